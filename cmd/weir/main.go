@@ -47,9 +47,17 @@ func usageError(format string, args ...any) error {
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := newRootCommand().ExecuteContext(whileLocked(ctx))
+	err := execute(whileLocked(ctx))
 	stop()
 	os.Exit(report(err))
+}
+
+// execute runs what the command line says. Under the name of one of Slurm's commands the program is that command.
+func execute(ctx context.Context) error {
+	if command, ok := findSlurmCommand(os.Args[0]); ok {
+		return command.execute(ctx, os.Args[1:])
+	}
+	return newRootCommand().ExecuteContext(ctx)
 }
 
 // report prints what went wrong, once, and returns the exit code.
@@ -105,6 +113,7 @@ Start here:
 		&cobra.Group{ID: "start", Title: "Start:"},
 		&cobra.Group{ID: "work", Title: "Work:"},
 		&cobra.Group{ID: "look", Title: "Look:"},
+		&cobra.Group{ID: "slurm", Title: "Slurm's commands:"},
 		&cobra.Group{ID: "process", Title: "Processes of a cluster:"},
 	)
 	add := func(group string, commands ...*cobra.Command) {
@@ -116,6 +125,7 @@ Start here:
 	add("start", newQuickstartCommand(), newDevCommand(), newInitCommand(), newDoctorCommand(), newLoginCommand(), newLogoutCommand(), newWhoamiCommand())
 	add("work", newValidateCommand(), newSubmitCommand(), newRunCommand(), newDrillCommand(), newScheduleCommand(), newDeployCommand(), newPredictCommand(), newDataCommand(), newOperatorCommand(), newSecretCommand())
 	add("look", newConsoleCommand(), newTopCommand(), newBenchCommand(), newCheckpointCommand(), newModelCommand(), newDeploymentCommand(), newNodeCommand(), newStoreCommand(), newAPICommand(), newTokenCommand(), newTeamCommand(), newAdminCommand())
+	add("slurm", newSlurmCommands()...)
 	add("process", newCoordinatorCommand(), newAgentCommand(), newTaskCommand("worker"), newTaskCommand("ps"), newTaskCommand("serve"), newGatewayCommand())
 	root.AddCommand(newPlacedCommand())
 	root.AddCommand(newConfigCommand(), newManualCommand(), newVersionCommand())

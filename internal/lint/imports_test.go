@@ -24,6 +24,7 @@ var floors = []struct {
 		"coordinator/access", "coordinator/vault", "coordinator/state", "coordinator/schedule", "coordinator/times", "training",
 		"workflow", "drill", "model", "dataloader", "checkpoint", "earlier", "serve/traffic", "serve/feedback",
 		"serve/door", "serve/route", "serve/rendezvous", "serve/measure",
+		"slurm",
 	}, true},
 	{"foundations", []string{"api/", "examples", "python", "web", "internal/blob", "internal/object", "internal/control", "internal/memnet", "internal/fault/harm", "internal/telemetry", "internal/points", "internal/history", "internal/plugin", "internal/trust", "internal/member", "internal/link"}, true},
 	{"ground", []string{"internal/kernel", "internal/random", "internal/edition", "internal/shm", "internal/wire", "internal/raw", "internal/sparse", "internal/plain", "internal/moment", "internal/formula", "internal/cron", "internal/allocs", "internal/portrange", "internal/account", "internal/redact", "internal/lasting", "internal/planted", "internal/fault", "internal/lint"}, true},
@@ -52,6 +53,7 @@ var pure = []string{
 	"serve/queue",
 	"serve/route",
 	"serve/traffic",
+	"slurm",
 	"internal/fault", "internal/kernel", "internal/random", "internal/plain", "internal/moment", "internal/formula", "internal/cron",
 }
 

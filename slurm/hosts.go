@@ -1,0 +1,158 @@
+package slurm
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+const (
+	// MaxHosts bounds what a list of hosts expands to.
+	MaxHosts = 1 << 16
+	// maxHostBytes is the longest name that DNS allows.
+	maxHostBytes = 253
+	digits       = "0123456789"
+)
+
+// ExpandHosts returns the names in a list such as "login,gpu[01-03,7],rack[1-2]n[1-4]", in its order.
+func ExpandHosts(list string) ([]string, error) {
+	var hosts []string
+	for _, pattern := range splitOutsideBrackets(list) {
+		names, err := expandPattern(pattern, MaxHosts-len(hosts))
+		if err != nil {
+			return nil, fmt.Errorf("%q is no list of hosts: %w", list, err)
+		}
+		hosts = append(hosts, names...)
+	}
+	return hosts, nil
+}
+
+// splitOutsideBrackets splits at commas and white space, and drops empty parts.
+func splitOutsideBrackets(list string) []string {
+	var parts []string
+	start, inside := 0, false
+	for i := 0; i <= len(list); i++ {
+		switch {
+		case i == len(list) || !inside && strings.IndexByte(", \t\n", list[i]) >= 0:
+			if i > start {
+				parts = append(parts, list[start:i])
+			}
+			start = i + 1
+		case list[i] == '[' || list[i] == ']':
+			inside = list[i] == '['
+		}
+	}
+	return parts
+}
+
+// expandPattern returns at most limit names.
+func expandPattern(pattern string, limit int) ([]string, error) {
+	names := []string{""}
+	for pattern != "" {
+		prefix, rest, opened := strings.Cut(pattern, "[")
+		ranges, rest, closed := strings.Cut(rest, "]")
+		if opened != closed || strings.Contains(prefix, "]") {
+			return nil, fmt.Errorf("the brackets in %q do not match", pattern)
+		}
+		numbers := []string{""}
+		if opened {
+			var err error
+			if numbers, err = expandRanges(ranges); err != nil {
+				return nil, err
+			}
+		}
+		if len(names)*len(numbers) > limit {
+			return nil, fmt.Errorf("it has more than %d names", MaxHosts)
+		}
+		longer := make([]string, 0, len(names)*len(numbers))
+		for _, name := range names {
+			for _, number := range numbers {
+				if len(name)+len(prefix)+len(number) > maxHostBytes {
+					return nil, fmt.Errorf("a name is longer than %d characters", maxHostBytes)
+				}
+				longer = append(longer, name+prefix+number)
+			}
+		}
+		names, pattern = longer, rest
+	}
+	return names, nil
+}
+
+// expandRanges reads what stands in brackets. The first number of a range says how wide all of them are.
+func expandRanges(ranges string) ([]string, error) {
+	var numbers []string
+	for part := range strings.SplitSeq(ranges, ",") {
+		from, to, isRange := strings.Cut(part, "-")
+		if !isRange {
+			to = from
+		}
+		first, firstErr := strconv.ParseUint(from, 10, 32)
+		last, lastErr := strconv.ParseUint(to, 10, 32)
+		if cmp.Or(firstErr, lastErr) != nil || last < first || len(from) > maxHostBytes {
+			return nil, fmt.Errorf("%q is no range such as 01-16", part)
+		}
+		if uint64(len(numbers))+last-first >= MaxHosts {
+			return nil, fmt.Errorf("it has more than %d names", MaxHosts)
+		}
+		for n := first; n <= last; n++ {
+			numbers = append(numbers, fmt.Sprintf("%0*d", len(from), n))
+		}
+	}
+	return numbers, nil
+}
+
+// splitHost takes the number off the end of a name. A name without one, or with one too long for a range, has the number "".
+func splitHost(host string) (prefix, number string, value uint64) {
+	prefix = strings.TrimRight(host, digits)
+	value, err := strconv.ParseUint(host[len(prefix):], 10, 32)
+	if err != nil {
+		return host, "", 0
+	}
+	return prefix, host[len(prefix):], value
+}
+
+// CompareHosts orders names as people count: n2 comes before n10.
+func CompareHosts(a, b string) int {
+	prefixA, _, valueA := splitHost(a)
+	prefixB, _, valueB := splitHost(b)
+	return cmp.Or(strings.Compare(prefixA, prefixB), cmp.Compare(valueA, valueB), strings.Compare(a, b))
+}
+
+// CompressHosts is the reverse of ExpandHosts. It keeps the order, so only neighbours share brackets.
+func CompressHosts(hosts []string) string {
+	var parts []string
+	for len(hosts) > 0 {
+		prefix, number, _ := splitHost(hosts[0])
+		count := 1
+		for ; number != "" && count < len(hosts); count++ {
+			if next, number, _ := splitHost(hosts[count]); next != prefix || number == "" {
+				break
+			}
+		}
+		if count == 1 {
+			parts = append(parts, hosts[0])
+		} else {
+			parts = append(parts, prefix+"["+compressNumbers(hosts[:count])+"]")
+		}
+		hosts = hosts[count:]
+	}
+	return strings.Join(parts, ",")
+}
+
+// compressNumbers writes the numbers of hosts that have one prefix.
+func compressNumbers(hosts []string) string {
+	var ranges []string
+	for len(hosts) > 0 {
+		prefix, first, value := splitHost(hosts[0])
+		count := 1
+		for count < len(hosts) && hosts[count] == fmt.Sprintf("%s%0*d", prefix, len(first), value+uint64(count)) {
+			count++
+		}
+		if count > 1 {
+			first += "-" + hosts[count-1][len(prefix):]
+		}
+		ranges, hosts = append(ranges, first), hosts[count:]
+	}
+	return strings.Join(ranges, ",")
+}

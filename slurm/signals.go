@@ -1,0 +1,29 @@
+package slurm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// signals are those of Linux, by number. Names travel between machines, since other systems count otherwise.
+var signals = strings.Fields(`- HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU
+	URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
+
+// ParseSignal reads USR1, SIGUSR1 or 10, and returns "SIGUSR1".
+func ParseSignal(text string) (string, error) {
+	number, err := strconv.Atoi(text)
+	if err != nil {
+		number = SignalNumber(strings.ToUpper(text))
+	}
+	if number < 1 || number >= len(signals) {
+		return "", fmt.Errorf("%q is no signal: write a name such as USR1, or its number", text)
+	}
+	return "SIG" + signals[number], nil
+}
+
+// SignalNumber returns the number of a signal such as "SIGKILL", or 0.
+func SignalNumber(name string) int {
+	return max(slices.Index(signals, strings.TrimPrefix(name, "SIG")), 0)
+}
