@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
@@ -145,6 +146,9 @@ var lists = map[string][]proto.Message{
 	"ShowCluster":     {&weirv1.ShowClusterRequest{}},
 	"ListNodes":       {&weirv1.ListNodesRequest{}},
 	"WatchChanges":    {&weirv1.WatchChangesRequest{}},
+	"ListJobs":        {&weirv1.ListJobsRequest{EndedSince: &timestamppb.Timestamp{}}, &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}}},
+	"AwaitJob":        {&weirv1.AwaitJobRequest{Id: 1}},
+	"ChangeJobs":      {&weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}}},
 	"GetRun":          {&weirv1.GetRunRequest{Run: "last"}, &weirv1.GetRunRequest{Run: "1"}},
 }
 
@@ -162,7 +166,7 @@ var others = map[string]string{
 	"DrainNode": noTeam, "UndrainNode": noTeam, "RemoveNode": noTeam, "GetCluster": noTeam, "JoinCluster": noTeam, "RemoveCoordinator": noTeam,
 	"LabelNode": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
 	"ShowStore": noTeam, "PruneStore": noTeam, "BackUp": noTeam, "CreateLogin": ownNow, "UseLogin": ownNow, "GetCaller": ownNow,
-	"SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
+	"SubmitJob": "see TestJobsOfTeams", "SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
 }
 
 // sharedProcess answers for deployments of all teams.

@@ -34,6 +34,10 @@ const (
 	Control_PlanFaults_FullMethodName        = "/weir.v1.Control/PlanFaults"
 	Control_LabelRun_FullMethodName          = "/weir.v1.Control/LabelRun"
 	Control_ShowTimes_FullMethodName         = "/weir.v1.Control/ShowTimes"
+	Control_SubmitJob_FullMethodName         = "/weir.v1.Control/SubmitJob"
+	Control_ListJobs_FullMethodName          = "/weir.v1.Control/ListJobs"
+	Control_ChangeJobs_FullMethodName        = "/weir.v1.Control/ChangeJobs"
+	Control_AwaitJob_FullMethodName          = "/weir.v1.Control/AwaitJob"
 	Control_ReadLogs_FullMethodName          = "/weir.v1.Control/ReadLogs"
 	Control_ExplainRun_FullMethodName        = "/weir.v1.Control/ExplainRun"
 	Control_ReadLogLines_FullMethodName      = "/weir.v1.Control/ReadLogLines"
@@ -133,6 +137,14 @@ type ControlClient interface {
 	LabelRun(ctx context.Context, in *LabelRunRequest, opts ...grpc.CallOption) (*LabelRunResponse, error)
 	// Says where the time of a run went.
 	ShowTimes(ctx context.Context, in *ShowTimesRequest, opts ...grpc.CallOption) (*ShowTimesResponse, error)
+	// Submits a batch script, or asks for nodes on which srun starts programs.
+	SubmitJob(ctx context.Context, in *SubmitJobRequest, opts ...grpc.CallOption) (*SubmitJobResponse, error)
+	// Lists runs as Slurm's commands show them.
+	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
+	// Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs.
+	ChangeJobs(ctx context.Context, in *ChangeJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
+	// Waits until a job runs or has ended.
+	AwaitJob(ctx context.Context, in *AwaitJobRequest, opts ...grpc.CallOption) (*AwaitJobResponse, error)
 	ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadLogsResponse], error)
 	// Says why a run failed or waits, how far it is, or what came of it, and what to do.
 	ExplainRun(ctx context.Context, in *ExplainRunRequest, opts ...grpc.CallOption) (*ExplainRunResponse, error)
@@ -396,6 +408,46 @@ func (c *controlClient) ShowTimes(ctx context.Context, in *ShowTimesRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ShowTimesResponse)
 	err := c.cc.Invoke(ctx, Control_ShowTimes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) SubmitJob(ctx context.Context, in *SubmitJobRequest, opts ...grpc.CallOption) (*SubmitJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SubmitJobResponse)
+	err := c.cc.Invoke(ctx, Control_SubmitJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListJobsResponse)
+	err := c.cc.Invoke(ctx, Control_ListJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ChangeJobs(ctx context.Context, in *ChangeJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeJobsResponse)
+	err := c.cc.Invoke(ctx, Control_ChangeJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) AwaitJob(ctx context.Context, in *AwaitJobRequest, opts ...grpc.CallOption) (*AwaitJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitJobResponse)
+	err := c.cc.Invoke(ctx, Control_AwaitJob_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1165,6 +1217,14 @@ type ControlServer interface {
 	LabelRun(context.Context, *LabelRunRequest) (*LabelRunResponse, error)
 	// Says where the time of a run went.
 	ShowTimes(context.Context, *ShowTimesRequest) (*ShowTimesResponse, error)
+	// Submits a batch script, or asks for nodes on which srun starts programs.
+	SubmitJob(context.Context, *SubmitJobRequest) (*SubmitJobResponse, error)
+	// Lists runs as Slurm's commands show them.
+	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
+	// Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs.
+	ChangeJobs(context.Context, *ChangeJobsRequest) (*ChangeJobsResponse, error)
+	// Waits until a job runs or has ended.
+	AwaitJob(context.Context, *AwaitJobRequest) (*AwaitJobResponse, error)
 	ReadLogs(*ReadLogsRequest, grpc.ServerStreamingServer[ReadLogsResponse]) error
 	// Says why a run failed or waits, how far it is, or what came of it, and what to do.
 	ExplainRun(context.Context, *ExplainRunRequest) (*ExplainRunResponse, error)
@@ -1333,6 +1393,18 @@ func (UnimplementedControlServer) LabelRun(context.Context, *LabelRunRequest) (*
 }
 func (UnimplementedControlServer) ShowTimes(context.Context, *ShowTimesRequest) (*ShowTimesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ShowTimes not implemented")
+}
+func (UnimplementedControlServer) SubmitJob(context.Context, *SubmitJobRequest) (*SubmitJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SubmitJob not implemented")
+}
+func (UnimplementedControlServer) ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListJobs not implemented")
+}
+func (UnimplementedControlServer) ChangeJobs(context.Context, *ChangeJobsRequest) (*ChangeJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeJobs not implemented")
+}
+func (UnimplementedControlServer) AwaitJob(context.Context, *AwaitJobRequest) (*AwaitJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitJob not implemented")
 }
 func (UnimplementedControlServer) ReadLogs(*ReadLogsRequest, grpc.ServerStreamingServer[ReadLogsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadLogs not implemented")
@@ -1785,6 +1857,78 @@ func _Control_ShowTimes_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ShowTimes(ctx, req.(*ShowTimesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_SubmitJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SubmitJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).SubmitJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_SubmitJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).SubmitJob(ctx, req.(*SubmitJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListJobs(ctx, req.(*ListJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ChangeJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ChangeJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ChangeJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ChangeJobs(ctx, req.(*ChangeJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_AwaitJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).AwaitJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_AwaitJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).AwaitJob(ctx, req.(*AwaitJobRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3050,6 +3194,22 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ShowTimes",
 			Handler:    _Control_ShowTimes_Handler,
+		},
+		{
+			MethodName: "SubmitJob",
+			Handler:    _Control_SubmitJob_Handler,
+		},
+		{
+			MethodName: "ListJobs",
+			Handler:    _Control_ListJobs_Handler,
+		},
+		{
+			MethodName: "ChangeJobs",
+			Handler:    _Control_ChangeJobs_Handler,
+		},
+		{
+			MethodName: "AwaitJob",
+			Handler:    _Control_AwaitJob_Handler,
 		},
 		{
 			MethodName: "ExplainRun",

@@ -87,6 +87,7 @@ type Entry struct {
 	//	*Entry_ShareName
 	//	*Entry_Copy
 	//	*Entry_Late
+	//	*Entry_ChangeJobs
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -585,6 +586,15 @@ func (x *Entry) GetLate() *TaskLate {
 	return nil
 }
 
+func (x *Entry) GetChangeJobs() *JobsChange {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_ChangeJobs); ok {
+			return x.ChangeJobs
+		}
+	}
+	return nil
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -793,6 +803,10 @@ type Entry_Late struct {
 	Late *TaskLate `protobuf:"bytes,170,opt,name=late,proto3,oneof"`
 }
 
+type Entry_ChangeJobs struct {
+	ChangeJobs *JobsChange `protobuf:"bytes,220,opt,name=change_jobs,json=changeJobs,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -884,6 +898,8 @@ func (*Entry_ShareName) isEntry_Command() {}
 func (*Entry_Copy) isEntry_Command() {}
 
 func (*Entry_Late) isEntry_Command() {}
+
+func (*Entry_ChangeJobs) isEntry_Command() {}
 
 // Recovery lets a cluster go on from a state that may lack what it has decided last: that of a backup, or of the only coordinator that is left.
 type Recovery struct {
@@ -3433,7 +3449,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x96\x15\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\xcf\x15\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3499,7 +3515,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"share_name\x18\x83\x01 \x01(\v2\x19.weir.v1.ShareNameRequestH\x00R\tshareName\x12*\n" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12(\n" +
-	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04lateB\t\n" +
+	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04late\x127\n" +
+	"\vchange_jobs\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobsChangeH\x00R\n" +
+	"changeJobsB\t\n" +
 	"\acommand\"\xb4\x01\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
@@ -3797,23 +3815,24 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*ShareNameRequest)(nil),        // 62: weir.v1.ShareNameRequest
 	(*CopyReport)(nil),              // 63: weir.v1.CopyReport
 	(*TaskLate)(nil),                // 64: weir.v1.TaskLate
-	(*Coordinator)(nil),             // 65: weir.v1.Coordinator
-	(*ChangeDeploymentRequest)(nil), // 66: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 67: weir.v1.Step
-	(*InputFile)(nil),               // 68: weir.v1.InputFile
-	(*Content)(nil),                 // 69: weir.v1.Content
-	(*Resources)(nil),               // 70: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 71: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 72: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 73: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 74: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 75: weir.v1.ModelVersion
-	(*Access)(nil),                  // 76: weir.v1.Access
-	(RunState)(0),                   // 77: weir.v1.RunState
-	(*LoggedData)(nil),              // 78: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 79: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 80: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 81: weir.v1.LoggedMetric
+	(*JobsChange)(nil),              // 65: weir.v1.JobsChange
+	(*Coordinator)(nil),             // 66: weir.v1.Coordinator
+	(*ChangeDeploymentRequest)(nil), // 67: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 68: weir.v1.Step
+	(*InputFile)(nil),               // 69: weir.v1.InputFile
+	(*Content)(nil),                 // 70: weir.v1.Content
+	(*Resources)(nil),               // 71: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 72: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 73: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 74: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 75: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 76: weir.v1.ModelVersion
+	(*Access)(nil),                  // 77: weir.v1.Access
+	(RunState)(0),                   // 78: weir.v1.RunState
+	(*LoggedData)(nil),              // 79: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 80: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 81: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 82: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44, // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -3861,63 +3880,64 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	62, // 42: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
 	63, // 43: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
 	64, // 44: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	65, // 45: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49, // 46: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	3,  // 47: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	66, // 48: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,  // 49: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37, // 50: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,  // 51: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45, // 52: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11, // 53: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	65, // 54: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	67, // 55: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38, // 56: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	68, // 57: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	69, // 58: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	70, // 59: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16, // 60: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17, // 61: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19, // 62: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	70, // 63: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	22, // 64: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	71, // 65: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	72, // 66: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	73, // 67: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45, // 68: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	74, // 69: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	75, // 70: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49, // 71: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46, // 72: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36, // 73: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	74, // 74: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	65, // 75: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35, // 76: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26, // 77: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53, // 78: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56, // 79: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	74, // 80: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	76, // 81: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	39, // 82: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44, // 83: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30, // 84: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	77, // 85: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44, // 86: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40, // 87: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41, // 88: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42, // 89: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	78, // 90: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	79, // 91: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44, // 92: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	80, // 93: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43, // 94: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44, // 95: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	81, // 96: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	97, // [97:97] is the sub-list for method output_type
-	97, // [97:97] is the sub-list for method input_type
-	97, // [97:97] is the sub-list for extension type_name
-	97, // [97:97] is the sub-list for extension extendee
-	0,  // [0:97] is the sub-list for field type_name
+	65, // 45: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	66, // 46: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49, // 47: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	3,  // 48: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	67, // 49: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,  // 50: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37, // 51: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,  // 52: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45, // 53: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11, // 54: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	66, // 55: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	68, // 56: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38, // 57: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	69, // 58: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	70, // 59: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	71, // 60: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16, // 61: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17, // 62: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19, // 63: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	71, // 64: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	22, // 65: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	72, // 66: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	73, // 67: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	74, // 68: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45, // 69: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	75, // 70: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	76, // 71: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49, // 72: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46, // 73: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36, // 74: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	75, // 75: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	66, // 76: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35, // 77: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26, // 78: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53, // 79: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56, // 80: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	75, // 81: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	77, // 82: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	39, // 83: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44, // 84: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30, // 85: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	78, // 86: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44, // 87: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40, // 88: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41, // 89: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42, // 90: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	79, // 91: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	80, // 92: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44, // 93: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	81, // 94: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43, // 95: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44, // 96: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	82, // 97: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	98, // [98:98] is the sub-list for method output_type
+	98, // [98:98] is the sub-list for method input_type
+	98, // [98:98] is the sub-list for extension type_name
+	98, // [98:98] is the sub-list for extension extendee
+	0,  // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -3927,6 +3947,7 @@ func file_weir_v1_log_proto_init() {
 	}
 	file_weir_v1_access_proto_init()
 	file_weir_v1_control_proto_init()
+	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()
 	file_weir_v1_late_proto_init()
 	file_weir_v1_people_proto_init()
@@ -3984,6 +4005,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_ShareName)(nil),
 		(*Entry_Copy)(nil),
 		(*Entry_Late)(nil),
+		(*Entry_ChangeJobs)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),

@@ -1002,7 +1002,9 @@ type Step struct {
 	// Set while the processes of a command run as a gang.
 	Gang *CommandGang `protobuf:"bytes,151,opt,name=gang,proto3" json:"gang,omitempty"`
 	// Only in answers about one run: where the time of a training went.
-	Ledger        *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	Ledger *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	// Set for a batch script or an allocation: the step has one process on each of its nodes. Since format 5.
+	Job           *JobSpec `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1285,6 +1287,13 @@ func (x *Step) GetGang() *CommandGang {
 func (x *Step) GetLedger() *Ledger {
 	if x != nil {
 		return x.Ledger
+	}
+	return nil
+}
+
+func (x *Step) GetJob() *JobSpec {
+	if x != nil {
+		return x.Job
 	}
 	return nil
 }
@@ -2473,7 +2482,9 @@ type Run struct {
 	// What programs have logged to it.
 	Logged *Logged `protobuf:"bytes,92,opt,name=logged,proto3" json:"logged,omitempty"`
 	// Team to which it belongs; empty for "default". Since format 4.
-	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	// Set once Slurm's commands have made or changed it. Since format 5.
+	Job           *JobControl `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2821,6 +2832,13 @@ func (x *Run) GetTeam() string {
 		return x.Team
 	}
 	return ""
+}
+
+func (x *Run) GetJob() *JobControl {
+	if x != nil {
+		return x.Job
+	}
+	return nil
 }
 
 // NameUse is what a name in a spec meant when its run began.
@@ -4684,7 +4702,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xda\x01\n" +
@@ -4745,7 +4763,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tTaskGroup\x12!\n" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
-	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x90\v\n" +
+	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xb5\v\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -4791,7 +4809,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14skipped_incarnations\x18\x8d\x01 \x01(\rR\x13skippedIncarnations\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12)\n" +
 	"\x04gang\x18\x97\x01 \x01(\v2\x14.weir.v1.CommandGangR\x04gang\x12(\n" +
-	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x1a:\n" +
+	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x12#\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x10.weir.v1.JobSpecR\x03job\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x02\n" +
@@ -4900,7 +4919,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x8d\x0f\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xb5\x0f\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -4954,7 +4973,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05packs\x18+ \x01(\bR\x05packs\x12\x14\n" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12'\n" +
 	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\x1a9\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12&\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobControlR\x03job\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -5295,10 +5315,12 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Where)(nil),                 // 57: weir.v1.Where
 	(*CommandGang)(nil),           // 58: weir.v1.CommandGang
 	(*Ledger)(nil),                // 59: weir.v1.Ledger
-	(*Logged)(nil),                // 60: weir.v1.Logged
-	(*Trial)(nil),                 // 61: weir.v1.Trial
-	(*ServedVersion)(nil),         // 62: weir.v1.ServedVersion
-	(*Measures)(nil),              // 63: weir.v1.Measures
+	(*JobSpec)(nil),               // 60: weir.v1.JobSpec
+	(*Logged)(nil),                // 61: weir.v1.Logged
+	(*JobControl)(nil),            // 62: weir.v1.JobControl
+	(*Trial)(nil),                 // 63: weir.v1.Trial
+	(*ServedVersion)(nil),         // 64: weir.v1.ServedVersion
+	(*Measures)(nil),              // 65: weir.v1.Measures
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	39,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -5330,91 +5352,93 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	57,  // 26: weir.v1.Step.where:type_name -> weir.v1.Where
 	58,  // 27: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
 	59,  // 28: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	13,  // 29: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 30: weir.v1.Child.state:type_name -> weir.v1.RunState
-	42,  // 31: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	5,   // 32: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	14,  // 33: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	14,  // 34: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	17,  // 35: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	16,  // 36: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	55,  // 37: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	5,   // 38: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	55,  // 39: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 40: weir.v1.Fault.role:type_name -> weir.v1.Role
-	55,  // 41: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,   // 42: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	7,   // 43: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	5,   // 44: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	20,  // 45: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	22,  // 46: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	43,  // 47: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	20,  // 48: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 49: weir.v1.Run.state:type_name -> weir.v1.RunState
-	11,  // 50: weir.v1.Run.steps:type_name -> weir.v1.Step
-	9,   // 51: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	19,  // 52: weir.v1.Run.events:type_name -> weir.v1.Event
-	55,  // 53: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 54: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 55: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	44,  // 56: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	45,  // 57: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	46,  // 58: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	47,  // 59: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	48,  // 60: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	25,  // 61: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	55,  // 62: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	22,  // 63: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	23,  // 64: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	60,  // 65: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	25,  // 66: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	55,  // 67: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 68: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	49,  // 69: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	5,   // 70: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	59,  // 71: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	55,  // 72: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 73: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	8,   // 74: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	55,  // 75: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	55,  // 76: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	6,   // 77: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	33,  // 78: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	61,  // 79: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	62,  // 80: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	32,  // 81: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	31,  // 82: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	57,  // 83: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	63,  // 84: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	55,  // 85: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	62,  // 86: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	6,   // 87: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	55,  // 88: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	57,  // 89: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	6,   // 90: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	6,   // 91: weir.v1.Node.used:type_name -> weir.v1.Resources
-	55,  // 92: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	55,  // 93: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	55,  // 94: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	55,  // 95: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	50,  // 96: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	51,  // 97: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	6,   // 98: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	24,  // 99: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	17,  // 100: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	36,  // 101: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	0,   // 102: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	55,  // 103: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 104: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 105: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	52,  // 106: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	53,  // 107: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	54,  // 108: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	109, // [109:109] is the sub-list for method output_type
-	109, // [109:109] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	60,  // 29: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	13,  // 30: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 31: weir.v1.Child.state:type_name -> weir.v1.RunState
+	42,  // 32: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	5,   // 33: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	14,  // 34: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	14,  // 35: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	17,  // 36: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	16,  // 37: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	55,  // 38: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	5,   // 39: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	55,  // 40: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 41: weir.v1.Fault.role:type_name -> weir.v1.Role
+	55,  // 42: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,   // 43: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	7,   // 44: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	5,   // 45: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	20,  // 46: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	22,  // 47: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	43,  // 48: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	20,  // 49: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 50: weir.v1.Run.state:type_name -> weir.v1.RunState
+	11,  // 51: weir.v1.Run.steps:type_name -> weir.v1.Step
+	9,   // 52: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	19,  // 53: weir.v1.Run.events:type_name -> weir.v1.Event
+	55,  // 54: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	55,  // 55: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	55,  // 56: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	44,  // 57: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	45,  // 58: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	46,  // 59: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	47,  // 60: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	48,  // 61: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	25,  // 62: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	55,  // 63: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	22,  // 64: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	23,  // 65: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	61,  // 66: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	62,  // 67: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	25,  // 68: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	55,  // 69: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	26,  // 70: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	49,  // 71: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	5,   // 72: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	59,  // 73: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	55,  // 74: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	26,  // 75: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	8,   // 76: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	55,  // 77: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	55,  // 78: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	6,   // 79: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	33,  // 80: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	63,  // 81: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	64,  // 82: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	32,  // 83: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	31,  // 84: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	57,  // 85: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	65,  // 86: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	55,  // 87: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	64,  // 88: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	6,   // 89: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	55,  // 90: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	57,  // 91: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	6,   // 92: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	6,   // 93: weir.v1.Node.used:type_name -> weir.v1.Resources
+	55,  // 94: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	55,  // 95: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	55,  // 96: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	55,  // 97: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	50,  // 98: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	51,  // 99: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	6,   // 100: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	24,  // 101: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	17,  // 102: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	36,  // 103: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	0,   // 104: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	55,  // 105: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	55,  // 106: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	55,  // 107: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	52,  // 108: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	53,  // 109: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	54,  // 110: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	111, // [111:111] is the sub-list for method output_type
+	111, // [111:111] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -5423,6 +5447,7 @@ func file_weir_v1_run_proto_init() {
 		return
 	}
 	file_weir_v1_gangs_proto_init()
+	file_weir_v1_jobs_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_secrets_proto_init()

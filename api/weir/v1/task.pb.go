@@ -504,7 +504,9 @@ type TaskStatus struct {
 	// What a command wrote to the file named by WEIR_OUTPUTS: values as JSON.
 	Outputs map[string]string `protobuf:"bytes,5,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The newest checkpoint that a command has saved. Coordinators of format 3 take it.
-	Saved         *Checkpoint `protobuf:"bytes,50,opt,name=saved,proto3" json:"saved,omitempty"`
+	Saved *Checkpoint `protobuf:"bytes,50,opt,name=saved,proto3" json:"saved,omitempty"`
+	// From the first node of a job.
+	Job           *JobReport `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -581,6 +583,13 @@ func (x *TaskStatus) GetSaved() *Checkpoint {
 	return nil
 }
 
+func (x *TaskStatus) GetJob() *JobReport {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
 type NodeOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The desired state, whole, or what is new in it.
@@ -598,7 +607,9 @@ type NodeOrder struct {
 	// Another question besides, for agents that examine.
 	Examine *Examination `protobuf:"bytes,110,opt,name=examine,proto3" json:"examine,omitempty"`
 	// Besides, or alone: what tasks that live may use from now on.
-	Sizes         []*TaskSize `protobuf:"bytes,21,rep,name=sizes,proto3" json:"sizes,omitempty"`
+	Sizes []*TaskSize `protobuf:"bytes,21,rep,name=sizes,proto3" json:"sizes,omitempty"`
+	// Besides, or alone: what has changed for jobs.
+	Jobs          []*JobOrder `protobuf:"bytes,220,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -685,6 +696,13 @@ func (x *NodeOrder) GetExamine() *Examination {
 func (x *NodeOrder) GetSizes() []*TaskSize {
 	if x != nil {
 		return x.Sizes
+	}
+	return nil
+}
+
+func (x *NodeOrder) GetJobs() []*JobOrder {
+	if x != nil {
+		return x.Jobs
 	}
 	return nil
 }
@@ -794,7 +812,9 @@ type TaskSpec struct {
 	// For serving processes.
 	Doors *Doors `protobuf:"bytes,170,opt,name=doors,proto3" json:"doors,omitempty"`
 	// Set for commands that run as a gang.
-	Gang          *GangPlace `protobuf:"bytes,150,opt,name=gang,proto3" json:"gang,omitempty"`
+	Gang *GangPlace `protobuf:"bytes,150,opt,name=gang,proto3" json:"gang,omitempty"`
+	// Set for the part of a batch job, or of an allocation, on one node.
+	Job           *JobPlace `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1055,13 @@ func (x *TaskSpec) GetDoors() *Doors {
 func (x *TaskSpec) GetGang() *GangPlace {
 	if x != nil {
 		return x.Gang
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetJob() *JobPlace {
+	if x != nil {
+		return x.Job
 	}
 	return nil
 }
@@ -2327,7 +2354,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"\xb2\x03\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"\xb2\x03\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2356,7 +2383,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bexamines\x18n \x01(\bR\bexamines\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xa7\x02\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xce\x02\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -2364,10 +2391,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x03pid\x18\x03 \x01(\rR\x03pid\x12!\n" +
 	"\x04exit\x18\x04 \x01(\v2\r.weir.v1.ExitR\x04exit\x12:\n" +
 	"\aoutputs\x18\x05 \x03(\v2 .weir.v1.TaskStatus.OutputsEntryR\aoutputs\x12)\n" +
-	"\x05saved\x182 \x01(\v2\x13.weir.v1.CheckpointR\x05saved\x1a:\n" +
+	"\x05saved\x182 \x01(\v2\x13.weir.v1.CheckpointR\x05saved\x12%\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x12.weir.v1.JobReportR\x03job\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf4\x02\n" +
 	"\tNodeOrder\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.weir.v1.TaskSpecR\x05tasks\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x03(\tR\tconfirmed\x12!\n" +
@@ -2376,10 +2404,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\ffiles_sought\x18( \x01(\v2\x14.weir.v1.FilesSoughtR\vfilesSought\x12'\n" +
 	"\x06routes\x18\x14 \x01(\v2\x0f.weir.v1.RoutesR\x06routes\x12.\n" +
 	"\aexamine\x18n \x01(\v2\x14.weir.v1.ExaminationR\aexamine\x12'\n" +
-	"\x05sizes\x18\x15 \x03(\v2\x11.weir.v1.TaskSizeR\x05sizes\"U\n" +
+	"\x05sizes\x18\x15 \x03(\v2\x11.weir.v1.TaskSizeR\x05sizes\x12&\n" +
+	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xcc\b\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf2\b\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2413,7 +2442,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\asecrets\x18\x8c\x01 \x03(\v2\x13.weir.v1.TaskSecretR\asecrets\x12\x13\n" +
 	"\x04team\x18\x8d\x01 \x01(\tR\x04team\x12%\n" +
 	"\x05doors\x18\xaa\x01 \x01(\v2\x0e.weir.v1.DoorsR\x05doors\x12'\n" +
-	"\x04gang\x18\x96\x01 \x01(\v2\x12.weir.v1.GangPlaceR\x04gang\x1a>\n" +
+	"\x04gang\x18\x96\x01 \x01(\v2\x12.weir.v1.GangPlaceR\x04gang\x12$\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -2572,21 +2602,24 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(TaskState)(0),                // 32: weir.v1.TaskState
 	(*Exit)(nil),                  // 33: weir.v1.Exit
 	(*Checkpoint)(nil),            // 34: weir.v1.Checkpoint
-	(*Routes)(nil),                // 35: weir.v1.Routes
-	(*Examination)(nil),           // 36: weir.v1.Examination
-	(*Resources)(nil),             // 37: weir.v1.Resources
-	(Role)(0),                     // 38: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
-	(*Content)(nil),               // 40: weir.v1.Content
-	(*TaskSecret)(nil),            // 41: weir.v1.TaskSecret
-	(*Doors)(nil),                 // 42: weir.v1.Doors
-	(*GangPlace)(nil),             // 43: weir.v1.GangPlace
-	(*Progress)(nil),              // 44: weir.v1.Progress
-	(*Fence)(nil),                 // 45: weir.v1.Fence
-	(*HeldStatus)(nil),            // 46: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 47: weir.v1.Assignment
-	(*Deployment)(nil),            // 48: weir.v1.Deployment
-	(*HeldModels)(nil),            // 49: weir.v1.HeldModels
+	(*JobReport)(nil),             // 35: weir.v1.JobReport
+	(*Routes)(nil),                // 36: weir.v1.Routes
+	(*Examination)(nil),           // 37: weir.v1.Examination
+	(*JobOrder)(nil),              // 38: weir.v1.JobOrder
+	(*Resources)(nil),             // 39: weir.v1.Resources
+	(Role)(0),                     // 40: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
+	(*Content)(nil),               // 42: weir.v1.Content
+	(*TaskSecret)(nil),            // 43: weir.v1.TaskSecret
+	(*Doors)(nil),                 // 44: weir.v1.Doors
+	(*GangPlace)(nil),             // 45: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 46: weir.v1.JobPlace
+	(*Progress)(nil),              // 47: weir.v1.Progress
+	(*Fence)(nil),                 // 48: weir.v1.Fence
+	(*HeldStatus)(nil),            // 49: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 50: weir.v1.Assignment
+	(*Deployment)(nil),            // 51: weir.v1.Deployment
+	(*HeldModels)(nil),            // 52: weir.v1.HeldModels
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -2604,55 +2637,58 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	33, // 12: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
 	24, // 13: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
 	34, // 14: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
-	9,  // 15: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 16: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	35, // 17: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	36, // 18: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 19: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	37, // 20: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	38, // 21: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	25, // 22: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	37, // 23: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	30, // 24: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	39, // 25: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	40, // 26: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	10, // 27: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	34, // 28: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	41, // 29: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	42, // 30: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	43, // 31: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	40, // 32: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	13, // 33: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	44, // 34: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	14, // 35: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	16, // 36: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	17, // 37: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	18, // 38: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	20, // 39: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	21, // 40: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	15, // 41: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	19, // 42: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	12, // 43: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	45, // 44: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 45: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	45, // 46: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	45, // 47: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	46, // 48: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 49: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	47, // 50: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	34, // 51: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	48, // 52: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 53: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	49, // 54: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	0,  // 55: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 56: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 57: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 58: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	57, // [57:59] is the sub-list for method output_type
-	55, // [55:57] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	35, // 15: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
+	9,  // 16: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 17: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	36, // 18: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	37, // 19: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 20: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	38, // 21: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	39, // 22: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	40, // 23: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	25, // 24: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	39, // 25: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	30, // 26: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	41, // 27: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	42, // 28: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	10, // 29: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	34, // 30: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	43, // 31: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	44, // 32: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	45, // 33: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	46, // 34: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	42, // 35: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	13, // 36: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	47, // 37: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	14, // 38: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	16, // 39: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	17, // 40: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	18, // 41: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	20, // 42: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	21, // 43: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	15, // 44: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	19, // 45: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	12, // 46: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	48, // 47: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	26, // 48: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	48, // 49: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	48, // 50: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	49, // 51: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 52: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	50, // 53: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	34, // 54: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	51, // 55: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 56: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	52, // 57: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	0,  // 58: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 59: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 60: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 61: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	60, // [60:62] is the sub-list for method output_type
+	58, // [58:60] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -2661,6 +2697,8 @@ func file_weir_v1_task_proto_init() {
 		return
 	}
 	file_weir_v1_engine_proto_init()
+	file_weir_v1_jobs_proto_init()
+	file_weir_v1_jobsteps_proto_init()
 	file_weir_v1_join_proto_init()
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_run_proto_init()
