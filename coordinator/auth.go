@@ -91,7 +91,7 @@ var rules = map[string]rule{
 	weirv1.Control_SubmitJob_FullMethodName:        making(access.Submitter),
 	weirv1.Control_ListJobs_FullMethodName:         looking,
 	weirv1.Control_ChangeJobs_FullMethodName:       changing(access.Submitter),
-	weirv1.Control_AwaitJob_FullMethodName:         looking,
+	weirv1.Control_WatchJob_FullMethodName:         looking,
 	weirv1.Control_ReadLogs_FullMethodName:         looking,
 	weirv1.Control_ReadLogLines_FullMethodName:     looking,
 	weirv1.Control_SearchLog_FullMethodName:        looking,

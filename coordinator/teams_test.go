@@ -147,7 +147,7 @@ var lists = map[string][]proto.Message{
 	"ListNodes":       {&weirv1.ListNodesRequest{}},
 	"WatchChanges":    {&weirv1.WatchChangesRequest{}},
 	"ListJobs":        {&weirv1.ListJobsRequest{EndedSince: &timestamppb.Timestamp{}}, &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}}},
-	"AwaitJob":        {&weirv1.AwaitJobRequest{Id: 1}},
+	"WatchJob":        {&weirv1.WatchJobRequest{Id: 1}},
 	"ChangeJobs":      {&weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}}},
 	"GetRun":          {&weirv1.GetRunRequest{Run: "last"}, &weirv1.GetRunRequest{Run: "1"}},
 }

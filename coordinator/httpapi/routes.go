@@ -44,7 +44,7 @@ var routes = []route{
 	{"POST", "/jobs", "SubmitJob", "Submits a batch script."},
 	{"GET", "/jobs", "ListJobs", "Lists runs as Slurm's commands show them."},
 	{"POST", "/jobs/change", "ChangeJobs", "Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs."},
-	{"GET", "/jobs/{id}/await", "AwaitJob", "Waits until a job runs or has ended, for some seconds at most."},
+	{"GET", "/jobs/{id}/watch", "WatchJob", "Sends a job whenever its state changes, until it has ended."},
 	{"POST", "/runs/{run}/cancel", "CancelRun", "Cancels a run."},
 	{"POST", "/runs/{run}/retry", "RetryRun", "Lets a run go on that has failed or was cancelled."},
 	{"POST", "/runs/{run}/labels", "LabelRun", "Changes tags and the note of a run."},

@@ -5290,7 +5290,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x15SCHEDULE_ACTION_PAUSE\x10\x01\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
-	"\x16SCHEDULE_ACTION_REMOVE\x10\x042\xd80\n" +
+	"\x16SCHEDULE_ACTION_REMOVE\x10\x042\xda0\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5310,8 +5310,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\tSubmitJob\x12\x19.weir.v1.SubmitJobRequest\x1a\x1a.weir.v1.SubmitJobResponse\x12?\n" +
 	"\bListJobs\x12\x18.weir.v1.ListJobsRequest\x1a\x19.weir.v1.ListJobsResponse\x12E\n" +
 	"\n" +
-	"ChangeJobs\x12\x1a.weir.v1.ChangeJobsRequest\x1a\x1b.weir.v1.ChangeJobsResponse\x12?\n" +
-	"\bAwaitJob\x12\x18.weir.v1.AwaitJobRequest\x1a\x19.weir.v1.AwaitJobResponse\x12A\n" +
+	"ChangeJobs\x12\x1a.weir.v1.ChangeJobsRequest\x1a\x1b.weir.v1.ChangeJobsResponse\x12A\n" +
+	"\bWatchJob\x12\x18.weir.v1.WatchJobRequest\x1a\x19.weir.v1.WatchJobResponse0\x01\x12A\n" +
 	"\bReadLogs\x12\x18.weir.v1.ReadLogsRequest\x1a\x19.weir.v1.ReadLogsResponse0\x01\x12E\n" +
 	"\n" +
 	"ExplainRun\x12\x1a.weir.v1.ExplainRunRequest\x1a\x1b.weir.v1.ExplainRunResponse\x12K\n" +
@@ -5521,7 +5521,7 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*SubmitJobRequest)(nil),          // 109: weir.v1.SubmitJobRequest
 	(*ListJobsRequest)(nil),           // 110: weir.v1.ListJobsRequest
 	(*ChangeJobsRequest)(nil),         // 111: weir.v1.ChangeJobsRequest
-	(*AwaitJobRequest)(nil),           // 112: weir.v1.AwaitJobRequest
+	(*WatchJobRequest)(nil),           // 112: weir.v1.WatchJobRequest
 	(*ExplainRunRequest)(nil),         // 113: weir.v1.ExplainRunRequest
 	(*ReadLogLinesRequest)(nil),       // 114: weir.v1.ReadLogLinesRequest
 	(*SearchLogRequest)(nil),          // 115: weir.v1.SearchLogRequest
@@ -5574,7 +5574,7 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*SubmitJobResponse)(nil),         // 162: weir.v1.SubmitJobResponse
 	(*ListJobsResponse)(nil),          // 163: weir.v1.ListJobsResponse
 	(*ChangeJobsResponse)(nil),        // 164: weir.v1.ChangeJobsResponse
-	(*AwaitJobResponse)(nil),          // 165: weir.v1.AwaitJobResponse
+	(*WatchJobResponse)(nil),          // 165: weir.v1.WatchJobResponse
 	(*ExplainRunResponse)(nil),        // 166: weir.v1.ExplainRunResponse
 	(*ReadLogLinesResponse)(nil),      // 167: weir.v1.ReadLogLinesResponse
 	(*SearchLogResponse)(nil),         // 168: weir.v1.SearchLogResponse
@@ -5702,7 +5702,7 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	109, // 78: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
 	110, // 79: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
 	111, // 80: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	112, // 81: weir.v1.Control.AwaitJob:input_type -> weir.v1.AwaitJobRequest
+	112, // 81: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
 	19,  // 82: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
 	113, // 83: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
 	114, // 84: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
@@ -5788,7 +5788,7 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	162, // 164: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
 	163, // 165: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
 	164, // 166: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	165, // 167: weir.v1.Control.AwaitJob:output_type -> weir.v1.AwaitJobResponse
+	165, // 167: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
 	21,  // 168: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
 	166, // 169: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
 	167, // 170: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse

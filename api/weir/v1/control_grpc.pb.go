@@ -37,7 +37,7 @@ const (
 	Control_SubmitJob_FullMethodName         = "/weir.v1.Control/SubmitJob"
 	Control_ListJobs_FullMethodName          = "/weir.v1.Control/ListJobs"
 	Control_ChangeJobs_FullMethodName        = "/weir.v1.Control/ChangeJobs"
-	Control_AwaitJob_FullMethodName          = "/weir.v1.Control/AwaitJob"
+	Control_WatchJob_FullMethodName          = "/weir.v1.Control/WatchJob"
 	Control_ReadLogs_FullMethodName          = "/weir.v1.Control/ReadLogs"
 	Control_ExplainRun_FullMethodName        = "/weir.v1.Control/ExplainRun"
 	Control_ReadLogLines_FullMethodName      = "/weir.v1.Control/ReadLogLines"
@@ -143,8 +143,8 @@ type ControlClient interface {
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 	// Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs.
 	ChangeJobs(ctx context.Context, in *ChangeJobsRequest, opts ...grpc.CallOption) (*ChangeJobsResponse, error)
-	// Waits until a job runs or has ended.
-	AwaitJob(ctx context.Context, in *AwaitJobRequest, opts ...grpc.CallOption) (*AwaitJobResponse, error)
+	// Sends a job at once and whenever its state changes, until it has ended and its processes are gone.
+	WatchJob(ctx context.Context, in *WatchJobRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchJobResponse], error)
 	ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadLogsResponse], error)
 	// Says why a run failed or waits, how far it is, or what came of it, and what to do.
 	ExplainRun(ctx context.Context, in *ExplainRunRequest, opts ...grpc.CallOption) (*ExplainRunResponse, error)
@@ -444,19 +444,28 @@ func (c *controlClient) ChangeJobs(ctx context.Context, in *ChangeJobsRequest, o
 	return out, nil
 }
 
-func (c *controlClient) AwaitJob(ctx context.Context, in *AwaitJobRequest, opts ...grpc.CallOption) (*AwaitJobResponse, error) {
+func (c *controlClient) WatchJob(ctx context.Context, in *WatchJobRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchJobResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(AwaitJobResponse)
-	err := c.cc.Invoke(ctx, Control_AwaitJob_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_WatchJob_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	x := &grpc.GenericClientStream[WatchJobRequest, WatchJobResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_WatchJobClient = grpc.ServerStreamingClient[WatchJobResponse]
 
 func (c *controlClient) ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadLogsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_ReadLogs_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_ReadLogs_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -505,7 +514,7 @@ func (c *controlClient) SearchLog(ctx context.Context, in *SearchLogRequest, opt
 
 func (c *controlClient) ReadFile(ctx context.Context, in *ReadFileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadFileResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_ReadFile_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_ReadFile_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -734,7 +743,7 @@ func (c *controlClient) LabelNode(ctx context.Context, in *LabelNodeRequest, opt
 
 func (c *controlClient) ExamineCluster(ctx context.Context, in *ExamineClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamineClusterResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_ExamineCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_ExamineCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -973,7 +982,7 @@ func (c *controlClient) PruneStore(ctx context.Context, in *PruneStoreRequest, o
 
 func (c *controlClient) WatchChanges(ctx context.Context, in *WatchChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchChangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_WatchChanges_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_WatchChanges_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1172,7 +1181,7 @@ func (c *controlClient) RemoveSecret(ctx context.Context, in *RemoveSecretReques
 
 func (c *controlClient) BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_BackUp_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_BackUp_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1223,8 +1232,8 @@ type ControlServer interface {
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	// Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs.
 	ChangeJobs(context.Context, *ChangeJobsRequest) (*ChangeJobsResponse, error)
-	// Waits until a job runs or has ended.
-	AwaitJob(context.Context, *AwaitJobRequest) (*AwaitJobResponse, error)
+	// Sends a job at once and whenever its state changes, until it has ended and its processes are gone.
+	WatchJob(*WatchJobRequest, grpc.ServerStreamingServer[WatchJobResponse]) error
 	ReadLogs(*ReadLogsRequest, grpc.ServerStreamingServer[ReadLogsResponse]) error
 	// Says why a run failed or waits, how far it is, or what came of it, and what to do.
 	ExplainRun(context.Context, *ExplainRunRequest) (*ExplainRunResponse, error)
@@ -1403,8 +1412,8 @@ func (UnimplementedControlServer) ListJobs(context.Context, *ListJobsRequest) (*
 func (UnimplementedControlServer) ChangeJobs(context.Context, *ChangeJobsRequest) (*ChangeJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeJobs not implemented")
 }
-func (UnimplementedControlServer) AwaitJob(context.Context, *AwaitJobRequest) (*AwaitJobResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method AwaitJob not implemented")
+func (UnimplementedControlServer) WatchJob(*WatchJobRequest, grpc.ServerStreamingServer[WatchJobResponse]) error {
+	return status.Error(codes.Unimplemented, "method WatchJob not implemented")
 }
 func (UnimplementedControlServer) ReadLogs(*ReadLogsRequest, grpc.ServerStreamingServer[ReadLogsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadLogs not implemented")
@@ -1915,23 +1924,16 @@ func _Control_ChangeJobs_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Control_AwaitJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(AwaitJobRequest)
-	if err := dec(in); err != nil {
-		return nil, err
+func _Control_WatchJob_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchJobRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
 	}
-	if interceptor == nil {
-		return srv.(ControlServer).AwaitJob(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Control_AwaitJob_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ControlServer).AwaitJob(ctx, req.(*AwaitJobRequest))
-	}
-	return interceptor(ctx, in, info, handler)
+	return srv.(ControlServer).WatchJob(m, &grpc.GenericServerStream[WatchJobRequest, WatchJobResponse]{ServerStream: stream})
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_WatchJobServer = grpc.ServerStreamingServer[WatchJobResponse]
 
 func _Control_ReadLogs_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReadLogsRequest)
@@ -3208,10 +3210,6 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_ChangeJobs_Handler,
 		},
 		{
-			MethodName: "AwaitJob",
-			Handler:    _Control_AwaitJob_Handler,
-		},
-		{
 			MethodName: "ExplainRun",
 			Handler:    _Control_ExplainRun_Handler,
 		},
@@ -3472,6 +3470,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "WatchRun",
 			Handler:       _Control_WatchRun_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WatchJob",
+			Handler:       _Control_WatchJob_Handler,
 			ServerStreams: true,
 		},
 		{

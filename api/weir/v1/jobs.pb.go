@@ -2733,29 +2733,27 @@ func (x *JobTarget) GetIndices() []uint32 {
 	return nil
 }
 
-type AwaitJobRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The answer comes when the job has ended and its processes are gone. Without: as soon as it runs, too.
-	End           bool `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+type WatchJobRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *AwaitJobRequest) Reset() {
-	*x = AwaitJobRequest{}
+func (x *WatchJobRequest) Reset() {
+	*x = WatchJobRequest{}
 	mi := &file_weir_v1_jobs_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *AwaitJobRequest) String() string {
+func (x *WatchJobRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*AwaitJobRequest) ProtoMessage() {}
+func (*WatchJobRequest) ProtoMessage() {}
 
-func (x *AwaitJobRequest) ProtoReflect() protoreflect.Message {
+func (x *WatchJobRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_weir_v1_jobs_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2767,27 +2765,19 @@ func (x *AwaitJobRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use AwaitJobRequest.ProtoReflect.Descriptor instead.
-func (*AwaitJobRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use WatchJobRequest.ProtoReflect.Descriptor instead.
+func (*WatchJobRequest) Descriptor() ([]byte, []int) {
 	return file_weir_v1_jobs_proto_rawDescGZIP(), []int{21}
 }
 
-func (x *AwaitJobRequest) GetId() uint64 {
+func (x *WatchJobRequest) GetId() uint64 {
 	if x != nil {
 		return x.Id
 	}
 	return 0
 }
 
-func (x *AwaitJobRequest) GetEnd() bool {
-	if x != nil {
-		return x.End
-	}
-	return false
-}
-
-// AwaitJobResponse may come earlier, after some seconds: then the caller asks again.
-type AwaitJobResponse struct {
+type WatchJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of an array: the whole, with the highest exit code of its tasks.
 	Job *Job `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -2798,20 +2788,20 @@ type AwaitJobResponse struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *AwaitJobResponse) Reset() {
-	*x = AwaitJobResponse{}
+func (x *WatchJobResponse) Reset() {
+	*x = WatchJobResponse{}
 	mi := &file_weir_v1_jobs_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *AwaitJobResponse) String() string {
+func (x *WatchJobResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*AwaitJobResponse) ProtoMessage() {}
+func (*WatchJobResponse) ProtoMessage() {}
 
-func (x *AwaitJobResponse) ProtoReflect() protoreflect.Message {
+func (x *WatchJobResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_weir_v1_jobs_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -2823,26 +2813,26 @@ func (x *AwaitJobResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use AwaitJobResponse.ProtoReflect.Descriptor instead.
-func (*AwaitJobResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use WatchJobResponse.ProtoReflect.Descriptor instead.
+func (*WatchJobResponse) Descriptor() ([]byte, []int) {
 	return file_weir_v1_jobs_proto_rawDescGZIP(), []int{22}
 }
 
-func (x *AwaitJobResponse) GetJob() *Job {
+func (x *WatchJobResponse) GetJob() *Job {
 	if x != nil {
 		return x.Job
 	}
 	return nil
 }
 
-func (x *AwaitJobResponse) GetAddress() string {
+func (x *WatchJobResponse) GetAddress() string {
 	if x != nil {
 		return x.Address
 	}
 	return ""
 }
 
-func (x *AwaitJobResponse) GetKey() []byte {
+func (x *WatchJobResponse) GetKey() []byte {
 	if x != nil {
 		return x.Key
 	}
@@ -3142,11 +3132,10 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\x0eany_dependency\x18\x05 \x01(\bR\ranyDependency\"<\n" +
 	"\tJobTarget\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x18\n" +
-	"\aindices\x18\x02 \x03(\rR\aindices\"3\n" +
-	"\x0fAwaitJobRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\bR\x03end\"^\n" +
-	"\x10AwaitJobResponse\x12\x1e\n" +
+	"\aindices\x18\x02 \x03(\rR\aindices\"!\n" +
+	"\x0fWatchJobRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\"^\n" +
+	"\x10WatchJobResponse\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key*h\n" +
@@ -3210,8 +3199,8 @@ var file_weir_v1_jobs_proto_goTypes = []any{
 	(*JobRefusal)(nil),            // 23: weir.v1.JobRefusal
 	(*JobsChange)(nil),            // 24: weir.v1.JobsChange
 	(*JobTarget)(nil),             // 25: weir.v1.JobTarget
-	(*AwaitJobRequest)(nil),       // 26: weir.v1.AwaitJobRequest
-	(*AwaitJobResponse)(nil),      // 27: weir.v1.AwaitJobResponse
+	(*WatchJobRequest)(nil),       // 26: weir.v1.WatchJobRequest
+	(*WatchJobResponse)(nil),      // 27: weir.v1.WatchJobResponse
 	nil,                           // 28: weir.v1.JobArray.RunsEntry
 	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
 }
@@ -3262,7 +3251,7 @@ var file_weir_v1_jobs_proto_depIdxs = []int32{
 	25, // 43: weir.v1.JobsChange.targets:type_name -> weir.v1.JobTarget
 	21, // 44: weir.v1.JobsChange.change:type_name -> weir.v1.JobChange
 	9,  // 45: weir.v1.JobsChange.dependencies:type_name -> weir.v1.JobDependency
-	14, // 46: weir.v1.AwaitJobResponse.job:type_name -> weir.v1.Job
+	14, // 46: weir.v1.WatchJobResponse.job:type_name -> weir.v1.Job
 	47, // [47:47] is the sub-list for method output_type
 	47, // [47:47] is the sub-list for method input_type
 	47, // [47:47] is the sub-list for extension type_name
