@@ -1,6 +1,8 @@
 package drill
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +12,26 @@ import (
 )
 
 const head = "apiVersion: weir/v1\nkind: Drill\nworkflow: train.yaml\n"
+
+func TestEveryExampleIsValid(t *testing.T) {
+	examples, err := filepath.Glob("../examples/drills/*.yaml")
+	if err != nil || len(examples) < 2 {
+		t.Fatalf("examples: %v, %v", examples, err)
+	}
+	for _, path := range examples {
+		source, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		plan, err := Read(path, string(source))
+		if err == nil {
+			_, err = os.Stat(filepath.Join(filepath.Dir(path), plan.Workflow))
+		}
+		if err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
 
 func TestReadPlan(t *testing.T) {
 	plan, err := Read("plan.yaml", head+`with: {epochs: 3, data: a.csv}

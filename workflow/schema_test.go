@@ -70,6 +70,9 @@ func TestEveryExampleIsValid(t *testing.T) {
 		t.Fatalf("examples: %v, %v", examples, err)
 	}
 	for _, path := range examples {
+		if filepath.Base(filepath.Dir(path)) == "drills" {
+			continue // Package drill reads these.
+		}
 		source, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -271,6 +271,9 @@ steps:
     with: {data: "${steps.split.test}", model: "${steps.train.model}"}
 `
 
+// withCopies has two copies wherever its servers are. They may begin on one node: an agent that connects again just then is passed over.
+var withCopies = strings.Replace(training, "epochs: 3", "epochs: 3\n      copies: 2", 1)
+
 // digits returns the example's data as the input of a workflow.
 func digits(t *testing.T) map[string]string {
 	t.Helper()
@@ -291,7 +294,7 @@ func train(t *testing.T, disturb func(c *cluster, nodes []*launcher, step *weirv
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
 		c.awaitRoom(client, len(nodes))
-		run = c.submit(client, training, digits(t))
+		run = c.submit(client, withCopies, digits(t))
 		disturbed := disturb == nil
 		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
 			for _, progress := range now.Progress {
@@ -321,7 +324,7 @@ func trainUntil(t *testing.T, delay time.Duration, disturb func(nodes []*launche
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
 		c.awaitRoom(client, len(nodes))
-		run = c.submit(client, training, digits(t))
+		run = c.submit(client, withCopies, digits(t))
 		var once sync.Once
 		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
 			if now.Run.Steps[1].QueuedAt != nil {

@@ -20,7 +20,7 @@ func TestTrainingGoesOnWhileNodesAreDrained(t *testing.T) {
 		c.startNode("n2")
 		client := c.client(secret)
 		c.awaitRoom(client, 2)
-		run := c.submit(client, training, digits(t))
+		run := c.submit(client, withCopies, digits(t))
 		drains, fence := 0, uint64(0)
 		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
 			step := now.Run.Steps[1]

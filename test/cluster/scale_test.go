@@ -20,7 +20,7 @@ func TestScaledTrainingEndsInTheSameBits(t *testing.T) {
 		c.startNode("n2")
 		client := c.client(secret)
 		c.awaitRoom(client, 2)
-		run := c.submit(client, training, digits(t))
+		run := c.submit(client, withCopies, digits(t))
 		next, workers, servers := 0, 2, 2 // what is wanted before stages[next]
 		run = c.watch(client, run.Id, func(now *weirv1.WatchRunResponse) {
 			a := now.Run.Steps[1].Assignment
