@@ -201,6 +201,9 @@ func (c *conversation) news(now state.Task) []*weirv1.TaskOrder {
 		}
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: checkpoint}})
 	}
+	if now.Yield != nil && c.told.Yield == nil {
+		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: now.Yield}})
+	}
 	if now.Deployment != nil && !sameWish(now.Deployment, c.told.Deployment) {
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: now.Deployment}})
 	}
@@ -250,6 +253,8 @@ func (c *conversation) take(ctx context.Context, report *weirv1.TaskReport) erro
 		return c.takeDamage(ctx, r.Damage)
 	case *weirv1.TaskReport_Outputs:
 		delivery.Delivery = &weirv1.TaskDelivery_Outputs{Outputs: r.Outputs}
+	case *weirv1.TaskReport_Yielded:
+		delivery.Delivery = &weirv1.TaskDelivery_Yielded{Yielded: r.Yielded}
 	case *weirv1.TaskReport_Failure:
 		delivery.Delivery = &weirv1.TaskDelivery_Failure{Failure: r.Failure}
 	case *weirv1.TaskReport_Serving:

@@ -199,7 +199,7 @@ func deadline(step *weirv1.Step) time.Time {
 	if step.TimeoutMs == 0 || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 		return time.Time{}
 	}
-	return step.StartedAt.AsTime().Add(time.Duration(step.TimeoutMs) * time.Millisecond)
+	return step.StartedAt.AsTime().Add((time.Duration(step.TimeoutMs) - time.Duration(step.WorkedMs)) * time.Millisecond)
 }
 
 // Deadline returns when the first time limit of a run passes: its own, or that of a step; zero if there is none.

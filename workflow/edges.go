@@ -29,7 +29,7 @@ var stepEdges = map[weirv1.StepState][]weirv1.StepState{
 	},
 	weirv1.StepState_STEP_STATE_RUNNING: {
 		weirv1.StepState_STEP_STATE_SUCCEEDED,
-		// The next try.
+		// The next try, or the same one after a preemption.
 		weirv1.StepState_STEP_STATE_QUEUED,
 		weirv1.StepState_STEP_STATE_FAILED,
 		weirv1.StepState_STEP_STATE_CANCELLED,
@@ -76,6 +76,7 @@ func moveStep(step *weirv1.Step, to weirv1.StepState, now time.Time) error {
 		return fmt.Errorf("step %s is %s and cannot become %s", step.Name, stateName(step.State), stateName(to))
 	}
 	step.State = to
+	step.Yield = nil
 	switch {
 	case to == weirv1.StepState_STEP_STATE_QUEUED:
 		step.QueuedAt = timestamppb.New(now)
@@ -121,7 +122,37 @@ func StartStep(run *weirv1.Run, name string, now time.Time) error {
 		return err
 	}
 	step.Reason = "" // It said why the step waited.
+	if step.Checkpoint == nil {
+		step.WorkedMs = 0 // It does all its work again, so it needs all its time.
+	}
 	return nil
+}
+
+// RequeueStep queues a step again within its try, since it gives its room back. The time that it has run counts towards its timeout. The caller
+// stops its tasks.
+func RequeueStep(run *weirv1.Run, name, reason string, now time.Time) error {
+	step, err := find(run, name)
+	if err != nil {
+		return err
+	}
+	worked := Worked(step, now)
+	if err := moveStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
+		return err
+	}
+	step.WorkedMs, step.Reason = uint64(worked.Milliseconds()), reason
+	return nil
+}
+
+// Worked returns how long the current try of a step has run, without its times in the queue.
+func Worked(step *weirv1.Step, now time.Time) time.Duration {
+	worked := time.Duration(step.GetWorkedMs()) * time.Millisecond
+	if step.GetStartedAt() == nil {
+		return worked
+	}
+	if step.EndedAt != nil {
+		now = step.EndedAt.AsTime()
+	}
+	return worked + max(now.Sub(step.StartedAt.AsTime()), 0)
 }
 
 // SucceedStep ends a step well. Its outputs, values as JSON, become visible whole and once: a second call is an error
@@ -163,7 +194,7 @@ func FailStep(run *weirv1.Run, name string, failure *weirv1.Failure, now time.Ti
 	step.Reason = fmt.Sprintf("try %d of %d failed: %s", step.Attempt, step.MaxAttempts, failure.GetMessage())
 	step.NotBefore = timestamppb.New(now.Add(Pause(step.Attempt)))
 	step.Attempt++
-	step.Restarts = 0
+	step.Restarts, step.WorkedMs = 0, 0
 	return nil
 }
 

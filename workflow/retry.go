@@ -41,7 +41,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		again[step.Name] = true
 		next := proto.CloneOf(submitted[at])
-		next.Attempt = step.Attempt
+		next.Attempt, next.Preemptions = step.Attempt, step.Preemptions
 		next.MaxAttempts += step.Attempt
 		next.Tasks, next.Assignment, next.Checkpoint = step.Tasks, step.Assignment, step.Checkpoint
 		if failed && !slices.Contains(names, step.Name) && next.Children != nil {

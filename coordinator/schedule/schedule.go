@@ -62,7 +62,23 @@ type Gang struct {
 	Where []*weirv1.Where
 	// Team to which it belongs. Its reasons name nobody of another one.
 	Team string
+	// Kind says how much its step needs it.
+	Kind Kind
 }
+
+// Kind says what a gang is to its step.
+type Kind uint8
+
+const (
+	// Start is a gang that has nothing yet, with its least size.
+	Start Kind = iota
+	// Repair is a missing process of a training that goes on meanwhile.
+	Repair
+	// Stalled is what a gang needs at the least to go on, while it holds room and cannot.
+	Stalled
+	// Spare is a worker beyond the least number of a training.
+	Spare
+)
 
 // Seat is a node that has a process of this role.
 type Seat struct {

@@ -29,6 +29,8 @@ const (
 	// maxNodeLosses is how many processes one place may lose with their nodes before that counts as its own failure: a command
 	// may be what ends them.
 	maxNodeLosses = 10
+	// movesSuffix follows the key of a step in those of gangs that take the places of live processes.
+	movesSuffix = "/moves"
 )
 
 // leaveNode notes that a node is away. What nobody wants any more has ended as far as others are concerned.
@@ -166,16 +168,34 @@ func (m *Machine) desertedOf(o *owner, now time.Time, inTouch func(taskID string
 			continue // see Stranded
 		}
 		var places []schedule.Place
+		gone := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
 			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holds(step, task, id) {
-				places = append(places, place(task)...)
+				successor := place(task)
+				places, gone[task] = append(places, successor...), len(successor) > 0
 			}
 		}
-		if len(places) > 0 {
-			gangs = append(gangs, gangOf(o.run, step, places))
-		}
+		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.movesOf(step, places, gone))...)
 	}
 	return gangs
+}
+
+// movesOf says how much a step needs successors for the processes that are gone. A training goes on with those on a drained node meanwhile.
+func (m *Machine) movesOf(step *weirv1.Step, places []schedule.Place, gone map[*weirv1.Task]bool) []demand {
+	if len(places) == 0 || step.Yield != nil {
+		return nil
+	}
+	works := func(task *weirv1.Task) bool { return !gone[task] || m.isReachable(task) }
+	if !trains(step) || !goesOnShort(step) {
+		if trains(step) && !hasLeastSize(step, works) {
+			return []demand{{schedule.Stalled, places}}
+		}
+		return []demand{{schedule.Repair, places}}
+	}
+	if needed, _ := take(places, leastToGoOn(step, works)); len(needed) > 0 {
+		return []demand{{schedule.Stalled, needed}}
+	}
+	return oneByOne(step, places, func(task *weirv1.Task) bool { return !gone[task] })
 }
 
 // abandon gives up the process before this one in its place, whose node is away or drained.
@@ -211,5 +231,5 @@ func givenUp(node *weirv1.Node) *weirv1.Exit {
 
 // blameless reports whether a task could do nothing about its end, so that this counts against nothing.
 func (c change) blameless(o owned) bool {
-	return c.unborn(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+maxNodeLosses
+	return c.unborn(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+o.task.Preemptions+maxNodeLosses
 }

@@ -256,7 +256,7 @@ func (m *Machine) expect(run *weirv1.Run) {
 	if slices.ContainsFunc(run.Steps, queuedDeploy) {
 		m.asking[run.Id] = true
 	}
-	if at := workflow.Deadline(run); !at.IsZero() {
+	if at := alarmOf(run); !at.IsZero() {
 		m.alarms[run.Id] = at
 	}
 }

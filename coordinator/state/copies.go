@@ -32,19 +32,19 @@ func (c change) follows(step *weirv1.Step) bool {
 		}
 	}
 	old := step.Assignment
-	return joined > 0 && (old == nil || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
+	return joined > 0 && (old == nil || step.Preemptions > 0 && len(old.Servers) == 0 || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && live(t) })
 	}))
 }
 
 // holds reports whether a task has its place in the gang of its step, and is not about to leave it to another one.
 func holds(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
-	return seated(step, id) && !task.Leaving
+	return seated(step, id) && !task.Leaving && !task.Preempted
 }
 
 // isNeeded reports whether a task without a place has to stay for a while, since others follow it or its successor has not joined.
 func isNeeded(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
-	return len(step.Assignment.GetCopies()) > 0 && id.Attempt == step.Attempt && isMember(step.Assignment, task.Id)
+	return len(step.Assignment.GetCopies()) > 0 && id.Attempt == step.Attempt && !task.Preempted && isMember(step.Assignment, task.Id)
 }
 
 // handsOver reports whether a process stays until its successor has taken over: its node is drained, and all goes on there until then.
@@ -63,20 +63,21 @@ func dismiss(o owned) {
 // crew are the processes of a training that can carry something now.
 type crew struct {
 	workers, servers []*weirv1.Task
-	// whole says that each place has a process that has joined and answers. Then those without a place can go.
+	// whole says that each place but spare ones has a process that has joined and answers. Then those without a place can go.
 	whole bool
 	// awaited says that a server is about to join.
 	awaited bool
 }
 
 func crewOf(step *weirv1.Step) crew {
-	now := crew{whole: complete(step)}
+	now, elastic := crew{whole: complete(step)}, isElastic(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
 		if err != nil || !live(task) || !holds(step, task, id) && !isNeeded(step, task, id) {
 			continue
 		}
 		switch {
+		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || isLate(task)): // Those that work are counted below.
 		case task.CpuClass == "":
 			now.whole = false
 			now.awaited = now.awaited || task.Role == weirv1.Role_ROLE_PS
@@ -88,8 +89,9 @@ func crewOf(step *weirv1.Step) crew {
 			now.workers = append(now.workers, task)
 		}
 	}
-	if now.whole {
-		now.workers = slices.DeleteFunc(now.workers, func(t *weirv1.Task) bool { return isGoing(step, t) })
+	placed := slices.DeleteFunc(slices.Clone(now.workers), func(t *weirv1.Task) bool { return isGoing(step, t) })
+	if now.whole = now.whole && len(placed) >= int(groupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); now.whole {
+		now.workers = placed
 	}
 	return now
 }
@@ -108,7 +110,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	}
 	crew, old := crewOf(step), step.Assignment
 	begun := isBegun(step)
-	if len(crew.workers) == 0 || len(crew.servers) == 0 || !begun && !crew.whole {
+	if len(crew.workers) == 0 || len(crew.servers) == 0 || !begun && !crew.whole && (!step.StartsShort || len(crew.servers) < leastServers(step)) {
 		return nil // Nobody can go on, and successors are on their way.
 	}
 	before := make([]training.Copies, config.Partitions)
@@ -156,6 +158,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	list(next, crew.servers, copies, func(task string) bool {
 		return slices.ContainsFunc(staying, func(s training.Server) bool { return s.Task == task })
 	})
+	for _, task := range slices.Concat(crew.workers, crew.servers) {
+		next.Preemptions += task.Preemptions
+	}
 	if old != nil {
 		same := proto.CloneOf(next)
 		if same.Fence = old.Fence; proto.Equal(same, old) {
@@ -209,7 +214,7 @@ func (c change) canTakeAll(step *weirv1.Step, crew crew) bool {
 	}
 	share := step.Checkpoint.GetRawBytes() / uint64(len(crew.servers))
 	memory := crew.servers[0].Resources.GetMemoryBytes()
-	return memory == 0 || share < memory/2
+	return memory == 0 || share < memory/2 || len(crew.servers) >= int(groupOf(step, weirv1.Role_ROLE_PS).GetCount())
 }
 
 // leaveToSuccessors takes back that servers which have partitions already shall get more copies: those are left to who comes soon.
@@ -255,13 +260,16 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 }
 
 // shareOut gives workers their replicas. While one is missing, the others keep what they have, since an assignment interrupts only what it
-// changes (P7), and those with the fewest take its part.
+// changes (P7), and those with the fewest take its part. One that comes gets an equal share, even if others are still missing.
 func shareOut(leaves uint32, before []*weirv1.Member, crew crew) []*weirv1.Member {
 	workers := make([]*weirv1.Member, len(crew.workers))
 	for i, task := range crew.workers {
 		workers[i] = memberOf(task)
 	}
-	if crew.whole || !slices.ContainsFunc(before, func(m *weirv1.Member) bool { return hasMember(workers, m.TaskId) }) {
+	known := func(t *weirv1.Task) bool { return hasMember(before, t.Id) }
+	grows := slices.ContainsFunc(crew.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
+		!slices.ContainsFunc(crew.workers, func(t *weirv1.Task) bool { return t.Leaving })
+	if crew.whole || grows || !slices.ContainsFunc(crew.workers, known) {
 		divide(leaves, workers)
 		return workers
 	}

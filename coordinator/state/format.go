@@ -116,6 +116,9 @@ const (
 	// RuleJobs: runs can be batch jobs and arrays of them, be held, and depend on others. Run.job, Step.job, TaskStatus.job and the entry
 	// JobsChange came with it.
 	RuleJobs Rule = 5
+	// RulePreempt: steps give their room back and are queued again, and trainings have spare workers. The entry Preemptions, TaskDelivery.yielded,
+	// TaskGroup.most and the fields of steps and tasks about preemption came with it.
+	RulePreempt Rule = 5
 )
 
 // Format returns the format in force: its rules, and those of all before it, hold for the next entry.

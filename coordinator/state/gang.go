@@ -34,7 +34,7 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 	}
 	var workers, servers []*weirv1.Member
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err != nil || !seated(step, id) {
+		if id, err := ParseTaskID(task.Id); err != nil || !seated(step, id) || task.Preempted || !live(task) {
 			continue
 		}
 		if task.CpuClass == "" {

@@ -100,7 +100,7 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 	answering := make(map[weirv1.Role]int)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !seated(step, id) || task.CpuClass == "" {
+		if err != nil || !live(task) || !seated(step, id) || task.Preempted || task.CpuClass == "" {
 			continue
 		}
 		t := WatchedTask{ID: task.Id, Node: task.Node, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, Costly: only[task.Id]}

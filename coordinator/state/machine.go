@@ -253,6 +253,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleLate) {
 			return "", c.takeLate(command.Late)
 		}
+	case *weirv1.Entry_Preempt:
+		if c.Has(RulePreempt) {
+			return "", c.preempt(command.Preempt.GetPreemptions())
+		}
 	case *weirv1.Entry_TrainingFailure:
 		return "", c.failTraining(command.TrainingFailure)
 	case *weirv1.Entry_Coordinators:

@@ -44,18 +44,22 @@ type waitingGang struct {
 	behind []string
 }
 
-// gangsOf returns the steps of a run that lack processes.
+// gangsOf returns what the steps of a run lack.
 func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 	for _, step := range run.Steps {
 		// The processes of a deploy step are those of its deployment.
 		if step.Operator == operatorDeploy || !active(step) {
 			continue
 		}
-		g := waitingGang{gang: gangOf(run, step, waitingPlaces(run, step)), behind: behind(step)}
+		g := waitingGang{behind: behind(step)}
 		if step.NotBefore != nil {
 			g.notBefore = step.NotBefore.AsTime()
 		}
-		if len(g.gang.Places) > 0 || !g.notBefore.IsZero() {
+		wanted := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingPlaces(run, step)))
+		if len(wanted) == 0 && !g.notBefore.IsZero() {
+			gangs = append(gangs, g)
+		}
+		for _, g.gang = range wanted {
 			gangs = append(gangs, g)
 		}
 	}
@@ -91,7 +95,8 @@ func seats(tasks []*weirv1.Task) []schedule.Seat {
 	return taken
 }
 
-// waitingPlaces returns the empty places of a step's gang. A new try begins when no process of the last one is left.
+// waitingPlaces returns the empty places of a step's gang. A new try begins when no process of the last one is left, and so does a step
+// that was preempted.
 func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 	if step.Gang != nil {
 		return waitingGangPlaces(run, step)
@@ -113,13 +118,16 @@ func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 			}
 			continue
 		}
+		if task.Preempted && live(task) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
+			return nil
+		}
 		place := seat{task.Role, task.Index}
 		last[place] = max(last[place], id.Incarnation)
 		occupied[place] = occupied[place] || live(task) && !task.Leaving
 	}
 	var places []schedule.Place
 	for _, group := range step.Groups {
-		for index := range group.Count {
+		for index := range numPlaces(group) {
 			place := seat{group.Role, index}
 			if occupied[place] {
 				continue
@@ -306,6 +314,11 @@ func (c change) seat(p *weirv1.Placement) {
 			task.FailedStarts = other.FailedStarts
 		}
 		otherID, err := ParseTaskID(other.Id)
+		if err == nil && otherID.Attempt == id.Attempt && other.Role == task.Role && other.Index == task.Index {
+			if task.Preemptions = other.Preemptions; other.Preempted {
+				task.Preemptions++
+			}
+		}
 		if err == nil && otherID.Attempt == id.Attempt && (other.Role != task.Role || other.Index != task.Index || other.Leaving && live(other)) {
 			kept = append(kept, other)
 		}

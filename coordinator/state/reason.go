@@ -37,6 +37,9 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 			gang = servingGang(config.Name, m.deployment(config.Name))
 		}
 		step.Reason = cmp.Or(roomReason(o.Room, gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
+		if step.Yield != nil {
+			step.Reason = cmp.Or(o.Store, "it is preempted, and commits a checkpoint first")
+		}
 		if trains(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING {
 			step.Reason = cmp.Or(step.Reason, o.Store)
 		}
@@ -66,7 +69,7 @@ func roomReason(reasons map[string]string, gang string) string {
 	if OfDeployment(gang) {
 		return firstReason(reasons, gang)
 	}
-	return reasons[gang]
+	return cmp.Or(reasons[gang], reasons[gang+movesSuffix])
 }
 
 // childrenWait says why none of the runs of a step gets on; it is empty if one does.

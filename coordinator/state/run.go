@@ -70,7 +70,7 @@ func checkGang(step *weirv1.Step) error {
 	roles := make(map[weirv1.Role]bool)
 	processes := uint32(0)
 	for _, group := range step.Groups {
-		if group.GetCount() > maxGang || roles[group.GetRole()] {
+		if group.GetCount() > maxGang || group.GetMost() > maxGang || roles[group.GetRole()] {
 			return fmt.Errorf("step %s asks for %d processes as %s, or twice for the role", step.Name, group.GetCount(), RoleName(group.GetRole()))
 		}
 		roles[group.GetRole()] = true
@@ -158,6 +158,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		stepsBefore[i], attemptsBefore[i], roundsBefore[i] = step.State, step.Attempt, workflow.Round(step.Children)
 	}
 	err := f()
+	err = errors.Join(err, c.settleYields(run))
 	workflow.Proceed(run, c.now)
 	c.startDeployments(run)
 	c.compareSettings(run)

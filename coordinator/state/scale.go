@@ -23,18 +23,24 @@ func (c change) scale(scale *weirv1.RunScale) error {
 	if err != nil {
 		return err
 	}
-	if scale.Workers > carried.leaves() || scale.Servers > carried.Partitions {
+	if scale.MostWorkers > 0 && (scale.Workers == 0 || scale.MostWorkers < scale.Workers) {
+		return fmt.Errorf("%w: %d..%d workers: a range begins at 1 or above, and grows", ErrInvalid, scale.Workers, scale.MostWorkers)
+	}
+	if max(scale.Workers, scale.MostWorkers) > carried.leaves() || scale.Servers > carried.Partitions {
 		return fmt.Errorf("%w: step %s has %d replicas or shards of them, and %d partitions: at most one worker and one server for each",
 			ErrInvalid, step.Name, carried.leaves(), carried.Partitions)
 	}
 	return c.update(run, func() error {
 		for _, group := range step.Groups {
-			count := scale.Workers
+			count, most := scale.Workers, scale.MostWorkers
 			if group.Role == weirv1.Role_ROLE_PS {
-				count = scale.Servers
+				count, most = scale.Servers, 0
 			}
 			if count > 0 {
 				group.Count = count
+			}
+			if count > 0 && c.Has(RulePreempt) {
+				group.Most = most
 			}
 		}
 		c.releasePlaced(step)
@@ -63,9 +69,9 @@ func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	return found, nil
 }
 
-// begin notes that a queued step runs once its gang is complete.
+// begin notes that a queued step runs once its gang is complete, or large enough for a training that starts short.
 func (c change) begin(run *weirv1.Run, step *weirv1.Step) error {
-	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !complete(step) {
+	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !complete(step) && !runsShort(step) {
 		return nil
 	}
 	return workflow.StartStep(run, step.Name, c.now)
@@ -75,7 +81,7 @@ func (c change) begin(run *weirv1.Run, step *weirv1.Step) error {
 func seated(step *weirv1.Step, id TaskID) bool {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
-			return id.Attempt == step.Attempt && id.Index < group.Count && id.Incarnation >= roundOf(step)
+			return id.Attempt == step.Attempt && id.Index < numPlaces(group) && id.Incarnation >= roundOf(step)
 		}
 	}
 	return false

@@ -108,21 +108,21 @@ func (c change) observeRunning(o owned, pid uint32) error {
 	})
 }
 
-// complete reports whether every place in the step's gang has a running process of the current attempt.
+// complete reports whether every place in the step's gang, spare ones aside, has a running process of the current attempt.
 func complete(step *weirv1.Step) bool {
-	running := uint32(0)
-	for _, task := range step.Tasks {
-		id, err := ParseTaskID(task.Id)
-		ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // the life of one may be short
-		if err == nil && holds(step, task, id) && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) {
-			running++
+	for _, group := range step.Groups {
+		running := uint32(0)
+		for _, task := range step.Tasks {
+			ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // the life of one may be short
+			if task.Role == group.Role && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) && !isGoing(step, task) {
+				running++
+			}
+		}
+		if running < group.Count {
+			return false
 		}
 	}
-	wanted := uint32(0)
-	for _, group := range step.Groups {
-		wanted += group.Count
-	}
-	return running == wanted
+	return true
 }
 
 // observeEnd records the end of a process and decides what follows from it.
@@ -210,7 +210,7 @@ func lostEvent(o owned) *weirv1.Event {
 func (c change) releasePlaced(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		outdated := err != nil || !active(step) || !seated(step, id)
+		outdated := err != nil || !active(step) || !seated(step, id) || task.Preempted
 		if outdated && task.State == weirv1.TaskState_TASK_STATE_PLACED {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
@@ -270,6 +270,8 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 			return fmt.Errorf("%w: task %s works for no step", ErrInvalid, delivery.TaskId)
 		}
 		return c.update(o.run, func() error { return c.succeed(o.run, o.step, said.Outputs.GetOutputs()) })
+	case *weirv1.TaskDelivery_Yielded:
+		return c.takeYielded(o, said.Yielded)
 	}
 	return fmt.Errorf("%w: unknown delivery of task %s", ErrInvalid, delivery.TaskId)
 }

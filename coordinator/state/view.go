@@ -245,7 +245,7 @@ func (o owned) spec() *weirv1.TaskSpec {
 	if o.run.Packs {
 		spec.Packs, spec.FileList, spec.WholeOutputs = true, proto.CloneOf(o.run.FileList), workflow.LookedAt(o.run)
 	}
-	spec.Fault = o.faults()
+	spec.Fault, spec.Preemptions = o.faults(), o.step.Preemptions
 	if code, runs := workflow.CodeOf(o.step); runs && o.run.Packs {
 		spec.Folder = folderOf(o.run, workflow.CodeFolder(o.run.Body, code))
 	}
@@ -268,6 +268,8 @@ type Task struct {
 	// Assignment and Checkpoint are those of its training; nil where there is none.
 	Assignment *weirv1.Assignment
 	Checkpoint *weirv1.Checkpoint
+	// Yield is set for the workers of a training that is preempted.
+	Yield *weirv1.Yield
 	// Deployment is what a process shall serve that can serve one alone, as those of the first release do. What others hold follows from
 	// the routes: see Served.
 	Deployment *weirv1.Deployment
@@ -312,6 +314,9 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	}
 	if o.step.Checkpoint != nil {
 		task.Checkpoint = proto.CloneOf(o.step.Checkpoint)
+	}
+	if o.id.Role == weirv1.Role_ROLE_WORKER && o.step.Yield != nil {
+		task.Yield = proto.CloneOf(o.step.Yield)
 	}
 	if assignment := o.step.Assignment; assignment != nil && isMember(assignment, taskID) {
 		task.Assignment = proto.CloneOf(assignment)

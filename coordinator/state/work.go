@@ -106,8 +106,8 @@ func (m *Machine) Queue(o Obstacles, now time.Time, limit int) (queue []*weirv1.
 	waiting, _ := m.For(nil).Waiting(now)
 	for _, gang := range waiting {
 		reason := o.Room[gang.Key]
-		if reason == "" {
-			continue // It gets its nodes in a moment.
+		if reason == "" || gang.Kind == schedule.Spare {
+			continue // It gets its nodes in a moment, or does well without.
 		}
 		w := m.waiter(gang.Key)
 		if w == nil {

@@ -1119,8 +1119,10 @@ type ScaleRunRequest struct {
 	// Empty for the one training of the run that has not ended.
 	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
 	// 0 leaves the number as it is.
-	Workers       uint32 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`
-	Servers       uint32 `protobuf:"varint,5,opt,name=servers,proto3" json:"servers,omitempty"`
+	Workers uint32 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`
+	Servers uint32 `protobuf:"varint,5,opt,name=servers,proto3" json:"servers,omitempty"`
+	// With workers, which is then the least number: the training grows into idle room up to this one.
+	MostWorkers   uint32 `protobuf:"varint,200,opt,name=most_workers,json=mostWorkers,proto3" json:"most_workers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1186,6 +1188,13 @@ func (x *ScaleRunRequest) GetWorkers() uint32 {
 func (x *ScaleRunRequest) GetServers() uint32 {
 	if x != nil {
 		return x.Servers
+	}
+	return 0
+}
+
+func (x *ScaleRunRequest) GetMostWorkers() uint32 {
+	if x != nil {
+		return x.MostWorkers
 	}
 	return 0
 }
@@ -5006,14 +5015,15 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\x10RetryRunResponse\x12\x1e\n" +
-	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\x8a\x01\n" +
+	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\xae\x01\n" +
 	"\x0fScaleRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12\x18\n" +
 	"\aworkers\x18\x04 \x01(\rR\aworkers\x12\x18\n" +
-	"\aservers\x18\x05 \x01(\rR\aservers\"2\n" +
+	"\aservers\x18\x05 \x01(\rR\aservers\x12\"\n" +
+	"\fmost_workers\x18\xc8\x01 \x01(\rR\vmostWorkers\"2\n" +
 	"\x10ScaleRunResponse\x12\x1e\n" +
 	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\xd5\x01\n" +
 	"\x0fLabelRunRequest\x12\x1d\n" +

@@ -88,6 +88,7 @@ type Entry struct {
 	//	*Entry_Copy
 	//	*Entry_Late
 	//	*Entry_ChangeJobs
+	//	*Entry_Preempt
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -595,6 +596,15 @@ func (x *Entry) GetChangeJobs() *JobsChange {
 	return nil
 }
 
+func (x *Entry) GetPreempt() *Preemptions {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_Preempt); ok {
+			return x.Preempt
+		}
+	}
+	return nil
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -807,6 +817,10 @@ type Entry_ChangeJobs struct {
 	ChangeJobs *JobsChange `protobuf:"bytes,220,opt,name=change_jobs,json=changeJobs,proto3,oneof"`
 }
 
+type Entry_Preempt struct {
+	Preempt *Preemptions `protobuf:"bytes,200,opt,name=preempt,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -900,6 +914,8 @@ func (*Entry_Copy) isEntry_Command() {}
 func (*Entry_Late) isEntry_Command() {}
 
 func (*Entry_ChangeJobs) isEntry_Command() {}
+
+func (*Entry_Preempt) isEntry_Command() {}
 
 // Recovery lets a cluster go on from a state that may lack what it has decided last: that of a backup, or of the only coordinator that is left.
 type Recovery struct {
@@ -1697,11 +1713,13 @@ func (x *RunRetry) GetSpecSha256() string {
 
 // RunScale changes how many processes carry a training. Fields as in ScaleRunRequest.
 type RunScale struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RunId         string                 `protobuf:"bytes,1,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
-	Step          string                 `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
-	Workers       uint32                 `protobuf:"varint,3,opt,name=workers,proto3" json:"workers,omitempty"`
-	Servers       uint32                 `protobuf:"varint,4,opt,name=servers,proto3" json:"servers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	RunId   string                 `protobuf:"bytes,1,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	Step    string                 `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	Workers uint32                 `protobuf:"varint,3,opt,name=workers,proto3" json:"workers,omitempty"`
+	Servers uint32                 `protobuf:"varint,4,opt,name=servers,proto3" json:"servers,omitempty"`
+	// Since format 5.
+	MostWorkers   uint32 `protobuf:"varint,200,opt,name=most_workers,json=mostWorkers,proto3" json:"most_workers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1760,6 +1778,13 @@ func (x *RunScale) GetWorkers() uint32 {
 func (x *RunScale) GetServers() uint32 {
 	if x != nil {
 		return x.Servers
+	}
+	return 0
+}
+
+func (x *RunScale) GetMostWorkers() uint32 {
+	if x != nil {
+		return x.MostWorkers
 	}
 	return 0
 }
@@ -2379,6 +2404,7 @@ type TaskDelivery struct {
 	//	*TaskDelivery_Outputs
 	//	*TaskDelivery_Failure
 	//	*TaskDelivery_Serving
+	//	*TaskDelivery_Yielded
 	Delivery      isTaskDelivery_Delivery `protobuf_oneof:"delivery"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2455,6 +2481,15 @@ func (x *TaskDelivery) GetServing() *ServingStatus {
 	return nil
 }
 
+func (x *TaskDelivery) GetYielded() uint64 {
+	if x != nil {
+		if x, ok := x.Delivery.(*TaskDelivery_Yielded); ok {
+			return x.Yielded
+		}
+	}
+	return 0
+}
+
 type isTaskDelivery_Delivery interface {
 	isTaskDelivery_Delivery()
 }
@@ -2471,11 +2506,18 @@ type TaskDelivery_Serving struct {
 	Serving *ServingStatus `protobuf:"bytes,4,opt,name=serving,proto3,oneof"`
 }
 
+type TaskDelivery_Yielded struct {
+	// See TaskReport. Since format 5.
+	Yielded uint64 `protobuf:"varint,200,opt,name=yielded,proto3,oneof"`
+}
+
 func (*TaskDelivery_Outputs) isTaskDelivery_Delivery() {}
 
 func (*TaskDelivery_Failure) isTaskDelivery_Delivery() {}
 
 func (*TaskDelivery_Serving) isTaskDelivery_Delivery() {}
+
+func (*TaskDelivery_Yielded) isTaskDelivery_Delivery() {}
 
 // ClusterState is the whole replicated state; a snapshot is one such message.
 type ClusterState struct {
@@ -3449,7 +3491,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\xcf\x15\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x82\x16\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3517,7 +3559,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12(\n" +
 	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04late\x127\n" +
 	"\vchange_jobs\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobsChangeH\x00R\n" +
-	"changeJobsB\t\n" +
+	"changeJobs\x121\n" +
+	"\apreempt\x18\xc8\x01 \x01(\v2\x14.weir.v1.PreemptionsH\x00R\apreemptB\t\n" +
 	"\acommand\"\xb4\x01\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
@@ -3578,12 +3621,13 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"specSha256\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x01\n" +
 	"\bRunScale\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
 	"\aworkers\x18\x03 \x01(\rR\aworkers\x12\x18\n" +
-	"\aservers\x18\x04 \x01(\rR\aservers\"G\n" +
+	"\aservers\x18\x04 \x01(\rR\aservers\x12\"\n" +
+	"\fmost_workers\x18\xc8\x01 \x01(\rR\vmostWorkers\"G\n" +
 	"\x0fTrainingFailure\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"v\n" +
@@ -3628,12 +3672,13 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"Placements\x122\n" +
 	"\n" +
 	"placements\x18\x01 \x03(\v2\x12.weir.v1.PlacementR\n" +
-	"placements\"\xcb\x01\n" +
+	"placements\"\xe8\x01\n" +
 	"\fTaskDelivery\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
 	"\aoutputs\x18\x02 \x01(\v2\x14.weir.v1.TaskOutputsH\x00R\aoutputs\x120\n" +
 	"\afailure\x18\x03 \x01(\v2\x14.weir.v1.TaskFailureH\x00R\afailure\x122\n" +
-	"\aserving\x18\x04 \x01(\v2\x16.weir.v1.ServingStatusH\x00R\aservingB\n" +
+	"\aserving\x18\x04 \x01(\v2\x16.weir.v1.ServingStatusH\x00R\aserving\x12\x1b\n" +
+	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\n" +
 	"\n" +
 	"\bdelivery\"\xa6\x06\n" +
 	"\fClusterState\x12\x16\n" +
@@ -3816,23 +3861,24 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*CopyReport)(nil),              // 63: weir.v1.CopyReport
 	(*TaskLate)(nil),                // 64: weir.v1.TaskLate
 	(*JobsChange)(nil),              // 65: weir.v1.JobsChange
-	(*Coordinator)(nil),             // 66: weir.v1.Coordinator
-	(*ChangeDeploymentRequest)(nil), // 67: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 68: weir.v1.Step
-	(*InputFile)(nil),               // 69: weir.v1.InputFile
-	(*Content)(nil),                 // 70: weir.v1.Content
-	(*Resources)(nil),               // 71: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 72: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 73: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 74: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 75: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 76: weir.v1.ModelVersion
-	(*Access)(nil),                  // 77: weir.v1.Access
-	(RunState)(0),                   // 78: weir.v1.RunState
-	(*LoggedData)(nil),              // 79: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 80: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 81: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 82: weir.v1.LoggedMetric
+	(*Preemptions)(nil),             // 66: weir.v1.Preemptions
+	(*Coordinator)(nil),             // 67: weir.v1.Coordinator
+	(*ChangeDeploymentRequest)(nil), // 68: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 69: weir.v1.Step
+	(*InputFile)(nil),               // 70: weir.v1.InputFile
+	(*Content)(nil),                 // 71: weir.v1.Content
+	(*Resources)(nil),               // 72: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 73: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 74: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 75: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 76: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 77: weir.v1.ModelVersion
+	(*Access)(nil),                  // 78: weir.v1.Access
+	(RunState)(0),                   // 79: weir.v1.RunState
+	(*LoggedData)(nil),              // 80: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 81: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 82: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 83: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44, // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -3881,63 +3927,64 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	63, // 43: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
 	64, // 44: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
 	65, // 45: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	66, // 46: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49, // 47: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	3,  // 48: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	67, // 49: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,  // 50: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37, // 51: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,  // 52: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45, // 53: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11, // 54: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	66, // 55: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	68, // 56: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38, // 57: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	69, // 58: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	70, // 59: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	71, // 60: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16, // 61: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17, // 62: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19, // 63: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	71, // 64: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	22, // 65: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	72, // 66: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	73, // 67: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	74, // 68: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45, // 69: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	75, // 70: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	76, // 71: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49, // 72: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46, // 73: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36, // 74: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	75, // 75: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	66, // 76: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35, // 77: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26, // 78: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53, // 79: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56, // 80: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	75, // 81: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	77, // 82: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	39, // 83: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44, // 84: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30, // 85: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	78, // 86: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44, // 87: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40, // 88: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41, // 89: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42, // 90: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	79, // 91: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	80, // 92: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44, // 93: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	81, // 94: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43, // 95: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44, // 96: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	82, // 97: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	98, // [98:98] is the sub-list for method output_type
-	98, // [98:98] is the sub-list for method input_type
-	98, // [98:98] is the sub-list for extension type_name
-	98, // [98:98] is the sub-list for extension extendee
-	0,  // [0:98] is the sub-list for field type_name
+	66, // 46: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	67, // 47: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49, // 48: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	3,  // 49: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	68, // 50: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,  // 51: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37, // 52: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,  // 53: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45, // 54: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11, // 55: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	67, // 56: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	69, // 57: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38, // 58: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	70, // 59: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	71, // 60: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	72, // 61: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16, // 62: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17, // 63: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19, // 64: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	72, // 65: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	22, // 66: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	73, // 67: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	74, // 68: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	75, // 69: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45, // 70: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	76, // 71: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	77, // 72: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49, // 73: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46, // 74: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36, // 75: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	76, // 76: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	67, // 77: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35, // 78: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26, // 79: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53, // 80: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56, // 81: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	76, // 82: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	78, // 83: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	39, // 84: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44, // 85: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30, // 86: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	79, // 87: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44, // 88: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40, // 89: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41, // 90: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42, // 91: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	80, // 92: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	81, // 93: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44, // 94: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	82, // 95: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43, // 96: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44, // 97: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	83, // 98: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -3953,6 +4000,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_people_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_nodes_proto_init()
+	file_weir_v1_preempt_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_task_proto_init()
@@ -4006,6 +4054,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_Copy)(nil),
 		(*Entry_Late)(nil),
 		(*Entry_ChangeJobs)(nil),
+		(*Entry_Preempt)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),
@@ -4016,6 +4065,7 @@ func file_weir_v1_log_proto_init() {
 		(*TaskDelivery_Outputs)(nil),
 		(*TaskDelivery_Failure)(nil),
 		(*TaskDelivery_Serving)(nil),
+		(*TaskDelivery_Yielded)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
 	file_weir_v1_log_proto_msgTypes[34].OneofWrappers = []any{}

@@ -278,6 +278,8 @@ const (
 	EventKind_EVENT_KIND_CHECKPOINT   EventKind = 6
 	// A process of a training does not answer, or does again.
 	EventKind_EVENT_KIND_TASK_LATE EventKind = 170
+	// A step, or one spare worker of it, has to give its room back.
+	EventKind_EVENT_KIND_PREEMPTED EventKind = 200
 )
 
 // Enum value maps for EventKind.
@@ -291,6 +293,7 @@ var (
 		5:   "EVENT_KIND_ASSIGNED",
 		6:   "EVENT_KIND_CHECKPOINT",
 		170: "EVENT_KIND_TASK_LATE",
+		200: "EVENT_KIND_PREEMPTED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -301,6 +304,7 @@ var (
 		"EVENT_KIND_ASSIGNED":     5,
 		"EVENT_KIND_CHECKPOINT":   6,
 		"EVENT_KIND_TASK_LATE":    170,
+		"EVENT_KIND_PREEMPTED":    200,
 	}
 )
 
@@ -605,7 +609,11 @@ type Task struct {
 	// When it was found not to answer; unset while it does. Since format 5, as the next one.
 	LateSince *timestamppb.Timestamp `protobuf:"bytes,170,opt,name=late_since,json=lateSince,proto3" json:"late_since,omitempty"`
 	// How often it has answered again. The time that it is given doubles by it.
-	Lapses        uint32 `protobuf:"varint,171,opt,name=lapses,proto3" json:"lapses,omitempty"`
+	Lapses uint32 `protobuf:"varint,171,opt,name=lapses,proto3" json:"lapses,omitempty"`
+	// It was told to end, so that other work gets its room. Since format 5, as the next one.
+	Preempted bool `protobuf:"varint,200,opt,name=preempted,proto3" json:"preempted,omitempty"`
+	// How many processes before it in this place were preempted. The others were lost.
+	Preemptions   uint32 `protobuf:"varint,201,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -801,6 +809,20 @@ func (x *Task) GetLapses() uint32 {
 	return 0
 }
 
+func (x *Task) GetPreempted() bool {
+	if x != nil {
+		return x.Preempted
+	}
+	return false
+}
+
+func (x *Task) GetPreemptions() uint32 {
+	if x != nil {
+		return x.Preemptions
+	}
+	return 0
+}
+
 // Failure points at what made a run fail.
 type Failure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -877,7 +899,9 @@ type TaskGroup struct {
 	Role  Role                   `protobuf:"varint,1,opt,name=role,proto3,enum=weir.v1.Role" json:"role,omitempty"`
 	Count uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Of each task.
-	Resources     *Resources `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
+	Resources *Resources `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
+	// Workers of a training that grows into idle room: how many it takes at most. Count is then the least number. Since format 5.
+	Most          uint32 `protobuf:"varint,200,opt,name=most,proto3" json:"most,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -931,6 +955,13 @@ func (x *TaskGroup) GetResources() *Resources {
 		return x.Resources
 	}
 	return nil
+}
+
+func (x *TaskGroup) GetMost() uint32 {
+	if x != nil {
+		return x.Most
+	}
+	return 0
 }
 
 type Step struct {
@@ -1004,7 +1035,17 @@ type Step struct {
 	// Only in answers about one run: where the time of a training went.
 	Ledger *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	// Set for a batch script or an allocation: the step has one process on each of its nodes. Since format 5.
-	Job           *JobSpec `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
+	Job *JobSpec `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
+	// How often it has given all its room back and was queued again. Since format 5, as what follows.
+	Preemptions uint32 `protobuf:"varint,200,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
+	// Whether it may be preempted. Unset means yes for Weir's own operators, and no for commands.
+	Preemptible *bool `protobuf:"varint,201,opt,name=preemptible,proto3,oneof" json:"preemptible,omitempty"`
+	// Set while a preempted training commits its last checkpoint.
+	Yield *Yield `protobuf:"bytes,202,opt,name=yield,proto3" json:"yield,omitempty"`
+	// How long this try has run before it was preempted. That counts towards its timeout.
+	WorkedMs uint64 `protobuf:"varint,203,opt,name=worked_ms,json=workedMs,proto3" json:"worked_ms,omitempty"`
+	// The training lacked processes when it was preempted. So it starts again with as few as it can, and the others follow.
+	StartsShort   bool `protobuf:"varint,204,opt,name=starts_short,json=startsShort,proto3" json:"starts_short,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1296,6 +1337,41 @@ func (x *Step) GetJob() *JobSpec {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *Step) GetPreemptions() uint32 {
+	if x != nil {
+		return x.Preemptions
+	}
+	return 0
+}
+
+func (x *Step) GetPreemptible() bool {
+	if x != nil && x.Preemptible != nil {
+		return *x.Preemptible
+	}
+	return false
+}
+
+func (x *Step) GetYield() *Yield {
+	if x != nil {
+		return x.Yield
+	}
+	return nil
+}
+
+func (x *Step) GetWorkedMs() uint64 {
+	if x != nil {
+		return x.WorkedMs
+	}
+	return 0
+}
+
+func (x *Step) GetStartsShort() bool {
+	if x != nil {
+		return x.StartsShort
+	}
+	return false
 }
 
 // Children are the runs of a step: one, or one for each value of a loop.
@@ -1625,7 +1701,9 @@ type Assignment struct {
 	// How many copies each partition has when all servers are there.
 	CopiesWanted uint32 `protobuf:"varint,161,opt,name=copies_wanted,json=copiesWanted,proto3" json:"copies_wanted,omitempty"`
 	// Since when a process is missing; unset while all places have one.
-	ShortSince    *timestamppb.Timestamp `protobuf:"bytes,162,opt,name=short_since,json=shortSince,proto3" json:"short_since,omitempty"`
+	ShortSince *timestamppb.Timestamp `protobuf:"bytes,162,opt,name=short_since,json=shortSince,proto3" json:"short_since,omitempty"`
+	// The sum of Task.preemptions of all members.
+	Preemptions   uint32 `protobuf:"varint,200,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1742,6 +1820,13 @@ func (x *Assignment) GetShortSince() *timestamppb.Timestamp {
 		return x.ShortSince
 	}
 	return nil
+}
+
+func (x *Assignment) GetPreemptions() uint32 {
+	if x != nil {
+		return x.Preemptions
+	}
+	return 0
 }
 
 // Copies are those of a partition. Each follows the first one, so that nothing is lost while one of them lives.
@@ -4702,7 +4787,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xda\x01\n" +
@@ -4724,7 +4809,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\vcpu_seconds\x18\x06 \x01(\x01R\n" +
 	"cpuSeconds\x12*\n" +
 	"\x11peak_memory_bytes\x18\a \x01(\x04R\x0fpeakMemoryBytes\x12\x1b\n" +
-	"\twith_node\x18\b \x01(\bR\bwithNode\"\xe8\x06\n" +
+	"\twith_node\x18\b \x01(\bR\bwithNode\"\xaa\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -4751,7 +4836,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04full\x18\xa2\x01 \x01(\bR\x04full\x12:\n" +
 	"\n" +
 	"late_since\x18\xaa\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tlateSince\x12\x17\n" +
-	"\x06lapses\x18\xab\x01 \x01(\rR\x06lapses\x1a:\n" +
+	"\x06lapses\x18\xab\x01 \x01(\rR\x06lapses\x12\x1d\n" +
+	"\tpreempted\x18\xc8\x01 \x01(\bR\tpreempted\x12!\n" +
+	"\vpreemptions\x18\xc9\x01 \x01(\rR\vpreemptions\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -4759,11 +4846,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12!\n" +
 	"\x04task\x18\x03 \x01(\v2\r.weir.v1.TaskR\x04task\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"v\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x8b\x01\n" +
 	"\tTaskGroup\x12!\n" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
-	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xb5\v\n" +
+	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
+	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xf9\f\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -4810,10 +4898,16 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12)\n" +
 	"\x04gang\x18\x97\x01 \x01(\v2\x14.weir.v1.CommandGangR\x04gang\x12(\n" +
 	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x12#\n" +
-	"\x03job\x18\xdc\x01 \x01(\v2\x10.weir.v1.JobSpecR\x03job\x1a:\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x10.weir.v1.JobSpecR\x03job\x12!\n" +
+	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x12&\n" +
+	"\vpreemptible\x18\xc9\x01 \x01(\bH\x00R\vpreemptible\x88\x01\x01\x12%\n" +
+	"\x05yield\x18\xca\x01 \x01(\v2\x0e.weir.v1.YieldR\x05yield\x12\x1c\n" +
+	"\tworked_ms\x18\xcb\x01 \x01(\x04R\bworkedMs\x12\"\n" +
+	"\fstarts_short\x18\xcc\x01 \x01(\bR\vstartsShort\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
+	"\f_preemptible\"\x96\x02\n" +
 	"\bChildren\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\tR\x04body\x12\x12\n" +
 	"\x04loop\x18\x02 \x01(\bR\x04loop\x12\x17\n" +
@@ -4843,7 +4937,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
 	"\aindices\x18\x03 \x03(\rR\aindices\x12 \n" +
-	"\vcertificate\x18\x04 \x01(\fR\vcertificate\"\xce\x03\n" +
+	"\vcertificate\x18\x04 \x01(\fR\vcertificate\"\xf1\x03\n" +
 	"\n" +
 	"Assignment\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12$\n" +
@@ -4860,7 +4954,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06copies\x18\x14 \x03(\v2\x0f.weir.v1.CopiesR\x06copies\x12$\n" +
 	"\rcopies_wanted\x18\xa1\x01 \x01(\rR\fcopiesWanted\x12<\n" +
 	"\vshort_since\x18\xa2\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"shortSince\"q\n" +
+	"shortSince\x12!\n" +
+	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\"q\n" +
 	"\x06Copies\x12$\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x16\n" +
 	"\x06listed\x18\x02 \x03(\rR\x06listed\x12\x1d\n" +
@@ -5229,7 +5324,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aROLE_PS\x10\x02\x12\x0e\n" +
 	"\n" +
 	"ROLE_SERVE\x10\x03\x12\x10\n" +
-	"\fROLE_COMMAND\x10\x04*\xd6\x01\n" +
+	"\fROLE_COMMAND\x10\x04*\xf1\x01\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -5238,7 +5333,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14EVENT_KIND_TASK_LOST\x10\x04\x12\x17\n" +
 	"\x13EVENT_KIND_ASSIGNED\x10\x05\x12\x19\n" +
 	"\x15EVENT_KIND_CHECKPOINT\x10\x06\x12\x19\n" +
-	"\x14EVENT_KIND_TASK_LATE\x10\xaa\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x14EVENT_KIND_TASK_LATE\x10\xaa\x01\x12\x19\n" +
+	"\x14EVENT_KIND_PREEMPTED\x10\xc8\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
@@ -5316,11 +5412,12 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*CommandGang)(nil),           // 58: weir.v1.CommandGang
 	(*Ledger)(nil),                // 59: weir.v1.Ledger
 	(*JobSpec)(nil),               // 60: weir.v1.JobSpec
-	(*Logged)(nil),                // 61: weir.v1.Logged
-	(*JobControl)(nil),            // 62: weir.v1.JobControl
-	(*Trial)(nil),                 // 63: weir.v1.Trial
-	(*ServedVersion)(nil),         // 64: weir.v1.ServedVersion
-	(*Measures)(nil),              // 65: weir.v1.Measures
+	(*Yield)(nil),                 // 61: weir.v1.Yield
+	(*Logged)(nil),                // 62: weir.v1.Logged
+	(*JobControl)(nil),            // 63: weir.v1.JobControl
+	(*Trial)(nil),                 // 64: weir.v1.Trial
+	(*ServedVersion)(nil),         // 65: weir.v1.ServedVersion
+	(*Measures)(nil),              // 66: weir.v1.Measures
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	39,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -5353,92 +5450,93 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	58,  // 27: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
 	59,  // 28: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
 	60,  // 29: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	13,  // 30: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 31: weir.v1.Child.state:type_name -> weir.v1.RunState
-	42,  // 32: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	5,   // 33: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	14,  // 34: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	14,  // 35: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	17,  // 36: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	16,  // 37: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	55,  // 38: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	5,   // 39: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	55,  // 40: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 41: weir.v1.Fault.role:type_name -> weir.v1.Role
-	55,  // 42: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,   // 43: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	7,   // 44: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	5,   // 45: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	20,  // 46: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	22,  // 47: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	43,  // 48: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	20,  // 49: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 50: weir.v1.Run.state:type_name -> weir.v1.RunState
-	11,  // 51: weir.v1.Run.steps:type_name -> weir.v1.Step
-	9,   // 52: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	19,  // 53: weir.v1.Run.events:type_name -> weir.v1.Event
-	55,  // 54: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 55: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 56: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	44,  // 57: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	45,  // 58: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	46,  // 59: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	47,  // 60: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	48,  // 61: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	25,  // 62: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	55,  // 63: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	22,  // 64: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	23,  // 65: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	61,  // 66: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	62,  // 67: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	25,  // 68: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	55,  // 69: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 70: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	49,  // 71: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	5,   // 72: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	59,  // 73: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	55,  // 74: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 75: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	8,   // 76: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	55,  // 77: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	55,  // 78: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	6,   // 79: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	33,  // 80: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	63,  // 81: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	64,  // 82: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	32,  // 83: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	31,  // 84: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	57,  // 85: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	65,  // 86: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	55,  // 87: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	64,  // 88: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	6,   // 89: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	55,  // 90: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	57,  // 91: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	6,   // 92: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	6,   // 93: weir.v1.Node.used:type_name -> weir.v1.Resources
-	55,  // 94: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	55,  // 95: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	55,  // 96: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	55,  // 97: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	50,  // 98: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	51,  // 99: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	6,   // 100: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	24,  // 101: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	17,  // 102: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	36,  // 103: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	0,   // 104: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	55,  // 105: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 106: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 107: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	52,  // 108: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	53,  // 109: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	54,  // 110: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	111, // [111:111] is the sub-list for method output_type
-	111, // [111:111] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	61,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	13,  // 31: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 32: weir.v1.Child.state:type_name -> weir.v1.RunState
+	42,  // 33: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	5,   // 34: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	14,  // 35: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	14,  // 36: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	17,  // 37: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	16,  // 38: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	55,  // 39: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	5,   // 40: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	55,  // 41: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 42: weir.v1.Fault.role:type_name -> weir.v1.Role
+	55,  // 43: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,   // 44: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	7,   // 45: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	5,   // 46: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	20,  // 47: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	22,  // 48: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	43,  // 49: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	20,  // 50: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 51: weir.v1.Run.state:type_name -> weir.v1.RunState
+	11,  // 52: weir.v1.Run.steps:type_name -> weir.v1.Step
+	9,   // 53: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	19,  // 54: weir.v1.Run.events:type_name -> weir.v1.Event
+	55,  // 55: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	55,  // 56: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	55,  // 57: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	44,  // 58: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	45,  // 59: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	46,  // 60: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	47,  // 61: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	48,  // 62: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	25,  // 63: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	55,  // 64: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	22,  // 65: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	23,  // 66: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	62,  // 67: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	63,  // 68: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	25,  // 69: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	55,  // 70: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	26,  // 71: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	49,  // 72: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	5,   // 73: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	59,  // 74: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	55,  // 75: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	26,  // 76: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	8,   // 77: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	55,  // 78: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	55,  // 79: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	6,   // 80: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	33,  // 81: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	64,  // 82: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	65,  // 83: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	32,  // 84: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	31,  // 85: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	57,  // 86: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	66,  // 87: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	55,  // 88: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	65,  // 89: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	6,   // 90: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	55,  // 91: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	57,  // 92: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	6,   // 93: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	6,   // 94: weir.v1.Node.used:type_name -> weir.v1.Resources
+	55,  // 95: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	55,  // 96: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	55,  // 97: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	55,  // 98: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	50,  // 99: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	51,  // 100: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	6,   // 101: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	24,  // 102: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	17,  // 103: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	36,  // 104: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	0,   // 105: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	55,  // 106: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	55,  // 107: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	55,  // 108: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	52,  // 109: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	53,  // 110: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	54,  // 111: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -5450,8 +5548,10 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_preempt_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
+	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

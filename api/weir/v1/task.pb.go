@@ -814,7 +814,9 @@ type TaskSpec struct {
 	// Set for commands that run as a gang.
 	Gang *GangPlace `protobuf:"bytes,150,opt,name=gang,proto3" json:"gang,omitempty"`
 	// Set for the part of a batch job, or of an allocation, on one node.
-	Job           *JobPlace `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
+	Job *JobPlace `protobuf:"bytes,220,opt,name=job,proto3" json:"job,omitempty"`
+	// See Step.
+	Preemptions   uint32 `protobuf:"varint,200,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1066,6 +1068,13 @@ func (x *TaskSpec) GetJob() *JobPlace {
 	return nil
 }
 
+func (x *TaskSpec) GetPreemptions() uint32 {
+	if x != nil {
+		return x.Preemptions
+	}
+	return 0
+}
+
 // TaskFolder is the folder of a command.
 type TaskFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1131,6 +1140,7 @@ type TaskReport struct {
 	//	*TaskReport_Obstacle
 	//	*TaskReport_Copy
 	//	*TaskReport_Pong
+	//	*TaskReport_Yielded
 	Report        isTaskReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1288,6 +1298,15 @@ func (x *TaskReport) GetPong() uint64 {
 	return 0
 }
 
+func (x *TaskReport) GetYielded() uint64 {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Yielded); ok {
+			return x.Yielded
+		}
+	}
+	return 0
+}
+
 type isTaskReport_Report interface {
 	isTaskReport_Report()
 }
@@ -1341,6 +1360,11 @@ type TaskReport_Pong struct {
 	Pong uint64 `protobuf:"varint,170,opt,name=pong,proto3,oneof"`
 }
 
+type TaskReport_Yielded struct {
+	// The answer to TaskOrder.yield: the training stands still at this version, and a committed checkpoint has it.
+	Yielded uint64 `protobuf:"varint,200,opt,name=yielded,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1364,6 +1388,8 @@ func (*TaskReport_Obstacle) isTaskReport_Report() {}
 func (*TaskReport_Copy) isTaskReport_Report() {}
 
 func (*TaskReport_Pong) isTaskReport_Report() {}
+
+func (*TaskReport_Yielded) isTaskReport_Report() {}
 
 // CopyReport tells of a copy of a partition. Its primary says so.
 type CopyReport struct {
@@ -2116,6 +2142,7 @@ type TaskOrder struct {
 	//	*TaskOrder_Held
 	//	*TaskOrder_Ping
 	//	*TaskOrder_Fault
+	//	*TaskOrder_Yield
 	Order         isTaskOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2239,6 +2266,15 @@ func (x *TaskOrder) GetFault() string {
 	return ""
 }
 
+func (x *TaskOrder) GetYield() *Yield {
+	if x != nil {
+		if x, ok := x.Order.(*TaskOrder_Yield); ok {
+			return x.Yield
+		}
+	}
+	return nil
+}
+
 type isTaskOrder_Order interface {
 	isTaskOrder_Order()
 }
@@ -2288,6 +2324,11 @@ type TaskOrder_Fault struct {
 	Fault string `protobuf:"bytes,180,opt,name=fault,proto3,oneof"`
 }
 
+type TaskOrder_Yield struct {
+	// For workers: the training is preempted. It stops at the next version that can become a checkpoint.
+	Yield *Yield `protobuf:"bytes,200,opt,name=yield,proto3,oneof"`
+}
+
 func (*TaskOrder_Spec) isTaskOrder_Order() {}
 
 func (*TaskOrder_Assignment) isTaskOrder_Order() {}
@@ -2305,6 +2346,8 @@ func (*TaskOrder_Held) isTaskOrder_Order() {}
 func (*TaskOrder_Ping) isTaskOrder_Order() {}
 
 func (*TaskOrder_Fault) isTaskOrder_Order() {}
+
+func (*TaskOrder_Yield) isTaskOrder_Order() {}
 
 type StopTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2354,7 +2397,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"\xb2\x03\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\"\xb2\x03\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2408,7 +2451,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf2\b\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x95\t\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2443,13 +2486,14 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04team\x18\x8d\x01 \x01(\tR\x04team\x12%\n" +
 	"\x05doors\x18\xaa\x01 \x01(\v2\x0e.weir.v1.DoorsR\x05doors\x12'\n" +
 	"\x04gang\x18\x96\x01 \x01(\v2\x12.weir.v1.GangPlaceR\x04gang\x12$\n" +
-	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x1a>\n" +
+	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x12!\n" +
+	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xe7\x04\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x84\x05\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -2467,7 +2511,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	" \x01(\v2\x19.weir.v1.CheckpointDamageH\x00R\x06damage\x12/\n" +
 	"\bobstacle\x18\x14 \x01(\v2\x11.weir.v1.ObstacleH\x00R\bobstacle\x12*\n" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12\x15\n" +
-	"\x04pong\x18\xaa\x01 \x01(\x04H\x00R\x04pongB\b\n" +
+	"\x04pong\x18\xaa\x01 \x01(\x04H\x00R\x04pong\x12\x1b\n" +
+	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\b\n" +
 	"\x06report\"\xc8\x01\n" +
 	"\n" +
 	"CopyReport\x12\x1a\n" +
@@ -2528,7 +2573,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12+\n" +
-	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\x84\x03\n" +
+	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\xad\x03\n" +
 	"\tTaskOrder\x12'\n" +
 	"\x04spec\x18\x01 \x01(\v2\x11.weir.v1.TaskSpecH\x00R\x04spec\x125\n" +
 	"\n" +
@@ -2544,7 +2589,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\breceived\x18\x06 \x01(\x04H\x00R\breceived\x12)\n" +
 	"\x04held\x18\x14 \x01(\v2\x13.weir.v1.HeldModelsH\x00R\x04held\x12\x15\n" +
 	"\x04ping\x18\xaa\x01 \x01(\x04H\x00R\x04ping\x12\x17\n" +
-	"\x05fault\x18\xb4\x01 \x01(\tH\x00R\x05faultB\a\n" +
+	"\x05fault\x18\xb4\x01 \x01(\tH\x00R\x05fault\x12'\n" +
+	"\x05yield\x18\xc8\x01 \x01(\v2\x0e.weir.v1.YieldH\x00R\x05yieldB\a\n" +
 	"\x05order\"\"\n" +
 	"\bStopTask\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason2E\n" +
@@ -2620,6 +2666,7 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Assignment)(nil),            // 50: weir.v1.Assignment
 	(*Deployment)(nil),            // 51: weir.v1.Deployment
 	(*HeldModels)(nil),            // 52: weir.v1.HeldModels
+	(*Yield)(nil),                 // 53: weir.v1.Yield
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -2680,15 +2727,16 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	51, // 55: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
 	23, // 56: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
 	52, // 57: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	0,  // 58: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 59: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 60: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 61: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	60, // [60:62] is the sub-list for method output_type
-	58, // [58:60] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	53, // 58: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	0,  // 59: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 60: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 61: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 62: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	61, // [61:63] is the sub-list for method output_type
+	59, // [59:61] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -2701,6 +2749,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_jobsteps_proto_init()
 	file_weir_v1_join_proto_init()
 	file_weir_v1_gangs_proto_init()
+	file_weir_v1_preempt_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
@@ -2727,6 +2776,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Obstacle)(nil),
 		(*TaskReport_Copy)(nil),
 		(*TaskReport_Pong)(nil),
+		(*TaskReport_Yielded)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[18].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[22].OneofWrappers = []any{
@@ -2739,6 +2789,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskOrder_Held)(nil),
 		(*TaskOrder_Ping)(nil),
 		(*TaskOrder_Fault)(nil),
+		(*TaskOrder_Yield)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,79 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// A training with a range of workers needs the least number. All others are spares: they use room that is idle, and give it back at once. No
+// place is special. The workers that came last are the spare ones, so places may have holes, and a spare stands in for a worker that is lost.
+
+// numPlaces returns how many places a group has, spare ones included.
+func numPlaces(group *weirv1.TaskGroup) uint32 { return max(group.Count, group.Most) }
+
+// groupOf returns the processes that a step asks for in a role; nil if none.
+func groupOf(step *weirv1.Step, role weirv1.Role) *weirv1.TaskGroup {
+	for _, group := range step.Groups {
+		if group.Role == role {
+			return group
+		}
+	}
+	return nil
+}
+
+// isElastic reports whether a step may have spare workers.
+func isElastic(step *weirv1.Step) bool {
+	workers := groupOf(step, weirv1.Role_ROLE_WORKER)
+	return workers.GetMost() > workers.GetCount()
+}
+
+// holders returns the live processes that have the places of a role.
+func holders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
+	for _, task := range step.Tasks {
+		if task.Role == role && live(task) && !isGoing(step, task) {
+			tasks = append(tasks, task)
+		}
+	}
+	return tasks
+}
+
+// spares returns the workers beyond the least number: those that came last, and before them those that do not answer.
+func spares(step *weirv1.Step) []*weirv1.Task {
+	if !isElastic(step) || !active(step) {
+		return nil
+	}
+	workers := holders(step, weirv1.Role_ROLE_WORKER)
+	lateness := func(task *weirv1.Task) int {
+		if isLate(task) {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(workers, func(a, b *weirv1.Task) int {
+		return cmp.Or(cmp.Compare(lateness(a), lateness(b)), a.PlacedAt.AsTime().Compare(b.PlacedAt.AsTime()))
+	})
+	return workers[min(len(workers), int(groupOf(step, weirv1.Role_ROLE_WORKER).Count)):]
+}
+
+// isSpare reports whether a training goes on in full order without this worker. To ask for all tasks of a step, call spares once.
+func isSpare(step *weirv1.Step, task *weirv1.Task) bool { return slices.Contains(spares(step), task) }
+
+// preemptSpare ends a spare worker. The others take its replicas by the same entry.
+func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preemption) error {
+	o, err := c.find(p.TaskId)
+	if err != nil || o.step != step || !isSpare(step, o.task) {
+		return nil
+	}
+	return c.update(run, func() error {
+		o.task.Preempted = true
+		c.tell(run, &weirv1.Event{
+			Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, TaskId: o.task.Id, Pid: o.task.Pid,
+			Message: orElse(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describePlace(o.id), o.task.Node)),
+		})
+		c.releasePlaced(step)
+		return c.assign(run, step)
+	})
+}
