@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/slurm"
 )
@@ -24,9 +25,6 @@ func slurmCommands() []slurmCommand {
 		// One to a line.
 	}
 }
-
-// slurmRelease is the one whose commands these follow.
-const slurmRelease = "22.05.8"
 
 // slurmCommand is one of Slurm's programs.
 type slurmCommand struct {
@@ -72,6 +70,11 @@ func (c *slurmCall) failf(format string, args ...any) error {
 // slurmExit ends a command that has said all with a code.
 func slurmExit(code int) error { return exitError{code, nil} }
 
+// withJobs connects one of these commands to the cluster.
+func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
+	return withCluster(ctx, f)
+}
+
 // findSlurmCommand returns the command that a program of this path stands for.
 func findSlurmCommand(path string) (slurmCommand, bool) {
 	commands := slurmCommands()
@@ -115,7 +118,7 @@ func (c slurmCommand) dispatch(ctx context.Context, call *slurmCall, words []str
 	case call.Has("help") || call.Has("usage"):
 		_, err = fmt.Fprintf(call.stdout, "Usage: %s %s\n\n%s", c.name, c.usage, c.help())
 	case call.Has("version"): // Programs read the second word to learn what they may ask for.
-		_, err = fmt.Fprintf(call.stdout, "slurm %s\n", slurmRelease)
+		_, err = fmt.Fprintf(call.stdout, "slurm %s\n", slurm.Release)
 	default:
 		call.Settings = append(options.FromEnvironment(os.LookupEnv), call.Settings...)
 		err = c.run(ctx, call)
