@@ -31,6 +31,7 @@ var specType = withFree(object(
 	startSetting, overlapSetting,
 	Setting{Name: "steps", Required: true, Type: Type{Kind: Any}, Doc: "The work, by name. A step begins when the steps that it refers to have succeeded."},
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "What others can read when this workflow is their operator, such as {model: \"${steps.train.model}\"}."},
+	Setting{Name: "priority", Type: choice(priorityNames...), Doc: "Where its steps stand in the queue; normal by default. Work of a higher priority goes first, and preempts trainings of a lower one. The runs that it starts have the same."},
 	Setting{Name: "on_failure", Type: choice("stop", "continue"), Doc: "What a failed step does to the others: stop, the default, cancels them; continue lets those go on that do not need it. The run fails in both cases."},
 ))
 
@@ -41,6 +42,8 @@ type Workflow struct {
 	// Starts are the causes for which it starts by itself, and Overlap says what happens if its last run goes on then.
 	Starts  []*weirv1.Start
 	Overlap string
+	// Priority is unspecified if the spec names none.
+	Priority weirv1.Priority
 
 	inputs  []Input
 	steps   []*weirv1.Step
@@ -88,6 +91,9 @@ func (w *Workflow) Fill(run *weirv1.Run) {
 	run.Workflow, run.Seed, run.Steps = w.Name, w.Seed, w.steps
 	run.Inputs, run.Workflows, run.Results, run.GoesOn = w.Values(), w.texts, w.results, w.goesOn
 	run.Code = w.code
+	if run.Parent == "" {
+		run.Priority = w.Priority
+	}
 }
 
 // Compile checks a spec and returns its steps. file is only for messages. The error is of type Problems and holds all that
@@ -239,6 +245,9 @@ func (c *compiler) compileWorkflow() *Workflow {
 		w.Name = settings["name"].(string)
 		w.Seed = unsigned(settings["seed"])
 		w.goesOn = settings["on_failure"] == "continue"
+		if name, given := settings["priority"].(string); given {
+			w.Priority, _ = ParsePriority(name) // the type has checked it
+		}
 		w.Starts, w.Overlap = compileStarts(settings, c.root.get("start"), c.report)
 	}
 	w.steps = c.compileSteps(c.root.get("steps"))

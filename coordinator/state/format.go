@@ -119,6 +119,9 @@ const (
 	// RulePreempt: steps give their room back and are queued again, and trainings have spare workers. The entry Preemptions, TaskDelivery.yielded,
 	// TaskGroup.most and the fields of steps and tasks about preemption came with it.
 	RulePreempt Rule = 5
+	// RuleQueue: runs have priorities, the state has the settings of the queue and what people have used, and tasks know how they came by their
+	// nodes. The entries of queue.go, Run.priority, Step.per_node and whole_nodes, and the new fields of Placement came with it.
+	RuleQueue Rule = 5
 )
 
 // Format returns the format in force: its rules, and those of all before it, hold for the next entry.

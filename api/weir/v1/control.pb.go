@@ -187,6 +187,8 @@ func (x *LeaderHint) GetAddress() string {
 
 type SubmitRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the place of the one that the spec has.
+	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
 	// Chosen by the client; a repeated request has one effect.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Name of the file the spec came from, for error messages.
@@ -251,6 +253,13 @@ func (x *SubmitRunRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SubmitRunRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRunRequest) Descriptor() ([]byte, []int) {
 	return file_weir_v1_control_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SubmitRunRequest) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_UNSPECIFIED
 }
 
 func (x *SubmitRunRequest) GetRequestId() string {
@@ -4919,11 +4928,12 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"\x96\a\n" +
-	"\x10SubmitRunRequest\x12\x1d\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xc6\a\n" +
+	"\x10SubmitRunRequest\x12.\n" +
+	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x12\n" +
@@ -5300,7 +5310,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x15SCHEDULE_ACTION_PAUSE\x10\x01\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
-	"\x16SCHEDULE_ACTION_REMOVE\x10\x042\xda0\n" +
+	"\x16SCHEDULE_ACTION_REMOVE\x10\x042\x883\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5347,6 +5357,11 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vShowRecords\x12\x1b.weir.v1.ShowRecordsRequest\x1a\x1c.weir.v1.ShowRecordsResponse\x12N\n" +
 	"\rDescribeModel\x12\x1d.weir.v1.DescribeModelRequest\x1a\x1e.weir.v1.DescribeModelResponse\x12<\n" +
 	"\aPredict\x12\x17.weir.v1.PredictRequest\x1a\x18.weir.v1.PredictResponse\x12B\n" +
+	"\tListQueue\x12\x19.weir.v1.ListQueueRequest\x1a\x1a.weir.v1.ListQueueResponse\x12E\n" +
+	"\n" +
+	"ShowShares\x12\x1a.weir.v1.ShowSharesRequest\x1a\x1b.weir.v1.ShowSharesResponse\x12W\n" +
+	"\x10SetQueueSettings\x12 .weir.v1.SetQueueSettingsRequest\x1a!.weir.v1.SetQueueSettingsResponse\x12H\n" +
+	"\vSetPriority\x12\x1b.weir.v1.SetPriorityRequest\x1a\x1c.weir.v1.SetPriorityResponse\x12B\n" +
 	"\tListNodes\x12\x19.weir.v1.ListNodesRequest\x1a\x1a.weir.v1.ListNodesResponse\x12B\n" +
 	"\tDrainNode\x12\x19.weir.v1.DrainNodeRequest\x1a\x1a.weir.v1.DrainNodeResponse\x12H\n" +
 	"\vUndrainNode\x12\x1b.weir.v1.UndrainNodeRequest\x1a\x1c.weir.v1.UndrainNodeResponse\x12E\n" +
@@ -5504,375 +5519,393 @@ var file_weir_v1_control_proto_goTypes = []any{
 	nil,                               // 82: weir.v1.RetryRunRequest.InputsEntry
 	nil,                               // 83: weir.v1.RetryRunRequest.SettingsEntry
 	nil,                               // 84: weir.v1.LabelRunRequest.TagsEntry
-	(*InputFile)(nil),                 // 85: weir.v1.InputFile
-	(*Fault)(nil),                     // 86: weir.v1.Fault
-	(*CodeFolder)(nil),                // 87: weir.v1.CodeFolder
-	(*JobTerms)(nil),                  // 88: weir.v1.JobTerms
-	(*Run)(nil),                       // 89: weir.v1.Run
-	(*Progress)(nil),                  // 90: weir.v1.Progress
-	(*LoggedFile)(nil),                // 91: weir.v1.LoggedFile
-	(*RunSummary)(nil),                // 92: weir.v1.RunSummary
-	(*timestamppb.Timestamp)(nil),     // 93: google.protobuf.Timestamp
-	(*Checkpoint)(nil),                // 94: weir.v1.Checkpoint
-	(*ModelVersion)(nil),              // 95: weir.v1.ModelVersion
-	(*Deployment)(nil),                // 96: weir.v1.Deployment
-	(*TrialStatus)(nil),               // 97: weir.v1.TrialStatus
-	(*Node)(nil),                      // 98: weir.v1.Node
-	(*Coordinator)(nil),               // 99: weir.v1.Coordinator
-	(*NamedVersion)(nil),              // 100: weir.v1.NamedVersion
-	(RunState)(0),                     // 101: weir.v1.RunState
-	(*NameUse)(nil),                   // 102: weir.v1.NameUse
-	(*Content)(nil),                   // 103: weir.v1.Content
-	(*FindNeedsRequest)(nil),          // 104: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),        // 105: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),         // 106: weir.v1.ReadFilterRequest
-	(*PlanFaultsRequest)(nil),         // 107: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),          // 108: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),          // 109: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),           // 110: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),         // 111: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),           // 112: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),         // 113: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),       // 114: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),          // 115: weir.v1.SearchLogRequest
-	(*ListPointsRequest)(nil),         // 116: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),         // 117: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),         // 118: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),        // 119: weir.v1.CompareRunsRequest
-	(*ListLoadRequest)(nil),           // 120: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),        // 121: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),      // 122: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),            // 123: weir.v1.PredictRequest
-	(*DrainNodeRequest)(nil),          // 124: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),        // 125: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),         // 126: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),    // 127: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),          // 128: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),     // 129: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),        // 130: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),         // 131: weir.v1.RequireTLSRequest
-	(*RotateSecretRequest)(nil),       // 132: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),          // 133: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),      // 134: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),        // 135: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),    // 136: weir.v1.ProposeWorkflowRequest
-	(*WatchChangesRequest)(nil),       // 137: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),        // 138: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),           // 139: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),          // 140: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),        // 141: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),         // 142: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),        // 143: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),          // 144: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),         // 145: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),       // 146: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),             // 147: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),       // 148: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),      // 149: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),       // 150: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),          // 151: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),              // 152: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),          // 153: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),        // 154: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),       // 155: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),             // 156: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),         // 157: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),       // 158: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),        // 159: weir.v1.ReadFilterResponse
-	(*PlanFaultsResponse)(nil),        // 160: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),         // 161: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),         // 162: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),          // 163: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),        // 164: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),          // 165: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),        // 166: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),      // 167: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),         // 168: weir.v1.SearchLogResponse
-	(*ListPointsResponse)(nil),        // 169: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),        // 170: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),        // 171: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),       // 172: weir.v1.CompareRunsResponse
-	(*ListLoadResponse)(nil),          // 173: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),       // 174: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),     // 175: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),           // 176: weir.v1.PredictResponse
-	(*DrainNodeResponse)(nil),         // 177: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),       // 178: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),        // 179: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),   // 180: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),         // 181: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),    // 182: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),       // 183: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),        // 184: weir.v1.RequireTLSResponse
-	(*RotateSecretResponse)(nil),      // 185: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),         // 186: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),     // 187: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),       // 188: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),   // 189: weir.v1.ProposeWorkflowResponse
-	(*WatchChangesResponse)(nil),      // 190: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),       // 191: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),          // 192: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),         // 193: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),       // 194: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),        // 195: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),       // 196: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),         // 197: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),        // 198: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),      // 199: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),            // 200: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),      // 201: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),     // 202: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),      // 203: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),         // 204: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),             // 205: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),         // 206: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),       // 207: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),      // 208: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),            // 209: weir.v1.BackUpResponse
+	(Priority)(0),                     // 85: weir.v1.Priority
+	(*InputFile)(nil),                 // 86: weir.v1.InputFile
+	(*Fault)(nil),                     // 87: weir.v1.Fault
+	(*CodeFolder)(nil),                // 88: weir.v1.CodeFolder
+	(*JobTerms)(nil),                  // 89: weir.v1.JobTerms
+	(*Run)(nil),                       // 90: weir.v1.Run
+	(*Progress)(nil),                  // 91: weir.v1.Progress
+	(*LoggedFile)(nil),                // 92: weir.v1.LoggedFile
+	(*RunSummary)(nil),                // 93: weir.v1.RunSummary
+	(*timestamppb.Timestamp)(nil),     // 94: google.protobuf.Timestamp
+	(*Checkpoint)(nil),                // 95: weir.v1.Checkpoint
+	(*ModelVersion)(nil),              // 96: weir.v1.ModelVersion
+	(*Deployment)(nil),                // 97: weir.v1.Deployment
+	(*TrialStatus)(nil),               // 98: weir.v1.TrialStatus
+	(*Node)(nil),                      // 99: weir.v1.Node
+	(*Coordinator)(nil),               // 100: weir.v1.Coordinator
+	(*NamedVersion)(nil),              // 101: weir.v1.NamedVersion
+	(RunState)(0),                     // 102: weir.v1.RunState
+	(*NameUse)(nil),                   // 103: weir.v1.NameUse
+	(*Content)(nil),                   // 104: weir.v1.Content
+	(*FindNeedsRequest)(nil),          // 105: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),        // 106: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),         // 107: weir.v1.ReadFilterRequest
+	(*PlanFaultsRequest)(nil),         // 108: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),          // 109: weir.v1.ShowTimesRequest
+	(*SubmitJobRequest)(nil),          // 110: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),           // 111: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),         // 112: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),           // 113: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),         // 114: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),       // 115: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),          // 116: weir.v1.SearchLogRequest
+	(*ListPointsRequest)(nil),         // 117: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),         // 118: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),         // 119: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),        // 120: weir.v1.CompareRunsRequest
+	(*ListLoadRequest)(nil),           // 121: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),        // 122: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),      // 123: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),            // 124: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),          // 125: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),         // 126: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),   // 127: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),        // 128: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),          // 129: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),        // 130: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),         // 131: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),    // 132: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),          // 133: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),     // 134: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),        // 135: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),         // 136: weir.v1.RequireTLSRequest
+	(*RotateSecretRequest)(nil),       // 137: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),          // 138: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),      // 139: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),        // 140: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),    // 141: weir.v1.ProposeWorkflowRequest
+	(*WatchChangesRequest)(nil),       // 142: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),        // 143: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),           // 144: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),          // 145: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),        // 146: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),         // 147: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),        // 148: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),          // 149: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),         // 150: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),       // 151: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),             // 152: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),       // 153: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),      // 154: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),       // 155: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),          // 156: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),              // 157: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),          // 158: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),        // 159: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),       // 160: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),             // 161: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),         // 162: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),       // 163: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),        // 164: weir.v1.ReadFilterResponse
+	(*PlanFaultsResponse)(nil),        // 165: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),         // 166: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),         // 167: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),          // 168: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),        // 169: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),          // 170: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),        // 171: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),      // 172: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),         // 173: weir.v1.SearchLogResponse
+	(*ListPointsResponse)(nil),        // 174: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),        // 175: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),        // 176: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),       // 177: weir.v1.CompareRunsResponse
+	(*ListLoadResponse)(nil),          // 178: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),       // 179: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),     // 180: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),           // 181: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),         // 182: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),        // 183: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),  // 184: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),       // 185: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),         // 186: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),       // 187: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),        // 188: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),   // 189: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),         // 190: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),    // 191: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),       // 192: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),        // 193: weir.v1.RequireTLSResponse
+	(*RotateSecretResponse)(nil),      // 194: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),         // 195: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),     // 196: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),       // 197: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),   // 198: weir.v1.ProposeWorkflowResponse
+	(*WatchChangesResponse)(nil),      // 199: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),       // 200: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),          // 201: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),         // 202: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),       // 203: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),        // 204: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),       // 205: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),         // 206: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),        // 207: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),      // 208: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),            // 209: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),      // 210: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),     // 211: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),      // 212: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),         // 213: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),             // 214: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),         // 215: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),       // 216: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),      // 217: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),            // 218: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
-	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
-	85,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
-	86,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
-	79,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
-	80,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
-	87,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
-	81,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
-	88,  // 7: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
-	89,  // 8: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
-	89,  // 9: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
-	90,  // 10: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
-	91,  // 11: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
-	89,  // 12: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
-	92,  // 13: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
-	89,  // 14: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
-	90,  // 15: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
-	89,  // 16: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
-	82,  // 17: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
-	85,  // 18: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
-	83,  // 19: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
-	89,  // 20: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
-	89,  // 21: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
-	84,  // 22: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
-	92,  // 23: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
-	93,  // 24: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
-	20,  // 25: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
-	93,  // 26: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
-	94,  // 27: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
-	95,  // 28: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
-	28,  // 29: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
-	95,  // 30: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
-	96,  // 31: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
-	38,  // 32: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
-	0,   // 33: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	96,  // 34: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	96,  // 35: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	39,  // 36: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	97,  // 37: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	98,  // 38: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	99,  // 39: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	99,  // 40: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	100, // 41: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	100, // 42: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	100, // 43: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 44: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	57,  // 45: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	93,  // 46: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	93,  // 47: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	58,  // 48: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	93,  // 49: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	93,  // 50: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	101, // 51: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	93,  // 52: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	102, // 53: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	3,   // 54: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 55: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 56: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 57: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 58: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 59: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	103, // 60: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 61: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 62: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	93,  // 63: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 64: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 65: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	104, // 66: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 67: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 68: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	105, // 69: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	106, // 70: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 71: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 72: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 73: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	15,  // 74: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	107, // 75: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 76: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	108, // 77: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	109, // 78: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	110, // 79: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	111, // 80: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	112, // 81: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 82: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	113, // 83: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	114, // 84: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	115, // 85: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 86: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	116, // 87: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	117, // 88: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	118, // 89: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	119, // 90: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 91: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 92: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	29,  // 93: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 94: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 95: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 96: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 97: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	120, // 98: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	121, // 99: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	122, // 100: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	123, // 101: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	40,  // 102: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	124, // 103: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	125, // 104: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	126, // 105: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	127, // 106: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	128, // 107: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	129, // 108: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 109: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	130, // 110: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 111: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 112: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	131, // 113: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	132, // 114: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 115: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 116: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 117: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 118: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	133, // 119: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 120: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 121: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 122: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	134, // 123: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	135, // 124: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	136, // 125: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 126: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 127: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 128: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 129: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 130: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	137, // 131: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	138, // 132: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	139, // 133: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	140, // 134: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	141, // 135: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	142, // 136: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	143, // 137: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	144, // 138: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	145, // 139: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	146, // 140: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	147, // 141: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	148, // 142: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	149, // 143: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	150, // 144: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	151, // 145: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	152, // 146: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	153, // 147: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	154, // 148: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	155, // 149: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	156, // 150: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 151: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	157, // 152: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 153: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 154: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	158, // 155: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	159, // 156: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 157: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 158: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 159: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 160: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	160, // 161: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 162: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	161, // 163: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	162, // 164: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	163, // 165: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	164, // 166: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	165, // 167: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 168: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	166, // 169: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	167, // 170: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	168, // 171: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 172: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	169, // 173: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	170, // 174: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	171, // 175: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	172, // 176: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 177: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 178: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	30,  // 179: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 180: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 181: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 182: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 183: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	173, // 184: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	174, // 185: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	175, // 186: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	176, // 187: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	41,  // 188: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	177, // 189: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	178, // 190: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	179, // 191: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	180, // 192: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	181, // 193: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	182, // 194: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 195: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	183, // 196: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 197: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 198: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	184, // 199: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	185, // 200: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 201: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 202: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 203: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 204: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	186, // 205: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 206: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 207: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 208: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	187, // 209: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	188, // 210: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	189, // 211: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 212: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 213: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 214: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 215: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 216: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	190, // 217: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	191, // 218: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	192, // 219: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	193, // 220: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	194, // 221: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	195, // 222: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	196, // 223: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	197, // 224: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	198, // 225: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	199, // 226: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	200, // 227: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	201, // 228: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	202, // 229: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	203, // 230: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	204, // 231: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	205, // 232: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	206, // 233: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	207, // 234: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	208, // 235: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	209, // 236: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	151, // [151:237] is the sub-list for method output_type
-	65,  // [65:151] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	85,  // 0: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
+	78,  // 1: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
+	86,  // 2: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
+	87,  // 3: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
+	79,  // 4: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
+	80,  // 5: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
+	88,  // 6: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
+	81,  // 7: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	89,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
+	90,  // 9: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
+	90,  // 10: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
+	91,  // 11: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
+	92,  // 12: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
+	90,  // 13: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
+	93,  // 14: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
+	90,  // 15: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
+	91,  // 16: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
+	90,  // 17: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
+	82,  // 18: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
+	86,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
+	83,  // 20: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
+	90,  // 21: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
+	90,  // 22: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
+	84,  // 23: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
+	93,  // 24: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
+	94,  // 25: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
+	20,  // 26: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
+	94,  // 27: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
+	95,  // 28: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
+	96,  // 29: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
+	28,  // 30: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
+	96,  // 31: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
+	97,  // 32: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
+	38,  // 33: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
+	0,   // 34: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
+	97,  // 35: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	97,  // 36: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	39,  // 37: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
+	98,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	99,  // 39: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	100, // 40: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	100, // 41: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	101, // 42: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	101, // 43: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	101, // 44: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 45: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	57,  // 46: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	94,  // 47: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	94,  // 48: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	58,  // 49: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	94,  // 50: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	94,  // 51: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	102, // 52: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	94,  // 53: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	103, // 54: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	3,   // 55: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 56: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	56,  // 57: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 58: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	86,  // 59: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	68,  // 60: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	104, // 61: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	74,  // 62: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	75,  // 63: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	94,  // 64: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	75,  // 65: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 66: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	105, // 67: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 68: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 69: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	106, // 70: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	107, // 71: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 72: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 73: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 74: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	15,  // 75: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	108, // 76: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 77: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	109, // 78: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	110, // 79: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	111, // 80: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	112, // 81: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	113, // 82: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 83: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	114, // 84: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	115, // 85: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	116, // 86: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 87: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	117, // 88: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	118, // 89: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	119, // 90: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	120, // 91: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 92: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 93: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	29,  // 94: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 95: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 96: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 97: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 98: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	121, // 99: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	122, // 100: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	123, // 101: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	124, // 102: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	125, // 103: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	126, // 104: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	127, // 105: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	128, // 106: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 107: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	129, // 108: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	130, // 109: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	131, // 110: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	132, // 111: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	133, // 112: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	134, // 113: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 114: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	135, // 115: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 116: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 117: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	136, // 118: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	137, // 119: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 120: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 121: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 122: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 123: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	138, // 124: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 125: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 126: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 127: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	139, // 128: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	140, // 129: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	141, // 130: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 131: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 132: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 133: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 134: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 135: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	142, // 136: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	143, // 137: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	144, // 138: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	145, // 139: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	146, // 140: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	147, // 141: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	148, // 142: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	149, // 143: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	150, // 144: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	151, // 145: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	152, // 146: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	153, // 147: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	154, // 148: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	155, // 149: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	156, // 150: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	157, // 151: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	158, // 152: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	159, // 153: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	160, // 154: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	161, // 155: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 156: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	162, // 157: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 158: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 159: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	163, // 160: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	164, // 161: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 162: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 163: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 164: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	16,  // 165: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	165, // 166: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 167: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	166, // 168: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	167, // 169: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	168, // 170: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	169, // 171: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	170, // 172: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 173: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	171, // 174: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	172, // 175: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	173, // 176: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 177: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	174, // 178: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	175, // 179: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	176, // 180: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	177, // 181: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 182: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 183: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	30,  // 184: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 185: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 186: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 187: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 188: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	178, // 189: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	179, // 190: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	180, // 191: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	181, // 192: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	182, // 193: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	183, // 194: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	184, // 195: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	185, // 196: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 197: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	186, // 198: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	187, // 199: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	188, // 200: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	189, // 201: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	190, // 202: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	191, // 203: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 204: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	192, // 205: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 206: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 207: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	193, // 208: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	194, // 209: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 210: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 211: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 212: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 213: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	195, // 214: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 215: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 216: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 217: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	196, // 218: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	197, // 219: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	198, // 220: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 221: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 222: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 223: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 224: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 225: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	199, // 226: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	200, // 227: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	201, // 228: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	202, // 229: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	203, // 230: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	204, // 231: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	205, // 232: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	206, // 233: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	207, // 234: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	208, // 235: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	209, // 236: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	210, // 237: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	211, // 238: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	212, // 239: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	213, // 240: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	214, // 241: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	215, // 242: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	216, // 243: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	217, // 244: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	218, // 245: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	156, // [156:246] is the sub-list for method output_type
+	66,  // [66:156] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -5899,6 +5932,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_points_proto_init()
 	file_weir_v1_profile_proto_init()
 	file_weir_v1_proposal_proto_init()
+	file_weir_v1_queue_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_teams_proto_init()

@@ -58,6 +58,10 @@ const (
 	Control_ShowRecords_FullMethodName       = "/weir.v1.Control/ShowRecords"
 	Control_DescribeModel_FullMethodName     = "/weir.v1.Control/DescribeModel"
 	Control_Predict_FullMethodName           = "/weir.v1.Control/Predict"
+	Control_ListQueue_FullMethodName         = "/weir.v1.Control/ListQueue"
+	Control_ShowShares_FullMethodName        = "/weir.v1.Control/ShowShares"
+	Control_SetQueueSettings_FullMethodName  = "/weir.v1.Control/SetQueueSettings"
+	Control_SetPriority_FullMethodName       = "/weir.v1.Control/SetPriority"
 	Control_ListNodes_FullMethodName         = "/weir.v1.Control/ListNodes"
 	Control_DrainNode_FullMethodName         = "/weir.v1.Control/DrainNode"
 	Control_UndrainNode_FullMethodName       = "/weir.v1.Control/UndrainNode"
@@ -179,6 +183,12 @@ type ControlClient interface {
 	DescribeModel(ctx context.Context, in *DescribeModelRequest, opts ...grpc.CallOption) (*DescribeModelResponse, error)
 	// Asks a model about a few records. Applications ask the gateways, which answer thousands of requests a second.
 	Predict(ctx context.Context, in *PredictRequest, opts ...grpc.CallOption) (*PredictResponse, error)
+	// What waits for nodes, in the order in which it gets them, with reasons and expected starts.
+	ListQueue(ctx context.Context, in *ListQueueRequest, opts ...grpc.CallOption) (*ListQueueResponse, error)
+	// What teams and people may have, and what they use.
+	ShowShares(ctx context.Context, in *ShowSharesRequest, opts ...grpc.CallOption) (*ShowSharesResponse, error)
+	SetQueueSettings(ctx context.Context, in *SetQueueSettingsRequest, opts ...grpc.CallOption) (*SetQueueSettingsResponse, error)
+	SetPriority(ctx context.Context, in *SetPriorityRequest, opts ...grpc.CallOption) (*SetPriorityResponse, error)
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
 	// Lets a machine go out of service: it gets nothing new. Trainings and serving processes move as soon as there is room elsewhere, commands
 	// end first.
@@ -675,6 +685,46 @@ func (c *controlClient) Predict(ctx context.Context, in *PredictRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PredictResponse)
 	err := c.cc.Invoke(ctx, Control_Predict_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListQueue(ctx context.Context, in *ListQueueRequest, opts ...grpc.CallOption) (*ListQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListQueueResponse)
+	err := c.cc.Invoke(ctx, Control_ListQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ShowShares(ctx context.Context, in *ShowSharesRequest, opts ...grpc.CallOption) (*ShowSharesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ShowSharesResponse)
+	err := c.cc.Invoke(ctx, Control_ShowShares_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) SetQueueSettings(ctx context.Context, in *SetQueueSettingsRequest, opts ...grpc.CallOption) (*SetQueueSettingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetQueueSettingsResponse)
+	err := c.cc.Invoke(ctx, Control_SetQueueSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) SetPriority(ctx context.Context, in *SetPriorityRequest, opts ...grpc.CallOption) (*SetPriorityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetPriorityResponse)
+	err := c.cc.Invoke(ctx, Control_SetPriority_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1268,6 +1318,12 @@ type ControlServer interface {
 	DescribeModel(context.Context, *DescribeModelRequest) (*DescribeModelResponse, error)
 	// Asks a model about a few records. Applications ask the gateways, which answer thousands of requests a second.
 	Predict(context.Context, *PredictRequest) (*PredictResponse, error)
+	// What waits for nodes, in the order in which it gets them, with reasons and expected starts.
+	ListQueue(context.Context, *ListQueueRequest) (*ListQueueResponse, error)
+	// What teams and people may have, and what they use.
+	ShowShares(context.Context, *ShowSharesRequest) (*ShowSharesResponse, error)
+	SetQueueSettings(context.Context, *SetQueueSettingsRequest) (*SetQueueSettingsResponse, error)
+	SetPriority(context.Context, *SetPriorityRequest) (*SetPriorityResponse, error)
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
 	// Lets a machine go out of service: it gets nothing new. Trainings and serving processes move as soon as there is room elsewhere, commands
 	// end first.
@@ -1474,6 +1530,18 @@ func (UnimplementedControlServer) DescribeModel(context.Context, *DescribeModelR
 }
 func (UnimplementedControlServer) Predict(context.Context, *PredictRequest) (*PredictResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Predict not implemented")
+}
+func (UnimplementedControlServer) ListQueue(context.Context, *ListQueueRequest) (*ListQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListQueue not implemented")
+}
+func (UnimplementedControlServer) ShowShares(context.Context, *ShowSharesRequest) (*ShowSharesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ShowShares not implemented")
+}
+func (UnimplementedControlServer) SetQueueSettings(context.Context, *SetQueueSettingsRequest) (*SetQueueSettingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetQueueSettings not implemented")
+}
+func (UnimplementedControlServer) SetPriority(context.Context, *SetPriorityRequest) (*SetPriorityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPriority not implemented")
 }
 func (UnimplementedControlServer) ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListNodes not implemented")
@@ -2277,6 +2345,78 @@ func _Control_Predict_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).Predict(ctx, req.(*PredictRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListQueue(ctx, req.(*ListQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ShowShares_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ShowSharesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ShowShares(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ShowShares_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ShowShares(ctx, req.(*ShowSharesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_SetQueueSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetQueueSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).SetQueueSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_SetQueueSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).SetQueueSettings(ctx, req.(*SetQueueSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_SetPriority_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPriorityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).SetPriority(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_SetPriority_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).SetPriority(ctx, req.(*SetPriorityRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3280,6 +3420,22 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Predict",
 			Handler:    _Control_Predict_Handler,
+		},
+		{
+			MethodName: "ListQueue",
+			Handler:    _Control_ListQueue_Handler,
+		},
+		{
+			MethodName: "ShowShares",
+			Handler:    _Control_ShowShares_Handler,
+		},
+		{
+			MethodName: "SetQueueSettings",
+			Handler:    _Control_SetQueueSettings_Handler,
+		},
+		{
+			MethodName: "SetPriority",
+			Handler:    _Control_SetPriority_Handler,
 		},
 		{
 			MethodName: "ListNodes",

@@ -85,6 +85,9 @@ type Entry struct {
 	//	*Entry_ChangeAccess
 	//	*Entry_Recovery
 	//	*Entry_ShareName
+	//	*Entry_QueueSettings
+	//	*Entry_Usage
+	//	*Entry_SetPriority
 	//	*Entry_Copy
 	//	*Entry_Late
 	//	*Entry_ChangeJobs
@@ -569,6 +572,33 @@ func (x *Entry) GetShareName() *ShareNameRequest {
 	return nil
 }
 
+func (x *Entry) GetQueueSettings() *QueueSettings {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_QueueSettings); ok {
+			return x.QueueSettings
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetUsage() *Usage {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_Usage); ok {
+			return x.Usage
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetSetPriority() *SetPriorityRequest {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_SetPriority); ok {
+			return x.SetPriority
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetCopy() *CopyReport {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_Copy); ok {
@@ -804,8 +834,20 @@ type Entry_ShareName struct {
 	ShareName *ShareNameRequest `protobuf:"bytes,131,opt,name=share_name,json=shareName,proto3,oneof"`
 }
 
-type Entry_Copy struct {
+type Entry_QueueSettings struct {
 	// Since format 5.
+	QueueSettings *QueueSettings `protobuf:"bytes,190,opt,name=queue_settings,json=queueSettings,proto3,oneof"`
+}
+
+type Entry_Usage struct {
+	Usage *Usage `protobuf:"bytes,191,opt,name=usage,proto3,oneof"`
+}
+
+type Entry_SetPriority struct {
+	SetPriority *SetPriorityRequest `protobuf:"bytes,192,opt,name=set_priority,json=setPriority,proto3,oneof"`
+}
+
+type Entry_Copy struct {
 	Copy *CopyReport `protobuf:"bytes,160,opt,name=copy,proto3,oneof"`
 }
 
@@ -908,6 +950,12 @@ func (*Entry_ChangeAccess) isEntry_Command() {}
 func (*Entry_Recovery) isEntry_Command() {}
 
 func (*Entry_ShareName) isEntry_Command() {}
+
+func (*Entry_QueueSettings) isEntry_Command() {}
+
+func (*Entry_Usage) isEntry_Command() {}
+
+func (*Entry_SetPriority) isEntry_Command() {}
 
 func (*Entry_Copy) isEntry_Command() {}
 
@@ -2301,8 +2349,14 @@ func (x *NodeLost) GetStopped() bool {
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the task that will run there; it names run, step, attempt, role, index and incarnation.
-	TaskId        string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	TaskId string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Node   string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// It starts on room that is reserved for another gang, and gives that back. Since format 5, as what follows.
+	Backfilled bool `protobuf:"varint,190,opt,name=backfilled,proto3" json:"backfilled,omitempty"`
+	// It has waited so long that no priority preempts it.
+	Overdue bool `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// What the process holds beyond what it asks for: the rest of a node that its step has for itself.
+	Rest          *Resources `protobuf:"bytes,192,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2349,6 +2403,27 @@ func (x *Placement) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *Placement) GetBackfilled() bool {
+	if x != nil {
+		return x.Backfilled
+	}
+	return false
+}
+
+func (x *Placement) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Placement) GetRest() *Resources {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
 }
 
 type Placements struct {
@@ -2556,7 +2631,10 @@ type ClusterState struct {
 	// Processes that answer for many deployments: records without a name and a model, by pool ascending. Since format 3.
 	Pools []*Deployment `protobuf:"bytes,20,rep,name=pools,proto3" json:"pools,omitempty"`
 	// Who may come in. Since format 4.
-	Access        *Access `protobuf:"bytes,120,opt,name=access,proto3" json:"access,omitempty"`
+	Access *Access `protobuf:"bytes,120,opt,name=access,proto3" json:"access,omitempty"`
+	// Since format 5.
+	QueueSettings *QueueSettings `protobuf:"bytes,190,opt,name=queue_settings,json=queueSettings,proto3" json:"queue_settings,omitempty"`
+	Usage         *Usage         `protobuf:"bytes,191,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2713,6 +2791,20 @@ func (x *ClusterState) GetPools() []*Deployment {
 func (x *ClusterState) GetAccess() *Access {
 	if x != nil {
 		return x.Access
+	}
+	return nil
+}
+
+func (x *ClusterState) GetQueueSettings() *QueueSettings {
+	if x != nil {
+		return x.QueueSettings
+	}
+	return nil
+}
+
+func (x *ClusterState) GetUsage() *Usage {
+	if x != nil {
+		return x.Usage
 	}
 	return nil
 }
@@ -3491,7 +3583,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x82\x16\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\xb0\x17\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3555,7 +3647,10 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\rchange_access\x18x \x01(\v2\x15.weir.v1.AccessChangeH\x00R\fchangeAccess\x120\n" +
 	"\brecovery\x18\x8d\x01 \x01(\v2\x11.weir.v1.RecoveryH\x00R\brecovery\x12;\n" +
 	"\n" +
-	"share_name\x18\x83\x01 \x01(\v2\x19.weir.v1.ShareNameRequestH\x00R\tshareName\x12*\n" +
+	"share_name\x18\x83\x01 \x01(\v2\x19.weir.v1.ShareNameRequestH\x00R\tshareName\x12@\n" +
+	"\x0equeue_settings\x18\xbe\x01 \x01(\v2\x16.weir.v1.QueueSettingsH\x00R\rqueueSettings\x12'\n" +
+	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageH\x00R\x05usage\x12A\n" +
+	"\fset_priority\x18\xc0\x01 \x01(\v2\x1b.weir.v1.SetPriorityRequestH\x00R\vsetPriority\x12*\n" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12(\n" +
 	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04late\x127\n" +
 	"\vchange_jobs\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobsChangeH\x00R\n" +
@@ -3664,10 +3759,15 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\bNodeLost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\astopped\x18\x03 \x01(\bR\astopped\"8\n" +
+	"\astopped\x18\x03 \x01(\bR\astopped\"\x9d\x01\n" +
 	"\tPlacement\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"@\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1f\n" +
+	"\n" +
+	"backfilled\x18\xbe\x01 \x01(\bR\n" +
+	"backfilled\x12\x19\n" +
+	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x12'\n" +
+	"\x04rest\x18\xc0\x01 \x01(\v2\x12.weir.v1.ResourcesR\x04rest\"@\n" +
 	"\n" +
 	"Placements\x122\n" +
 	"\n" +
@@ -3680,7 +3780,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aserving\x18\x04 \x01(\v2\x16.weir.v1.ServingStatusH\x00R\aserving\x12\x1b\n" +
 	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\n" +
 	"\n" +
-	"\bdelivery\"\xa6\x06\n" +
+	"\bdelivery\"\x8d\a\n" +
 	"\fClusterState\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12 \n" +
@@ -3700,7 +3800,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\bversions\x18G \x03(\v2\x15.weir.v1.NamedVersionR\bversions\x12/\n" +
 	"\tschedules\x18H \x03(\v2\x11.weir.v1.ScheduleR\tschedules\x12)\n" +
 	"\x05pools\x18\x14 \x03(\v2\x13.weir.v1.DeploymentR\x05pools\x12'\n" +
-	"\x06access\x18x \x01(\v2\x0f.weir.v1.AccessR\x06access\"\xfa\x01\n" +
+	"\x06access\x18x \x01(\v2\x0f.weir.v1.AccessR\x06access\x12>\n" +
+	"\x0equeue_settings\x18\xbe\x01 \x01(\v2\x16.weir.v1.QueueSettingsR\rqueueSettings\x12%\n" +
+	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageR\x05usage\"\xfa\x01\n" +
 	"\x04Base\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -3858,133 +3960,142 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*SecretsChange)(nil),           // 60: weir.v1.SecretsChange
 	(*AccessChange)(nil),            // 61: weir.v1.AccessChange
 	(*ShareNameRequest)(nil),        // 62: weir.v1.ShareNameRequest
-	(*CopyReport)(nil),              // 63: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 64: weir.v1.TaskLate
-	(*JobsChange)(nil),              // 65: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 66: weir.v1.Preemptions
-	(*Coordinator)(nil),             // 67: weir.v1.Coordinator
-	(*ChangeDeploymentRequest)(nil), // 68: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 69: weir.v1.Step
-	(*InputFile)(nil),               // 70: weir.v1.InputFile
-	(*Content)(nil),                 // 71: weir.v1.Content
-	(*Resources)(nil),               // 72: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 73: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 74: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 75: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 76: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 77: weir.v1.ModelVersion
-	(*Access)(nil),                  // 78: weir.v1.Access
-	(RunState)(0),                   // 79: weir.v1.RunState
-	(*LoggedData)(nil),              // 80: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 81: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 82: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 83: weir.v1.LoggedMetric
+	(*QueueSettings)(nil),           // 63: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 64: weir.v1.Usage
+	(*SetPriorityRequest)(nil),      // 65: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 66: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 67: weir.v1.TaskLate
+	(*JobsChange)(nil),              // 68: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 69: weir.v1.Preemptions
+	(*Coordinator)(nil),             // 70: weir.v1.Coordinator
+	(*ChangeDeploymentRequest)(nil), // 71: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 72: weir.v1.Step
+	(*InputFile)(nil),               // 73: weir.v1.InputFile
+	(*Content)(nil),                 // 74: weir.v1.Content
+	(*Resources)(nil),               // 75: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 76: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 77: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 78: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 79: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 80: weir.v1.ModelVersion
+	(*Access)(nil),                  // 81: weir.v1.Access
+	(RunState)(0),                   // 82: weir.v1.RunState
+	(*LoggedData)(nil),              // 83: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 84: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 85: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 86: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
-	44, // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
-	9,  // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
-	33, // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
-	45, // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
-	46, // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
-	21, // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
-	23, // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
-	47, // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
-	48, // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
-	24, // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
-	49, // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
-	13, // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
-	10, // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
-	11, // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
-	12, // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
-	50, // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
-	14, // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
-	2,  // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
-	4,  // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
-	7,  // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
-	51, // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
-	15, // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
-	18, // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
-	20, // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
-	29, // 24: weir.v1.Entry.departure:type_name -> weir.v1.Departure
-	34, // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
-	32, // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
-	31, // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
-	52, // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
-	53, // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
-	54, // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
-	55, // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
-	56, // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
-	57, // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
-	27, // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
-	28, // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
-	5,  // 36: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	58, // 37: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	59, // 38: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	60, // 39: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	61, // 40: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
-	1,  // 41: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	62, // 42: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	63, // 43: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	64, // 44: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	65, // 45: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	66, // 46: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	67, // 47: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49, // 48: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	3,  // 49: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	68, // 50: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,  // 51: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37, // 52: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,  // 53: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45, // 54: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11, // 55: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	67, // 56: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	69, // 57: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38, // 58: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	70, // 59: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	71, // 60: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	72, // 61: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16, // 62: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17, // 63: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19, // 64: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	72, // 65: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	22, // 66: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	73, // 67: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	74, // 68: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	75, // 69: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45, // 70: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	76, // 71: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	77, // 72: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49, // 73: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46, // 74: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36, // 75: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	76, // 76: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	67, // 77: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35, // 78: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26, // 79: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53, // 80: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56, // 81: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	76, // 82: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	78, // 83: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	39, // 84: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44, // 85: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30, // 86: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	79, // 87: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44, // 88: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40, // 89: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41, // 90: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42, // 91: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	80, // 92: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	81, // 93: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44, // 94: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	82, // 95: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43, // 96: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44, // 97: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	83, // 98: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	99, // [99:99] is the sub-list for method output_type
-	99, // [99:99] is the sub-list for method input_type
-	99, // [99:99] is the sub-list for extension type_name
-	99, // [99:99] is the sub-list for extension extendee
-	0,  // [0:99] is the sub-list for field type_name
+	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
+	9,   // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
+	33,  // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
+	45,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
+	46,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
+	21,  // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
+	23,  // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
+	47,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
+	48,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
+	24,  // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
+	49,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
+	13,  // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
+	10,  // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
+	11,  // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
+	12,  // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
+	50,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
+	14,  // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
+	2,   // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
+	4,   // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
+	7,   // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
+	51,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
+	15,  // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
+	18,  // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
+	20,  // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
+	29,  // 24: weir.v1.Entry.departure:type_name -> weir.v1.Departure
+	34,  // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
+	32,  // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
+	31,  // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
+	52,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
+	53,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
+	54,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
+	55,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
+	56,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
+	57,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
+	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
+	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
+	5,   // 36: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
+	58,  // 37: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	59,  // 38: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	60,  // 39: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	61,  // 40: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	1,   // 41: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
+	62,  // 42: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	63,  // 43: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	64,  // 44: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	65,  // 45: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	66,  // 46: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	67,  // 47: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	68,  // 48: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	69,  // 49: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	70,  // 50: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 51: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	3,   // 52: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	71,  // 53: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 54: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 55: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 56: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 57: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 58: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	70,  // 59: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	72,  // 60: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 61: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	73,  // 62: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	74,  // 63: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	75,  // 64: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 65: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 66: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 67: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	75,  // 68: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	75,  // 69: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 70: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	76,  // 71: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	77,  // 72: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	78,  // 73: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 74: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	79,  // 75: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	80,  // 76: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 77: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 78: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 79: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	79,  // 80: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	70,  // 81: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 82: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 83: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 84: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 85: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	79,  // 86: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	81,  // 87: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	63,  // 88: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	64,  // 89: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	39,  // 90: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 91: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 92: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	82,  // 93: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 94: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 95: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 96: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 97: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	83,  // 98: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	84,  // 99: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 100: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	85,  // 101: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 102: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 103: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	86,  // 104: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4001,6 +4112,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_nodes_proto_init()
 	file_weir_v1_preempt_proto_init()
+	file_weir_v1_queue_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_task_proto_init()
@@ -4051,6 +4163,9 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_ChangeAccess)(nil),
 		(*Entry_Recovery)(nil),
 		(*Entry_ShareName)(nil),
+		(*Entry_QueueSettings)(nil),
+		(*Entry_Usage)(nil),
+		(*Entry_SetPriority)(nil),
 		(*Entry_Copy)(nil),
 		(*Entry_Late)(nil),
 		(*Entry_ChangeJobs)(nil),

@@ -266,6 +266,60 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_run_proto_rawDescGZIP(), []int{3}
 }
 
+// Priority orders runs in the queue. Since format 5.
+type Priority int32
+
+const (
+	// Counts as normal.
+	Priority_PRIORITY_UNSPECIFIED Priority = 0
+	Priority_PRIORITY_LOW         Priority = 1
+	Priority_PRIORITY_NORMAL      Priority = 2
+	Priority_PRIORITY_HIGH        Priority = 3
+)
+
+// Enum value maps for Priority.
+var (
+	Priority_name = map[int32]string{
+		0: "PRIORITY_UNSPECIFIED",
+		1: "PRIORITY_LOW",
+		2: "PRIORITY_NORMAL",
+		3: "PRIORITY_HIGH",
+	}
+	Priority_value = map[string]int32{
+		"PRIORITY_UNSPECIFIED": 0,
+		"PRIORITY_LOW":         1,
+		"PRIORITY_NORMAL":      2,
+		"PRIORITY_HIGH":        3,
+	}
+)
+
+func (x Priority) Enum() *Priority {
+	p := new(Priority)
+	*p = x
+	return p
+}
+
+func (x Priority) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Priority) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_run_proto_enumTypes[4].Descriptor()
+}
+
+func (Priority) Type() protoreflect.EnumType {
+	return &file_weir_v1_run_proto_enumTypes[4]
+}
+
+func (x Priority) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Priority.Descriptor instead.
+func (Priority) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{4}
+}
+
 type EventKind int32
 
 const (
@@ -319,11 +373,11 @@ func (x EventKind) String() string {
 }
 
 func (EventKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_run_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_run_proto_enumTypes[5].Descriptor()
 }
 
 func (EventKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_run_proto_enumTypes[4]
+	return &file_weir_v1_run_proto_enumTypes[5]
 }
 
 func (x EventKind) Number() protoreflect.EnumNumber {
@@ -332,7 +386,7 @@ func (x EventKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EventKind.Descriptor instead.
 func (EventKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{5}
 }
 
 // Fence numbers an assignment. It grows with every membership change of a gang and is present in every frame of the
@@ -613,7 +667,10 @@ type Task struct {
 	// It was told to end, so that other work gets its room. Since format 5, as the next one.
 	Preempted bool `protobuf:"varint,200,opt,name=preempted,proto3" json:"preempted,omitempty"`
 	// How many processes before it in this place were preempted. The others were lost.
-	Preemptions   uint32 `protobuf:"varint,201,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
+	Preemptions uint32 `protobuf:"varint,201,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
+	// As its Placement said. Since format 5.
+	Backfilled    bool `protobuf:"varint,190,opt,name=backfilled,proto3" json:"backfilled,omitempty"`
+	Overdue       bool `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -821,6 +878,20 @@ func (x *Task) GetPreemptions() uint32 {
 		return x.Preemptions
 	}
 	return 0
+}
+
+func (x *Task) GetBackfilled() bool {
+	if x != nil {
+		return x.Backfilled
+	}
+	return false
+}
+
+func (x *Task) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
 }
 
 // Failure points at what made a run fail.
@@ -1032,6 +1103,10 @@ type Step struct {
 	Where []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
 	// Set while the processes of a command run as a gang.
 	Gang *CommandGang `protobuf:"bytes,151,opt,name=gang,proto3" json:"gang,omitempty"`
+	// At most so many of its processes share a node; 0 for any number. Since format 5, as the next one.
+	PerNode uint32 `protobuf:"varint,190,opt,name=per_node,json=perNode,proto3" json:"per_node,omitempty"`
+	// No other work runs on its nodes. The first of its processes on a node holds all that the others leave.
+	WholeNodes bool `protobuf:"varint,191,opt,name=whole_nodes,json=wholeNodes,proto3" json:"whole_nodes,omitempty"`
 	// Only in answers about one run: where the time of a training went.
 	Ledger *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	// Set for a batch script or an allocation: the step has one process on each of its nodes. Since format 5.
@@ -1323,6 +1398,20 @@ func (x *Step) GetGang() *CommandGang {
 		return x.Gang
 	}
 	return nil
+}
+
+func (x *Step) GetPerNode() uint32 {
+	if x != nil {
+		return x.PerNode
+	}
+	return 0
+}
+
+func (x *Step) GetWholeNodes() bool {
+	if x != nil {
+		return x.WholeNodes
+	}
+	return false
 }
 
 func (x *Step) GetLedger() *Ledger {
@@ -2565,7 +2654,8 @@ type Run struct {
 	// All steps do their work, also if another run has done the same before.
 	Fresh bool `protobuf:"varint,90,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// What programs have logged to it.
-	Logged *Logged `protobuf:"bytes,92,opt,name=logged,proto3" json:"logged,omitempty"`
+	Logged   *Logged  `protobuf:"bytes,92,opt,name=logged,proto3" json:"logged,omitempty"`
+	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
 	// Team to which it belongs; empty for "default". Since format 4.
 	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	// Set once Slurm's commands have made or changed it. Since format 5.
@@ -2910,6 +3000,13 @@ func (x *Run) GetLogged() *Logged {
 		return x.Logged
 	}
 	return nil
+}
+
+func (x *Run) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_UNSPECIFIED
 }
 
 func (x *Run) GetTeam() string {
@@ -4809,7 +4906,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\vcpu_seconds\x18\x06 \x01(\x01R\n" +
 	"cpuSeconds\x12*\n" +
 	"\x11peak_memory_bytes\x18\a \x01(\x04R\x0fpeakMemoryBytes\x12\x1b\n" +
-	"\twith_node\x18\b \x01(\bR\bwithNode\"\xaa\a\n" +
+	"\twith_node\x18\b \x01(\bR\bwithNode\"\xe6\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -4838,7 +4935,11 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"late_since\x18\xaa\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tlateSince\x12\x17\n" +
 	"\x06lapses\x18\xab\x01 \x01(\rR\x06lapses\x12\x1d\n" +
 	"\tpreempted\x18\xc8\x01 \x01(\bR\tpreempted\x12!\n" +
-	"\vpreemptions\x18\xc9\x01 \x01(\rR\vpreemptions\x1a:\n" +
+	"\vpreemptions\x18\xc9\x01 \x01(\rR\vpreemptions\x12\x1f\n" +
+	"\n" +
+	"backfilled\x18\xbe\x01 \x01(\bR\n" +
+	"backfilled\x12\x19\n" +
+	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -4851,7 +4952,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
-	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xf9\f\n" +
+	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xb7\r\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -4896,7 +4997,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\asecrets\x18\x8c\x01 \x03(\v2\x12.weir.v1.SecretUseR\asecrets\x122\n" +
 	"\x14skipped_incarnations\x18\x8d\x01 \x01(\rR\x13skippedIncarnations\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12)\n" +
-	"\x04gang\x18\x97\x01 \x01(\v2\x14.weir.v1.CommandGangR\x04gang\x12(\n" +
+	"\x04gang\x18\x97\x01 \x01(\v2\x14.weir.v1.CommandGangR\x04gang\x12\x1a\n" +
+	"\bper_node\x18\xbe\x01 \x01(\rR\aperNode\x12 \n" +
+	"\vwhole_nodes\x18\xbf\x01 \x01(\bR\n" +
+	"wholeNodes\x12(\n" +
 	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x12#\n" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x10.weir.v1.JobSpecR\x03job\x12!\n" +
 	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x12&\n" +
@@ -5014,7 +5118,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xb5\x0f\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xe5\x0f\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -5067,7 +5171,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04code\x18* \x03(\v2\x13.weir.v1.CodeFolderR\x04code\x12\x14\n" +
 	"\x05packs\x18+ \x01(\bR\x05packs\x12\x14\n" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12'\n" +
-	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12\x13\n" +
+	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12.\n" +
+	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12&\n" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobControlR\x03job\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
@@ -5324,7 +5429,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aROLE_PS\x10\x02\x12\x0e\n" +
 	"\n" +
 	"ROLE_SERVE\x10\x03\x12\x10\n" +
-	"\fROLE_COMMAND\x10\x04*\xf1\x01\n" +
+	"\fROLE_COMMAND\x10\x04*^\n" +
+	"\bPriority\x12\x18\n" +
+	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
+	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xf1\x01\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -5348,195 +5458,197 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 	return file_weir_v1_run_proto_rawDescData
 }
 
-var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
 	(TaskState)(0),                // 2: weir.v1.TaskState
 	(Role)(0),                     // 3: weir.v1.Role
-	(EventKind)(0),                // 4: weir.v1.EventKind
-	(*Fence)(nil),                 // 5: weir.v1.Fence
-	(*Resources)(nil),             // 6: weir.v1.Resources
-	(*Exit)(nil),                  // 7: weir.v1.Exit
-	(*Task)(nil),                  // 8: weir.v1.Task
-	(*Failure)(nil),               // 9: weir.v1.Failure
-	(*TaskGroup)(nil),             // 10: weir.v1.TaskGroup
-	(*Step)(nil),                  // 11: weir.v1.Step
-	(*Children)(nil),              // 12: weir.v1.Children
-	(*Child)(nil),                 // 13: weir.v1.Child
-	(*Member)(nil),                // 14: weir.v1.Member
-	(*Assignment)(nil),            // 15: weir.v1.Assignment
-	(*Copies)(nil),                // 16: weir.v1.Copies
-	(*Checkpoint)(nil),            // 17: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 18: weir.v1.Fault
-	(*Event)(nil),                 // 19: weir.v1.Event
-	(*InputFile)(nil),             // 20: weir.v1.InputFile
-	(*InputFiles)(nil),            // 21: weir.v1.InputFiles
-	(*Content)(nil),               // 22: weir.v1.Content
-	(*CodeFolder)(nil),            // 23: weir.v1.CodeFolder
-	(*Run)(nil),                   // 24: weir.v1.Run
-	(*NameUse)(nil),               // 25: weir.v1.NameUse
-	(*Lineage)(nil),               // 26: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 27: weir.v1.NamedVersion
-	(*Progress)(nil),              // 28: weir.v1.Progress
-	(*ModelVersion)(nil),          // 29: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 30: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 31: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 32: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 33: weir.v1.Exchange
-	(*Node)(nil),                  // 34: weir.v1.Node
-	(*Coordinator)(nil),           // 35: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 36: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 37: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 38: weir.v1.RunSummary
-	nil,                           // 39: weir.v1.Resources.DevicesEntry
-	nil,                           // 40: weir.v1.Task.OutputsEntry
-	nil,                           // 41: weir.v1.Step.OutputsEntry
-	nil,                           // 42: weir.v1.Child.OutputsEntry
-	nil,                           // 43: weir.v1.Run.InputsEntry
-	nil,                           // 44: weir.v1.Run.WorkflowsEntry
-	nil,                           // 45: weir.v1.Run.AroundEntry
-	nil,                           // 46: weir.v1.Run.ResultsEntry
-	nil,                           // 47: weir.v1.Run.OutputsEntry
-	nil,                           // 48: weir.v1.Run.TagsEntry
-	nil,                           // 49: weir.v1.Progress.ContributionsEntry
-	nil,                           // 50: weir.v1.Node.LabelsEntry
-	nil,                           // 51: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 52: weir.v1.RunSummary.TagsEntry
-	nil,                           // 53: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 54: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
-	(*SecretUse)(nil),             // 56: weir.v1.SecretUse
-	(*Where)(nil),                 // 57: weir.v1.Where
-	(*CommandGang)(nil),           // 58: weir.v1.CommandGang
-	(*Ledger)(nil),                // 59: weir.v1.Ledger
-	(*JobSpec)(nil),               // 60: weir.v1.JobSpec
-	(*Yield)(nil),                 // 61: weir.v1.Yield
-	(*Logged)(nil),                // 62: weir.v1.Logged
-	(*JobControl)(nil),            // 63: weir.v1.JobControl
-	(*Trial)(nil),                 // 64: weir.v1.Trial
-	(*ServedVersion)(nil),         // 65: weir.v1.ServedVersion
-	(*Measures)(nil),              // 66: weir.v1.Measures
+	(Priority)(0),                 // 4: weir.v1.Priority
+	(EventKind)(0),                // 5: weir.v1.EventKind
+	(*Fence)(nil),                 // 6: weir.v1.Fence
+	(*Resources)(nil),             // 7: weir.v1.Resources
+	(*Exit)(nil),                  // 8: weir.v1.Exit
+	(*Task)(nil),                  // 9: weir.v1.Task
+	(*Failure)(nil),               // 10: weir.v1.Failure
+	(*TaskGroup)(nil),             // 11: weir.v1.TaskGroup
+	(*Step)(nil),                  // 12: weir.v1.Step
+	(*Children)(nil),              // 13: weir.v1.Children
+	(*Child)(nil),                 // 14: weir.v1.Child
+	(*Member)(nil),                // 15: weir.v1.Member
+	(*Assignment)(nil),            // 16: weir.v1.Assignment
+	(*Copies)(nil),                // 17: weir.v1.Copies
+	(*Checkpoint)(nil),            // 18: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 19: weir.v1.Fault
+	(*Event)(nil),                 // 20: weir.v1.Event
+	(*InputFile)(nil),             // 21: weir.v1.InputFile
+	(*InputFiles)(nil),            // 22: weir.v1.InputFiles
+	(*Content)(nil),               // 23: weir.v1.Content
+	(*CodeFolder)(nil),            // 24: weir.v1.CodeFolder
+	(*Run)(nil),                   // 25: weir.v1.Run
+	(*NameUse)(nil),               // 26: weir.v1.NameUse
+	(*Lineage)(nil),               // 27: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 28: weir.v1.NamedVersion
+	(*Progress)(nil),              // 29: weir.v1.Progress
+	(*ModelVersion)(nil),          // 30: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 31: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 32: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 33: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 34: weir.v1.Exchange
+	(*Node)(nil),                  // 35: weir.v1.Node
+	(*Coordinator)(nil),           // 36: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 37: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 38: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 39: weir.v1.RunSummary
+	nil,                           // 40: weir.v1.Resources.DevicesEntry
+	nil,                           // 41: weir.v1.Task.OutputsEntry
+	nil,                           // 42: weir.v1.Step.OutputsEntry
+	nil,                           // 43: weir.v1.Child.OutputsEntry
+	nil,                           // 44: weir.v1.Run.InputsEntry
+	nil,                           // 45: weir.v1.Run.WorkflowsEntry
+	nil,                           // 46: weir.v1.Run.AroundEntry
+	nil,                           // 47: weir.v1.Run.ResultsEntry
+	nil,                           // 48: weir.v1.Run.OutputsEntry
+	nil,                           // 49: weir.v1.Run.TagsEntry
+	nil,                           // 50: weir.v1.Progress.ContributionsEntry
+	nil,                           // 51: weir.v1.Node.LabelsEntry
+	nil,                           // 52: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 53: weir.v1.RunSummary.TagsEntry
+	nil,                           // 54: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 55: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 56: google.protobuf.Timestamp
+	(*SecretUse)(nil),             // 57: weir.v1.SecretUse
+	(*Where)(nil),                 // 58: weir.v1.Where
+	(*CommandGang)(nil),           // 59: weir.v1.CommandGang
+	(*Ledger)(nil),                // 60: weir.v1.Ledger
+	(*JobSpec)(nil),               // 61: weir.v1.JobSpec
+	(*Yield)(nil),                 // 62: weir.v1.Yield
+	(*Logged)(nil),                // 63: weir.v1.Logged
+	(*JobControl)(nil),            // 64: weir.v1.JobControl
+	(*Trial)(nil),                 // 65: weir.v1.Trial
+	(*ServedVersion)(nil),         // 66: weir.v1.ServedVersion
+	(*Measures)(nil),              // 67: weir.v1.Measures
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	39,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	40,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
-	7,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	55,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	55,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
-	6,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	40,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	55,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	8,   // 10: weir.v1.Failure.task:type_name -> weir.v1.Task
+	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
+	56,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	56,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
+	41,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	56,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	9,   // 10: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 11: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	6,   // 12: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	10,  // 13: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	7,   // 12: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	11,  // 13: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 14: weir.v1.Step.state:type_name -> weir.v1.StepState
-	8,   // 15: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	41,  // 16: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	15,  // 17: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	55,  // 18: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	55,  // 19: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 20: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	18,  // 21: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	17,  // 22: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	55,  // 23: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	12,  // 24: weir.v1.Step.children:type_name -> weir.v1.Children
-	56,  // 25: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	57,  // 26: weir.v1.Step.where:type_name -> weir.v1.Where
-	58,  // 27: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	59,  // 28: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	60,  // 29: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	61,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	13,  // 31: weir.v1.Children.list:type_name -> weir.v1.Child
+	9,   // 15: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	42,  // 16: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	16,  // 17: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	56,  // 18: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	56,  // 19: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 20: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	19,  // 21: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	18,  // 22: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	56,  // 23: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	13,  // 24: weir.v1.Step.children:type_name -> weir.v1.Children
+	57,  // 25: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	58,  // 26: weir.v1.Step.where:type_name -> weir.v1.Where
+	59,  // 27: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	60,  // 28: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	61,  // 29: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	62,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	14,  // 31: weir.v1.Children.list:type_name -> weir.v1.Child
 	0,   // 32: weir.v1.Child.state:type_name -> weir.v1.RunState
-	42,  // 33: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	5,   // 34: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	14,  // 35: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	14,  // 36: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	17,  // 37: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	16,  // 38: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	55,  // 39: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	5,   // 40: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	55,  // 41: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	43,  // 33: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 34: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 35: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 36: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 37: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 38: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	56,  // 39: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 40: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	56,  // 41: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
 	3,   // 42: weir.v1.Fault.role:type_name -> weir.v1.Role
-	55,  // 43: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,   // 44: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	7,   // 45: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	5,   // 46: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	20,  // 47: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	22,  // 48: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	43,  // 49: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	20,  // 50: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	56,  // 43: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 44: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 45: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 46: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 47: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 48: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	44,  // 49: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 50: weir.v1.Run.files:type_name -> weir.v1.InputFile
 	0,   // 51: weir.v1.Run.state:type_name -> weir.v1.RunState
-	11,  // 52: weir.v1.Run.steps:type_name -> weir.v1.Step
-	9,   // 53: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	19,  // 54: weir.v1.Run.events:type_name -> weir.v1.Event
-	55,  // 55: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 56: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 57: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	44,  // 58: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	45,  // 59: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	46,  // 60: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	47,  // 61: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	48,  // 62: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	25,  // 63: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	55,  // 64: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	22,  // 65: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	23,  // 66: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	62,  // 67: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	63,  // 68: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	25,  // 69: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	55,  // 70: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 71: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	49,  // 72: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	5,   // 73: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	59,  // 74: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	55,  // 75: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	26,  // 76: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	8,   // 77: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	55,  // 78: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	55,  // 79: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	6,   // 80: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	33,  // 81: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	64,  // 82: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	65,  // 83: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	32,  // 84: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	31,  // 85: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	57,  // 86: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	66,  // 87: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	55,  // 88: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	65,  // 89: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	6,   // 90: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	55,  // 91: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	57,  // 92: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	6,   // 93: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	6,   // 94: weir.v1.Node.used:type_name -> weir.v1.Resources
-	55,  // 95: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	55,  // 96: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	55,  // 97: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	55,  // 98: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	50,  // 99: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	51,  // 100: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	6,   // 101: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	24,  // 102: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	17,  // 103: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	36,  // 104: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	0,   // 105: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	55,  // 106: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	55,  // 107: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	55,  // 108: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	52,  // 109: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	53,  // 110: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	54,  // 111: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	112, // [112:112] is the sub-list for method output_type
-	112, // [112:112] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	12,  // 52: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 53: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 54: weir.v1.Run.events:type_name -> weir.v1.Event
+	56,  // 55: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	56,  // 56: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 57: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	45,  // 58: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	46,  // 59: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	47,  // 60: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	48,  // 61: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	49,  // 62: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 63: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	56,  // 64: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 65: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 66: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	63,  // 67: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 68: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	64,  // 69: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 70: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	56,  // 71: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 72: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	50,  // 73: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 74: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	60,  // 75: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	56,  // 76: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 77: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 78: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	56,  // 79: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	56,  // 80: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 81: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 82: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	65,  // 83: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	66,  // 84: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 85: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 86: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	58,  // 87: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	67,  // 88: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	56,  // 89: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	66,  // 90: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 91: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	56,  // 92: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 93: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 94: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 95: weir.v1.Node.used:type_name -> weir.v1.Resources
+	56,  // 96: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	56,  // 97: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	56,  // 98: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	56,  // 99: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	51,  // 100: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	52,  // 101: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 102: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	25,  // 103: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 104: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	37,  // 105: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	0,   // 106: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	56,  // 107: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	56,  // 108: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 109: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	53,  // 110: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	54,  // 111: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	55,  // 112: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	113, // [113:113] is the sub-list for method output_type
+	113, // [113:113] is the sub-list for method input_type
+	113, // [113:113] is the sub-list for extension type_name
+	113, // [113:113] is the sub-list for extension extendee
+	0,   // [0:113] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -5558,7 +5670,7 @@ func file_weir_v1_run_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,

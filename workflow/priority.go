@@ -1,0 +1,28 @@
+package workflow
+
+import (
+	"fmt"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// priorityNames are in the order of the values of weirv1.Priority.
+var priorityNames = []string{"low", "normal", "high"}
+
+// ParsePriority reads low, normal or high.
+func ParsePriority(name string) (weirv1.Priority, error) {
+	i := slices.Index(priorityNames, name)
+	if i < 0 {
+		return 0, fmt.Errorf("%q is no priority: there are low, normal and high", name)
+	}
+	return weirv1.Priority_PRIORITY_LOW + weirv1.Priority(i), nil
+}
+
+// PriorityName is the reverse of ParsePriority. A priority that is unspecified or unknown is normal.
+func PriorityName(p weirv1.Priority) string {
+	if p < weirv1.Priority_PRIORITY_LOW || p > weirv1.Priority_PRIORITY_HIGH {
+		p = weirv1.Priority_PRIORITY_NORMAL
+	}
+	return priorityNames[p-weirv1.Priority_PRIORITY_LOW]
+}
