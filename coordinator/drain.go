@@ -15,9 +15,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+const maxDrainReasonBytes = 1000
+
 // DrainNode lets a machine go out of service.
 func (s *controlService) DrainNode(ctx context.Context, request *weirv1.DrainNodeRequest) (*weirv1.DrainNodeResponse, error) {
-	change := &weirv1.NodeChange{Node: request.GetNode(), Drained: true}
+	change := &weirv1.NodeChange{Node: request.GetNode(), Drained: true, Reason: request.GetReason(), User: callOf(ctx).user}
+	if len(change.Reason) > maxDrainReasonBytes {
+		return nil, status.Errorf(codes.InvalidArgument, "the reason for a drain has at most %d bytes", maxDrainReasonBytes)
+	}
 	if request.Deadline != nil {
 		if request.Deadline.AsDuration() < 0 {
 			return nil, status.Error(codes.InvalidArgument, "the deadline of a drain cannot lie in the past")

@@ -101,6 +101,7 @@ are given here outlast the agent.`,
 func newDrainCommand() *cobra.Command {
 	var deadline time.Duration
 	var atOnce bool
+	var reason string
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Let a machine go out of service without losing anything",
@@ -115,7 +116,7 @@ The command waits until the machine has nothing left. Then its agent can be stop
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				request := &weirv1.DrainNodeRequest{Node: args[0]}
+				request := &weirv1.DrainNodeRequest{Node: args[0], Reason: reason}
 				if cmd.Flags().Changed("deadline") {
 					request.Deadline = durationpb.New(deadline)
 				}
@@ -133,6 +134,7 @@ The command waits until the machine has nothing left. Then its agent can be stop
 		},
 	}
 	cmd.Flags().DurationVar(&deadline, "deadline", 0, "how long commands may go on there, such as 30m; by default until they end")
+	cmd.Flags().StringVar(&reason, "reason", "", "why, for others: 'weir sinfo -R' shows it")
 	cmd.Flags().BoolVar(&atOnce, "no-wait", false, "return at once")
 	return cmd
 }

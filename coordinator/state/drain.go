@@ -32,12 +32,15 @@ func (c change) changeNode(wanted *weirv1.NodeChange) error {
 		c.removeMember(RoleNode, node.Name)
 		c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(other *weirv1.Node) bool { return other == node })
 	case !wanted.Drained:
-		node.DrainedAt, node.DrainedUntil = nil, nil
+		node.DrainedAt, node.DrainedUntil, node.DrainReason, node.DrainedBy = nil, nil, "", ""
 	default:
 		if node.DrainedAt == nil {
 			node.DrainedAt = c.timestamp()
 		}
 		node.DrainedUntil = wanted.Until
+		if c.Has(RuleDrainReasons) && (wanted.Reason != "" || node.DrainReason == "") {
+			node.DrainReason, node.DrainedBy = wanted.Reason, wanted.User
+		}
 	}
 	return nil
 }

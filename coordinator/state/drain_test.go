@@ -92,3 +92,18 @@ func TestOnlyNodesThatAreGoneAreForgotten(t *testing.T) {
 		t.Errorf("a node that is forgotten: %v, %d nodes", err, len(l.Nodes()))
 	}
 }
+
+func TestTheReasonForADrainLastsAsLongAsTheDrain(t *testing.T) {
+	l := newLog()
+	l.must(t, nodeJoined("n1"))
+	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Drained: true, Reason: "bad disk", User: "ann"}))
+	l.must(t, drained("n1", l.now)) // hurried, without a new reason
+	l.must(t, nodeJoined("n1"))
+	if node := l.Nodes()[0]; node.GetDrainReason() != "bad disk" || node.GetDrainedBy() != "ann" {
+		t.Errorf("the drained node is %v", node)
+	}
+	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
+	if node := l.Nodes()[0]; node.GetDrainReason()+node.GetDrainedBy() != "" {
+		t.Errorf("the node in service is %v", node)
+	}
+}

@@ -113,6 +113,8 @@ const (
 	// RuleLate: a process of a training that does not answer carries nothing until it does again. The entry TaskLate, Task.late_since and
 	// Task.lapses came with it.
 	RuleLate Rule = 5
+	// RuleDrainReasons: a node that is drained says why, and by whom. Node.drain_reason and drained_by came with it.
+	RuleDrainReasons Rule = 5
 	// RuleJobs: runs can be batch jobs and arrays of them, be held, and depend on others. Run.job, Step.job, TaskStatus.job and the entry
 	// JobsChange came with it.
 	RuleJobs Rule = 5

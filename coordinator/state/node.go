@@ -32,8 +32,10 @@ func (c change) joinNode(node *weirv1.Node) error {
 	}
 	node.Used, node.Tasks = nil, 0 // Nodes computes them
 	node.DrainedAt, node.DrainedUntil, node.GivenLabels = nil, nil, nil
+	node.DrainReason, node.DrainedBy = "", ""
 	if before := c.node(node.Name); before != nil {
 		node.DrainedAt, node.DrainedUntil, node.GivenLabels = before.DrainedAt, before.DrainedUntil, before.GivenLabels
+		node.DrainReason, node.DrainedBy = before.DrainReason, before.DrainedBy
 	}
 	i, found := slices.BinarySearchFunc(c.state.Nodes, node, func(a, b *weirv1.Node) int { return cmp.Compare(a.Name, b.Name) })
 	if found {

@@ -30,7 +30,9 @@ type DrainNodeRequest struct {
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// How long commands may go on there. After that they are ended, and begin again elsewhere if their steps allow restarts. By default they
 	// have all the time that they need.
-	Deadline      *durationpb.Duration `protobuf:"bytes,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Deadline *durationpb.Duration `protobuf:"bytes,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Why, for others who look at the node.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +79,13 @@ func (x *DrainNodeRequest) GetDeadline() *durationpb.Duration {
 		return x.Deadline
 	}
 	return nil
+}
+
+func (x *DrainNodeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 type DrainNodeResponse struct {
@@ -419,7 +428,10 @@ type NodeChange struct {
 	// It gets these labels, and nothing else changes. An empty value takes one away.
 	Labels map[string]string `protobuf:"bytes,150,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Its certificate is worth nothing any more, whatever it still has. Since format 4.
-	Expelled      bool `protobuf:"varint,110,opt,name=expelled,proto3" json:"expelled,omitempty"`
+	Expelled bool `protobuf:"varint,110,opt,name=expelled,proto3" json:"expelled,omitempty"`
+	// Why it is drained, and who says so. Since format 5.
+	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	User          string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,14 +508,29 @@ func (x *NodeChange) GetExpelled() bool {
 	return false
 }
 
+func (x *NodeChange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *NodeChange) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 var File_weir_v1_nodes_proto protoreflect.FileDescriptor
 
 const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/nodes.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/run.proto\"]\n" +
+	"\x13weir/v1/nodes.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/run.proto\"u\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x125\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\"6\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"6\n" +
 	"\x11DrainNodeResponse\x12!\n" +
 	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"(\n" +
 	"\x12UndrainNodeRequest\x12\x12\n" +
@@ -523,7 +550,7 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
 	"\x11LabelNodeResponse\x12!\n" +
-	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\x97\x02\n" +
+	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\xc3\x02\n" +
 	"\n" +
 	"NodeChange\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
@@ -531,7 +558,9 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
 	"\aremoved\x18\x04 \x01(\bR\aremoved\x128\n" +
 	"\x06labels\x18\x96\x01 \x03(\v2\x1f.weir.v1.NodeChange.LabelsEntryR\x06labels\x12\x1a\n" +
-	"\bexpelled\x18n \x01(\bR\bexpelled\x1a9\n" +
+	"\bexpelled\x18n \x01(\bR\bexpelled\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04user\x18\x06 \x01(\tR\x04user\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"

@@ -4263,6 +4263,9 @@ type Node struct {
 	DrainedAt *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=drained_at,json=drainedAt,proto3" json:"drained_at,omitempty"`
 	// Until when commands may go on there; unset if they have all the time that they need.
 	DrainedUntil *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=drained_until,json=drainedUntil,proto3" json:"drained_until,omitempty"`
+	// Why it is drained, and who has said so. Since format 5.
+	DrainReason string `protobuf:"bytes,23,opt,name=drain_reason,json=drainReason,proto3" json:"drain_reason,omitempty"`
+	DrainedBy   string `protobuf:"bytes,24,opt,name=drained_by,json=drainedBy,proto3" json:"drained_by,omitempty"`
 	// What steps ask for by "where": stated when the agent was started, found by it, or given by people. Since format 4, as the next one.
 	Labels map[string]string `protobuf:"bytes,150,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Those among them that people have given, which outlast the agent. An empty value takes one away that the agent has stated.
@@ -4415,6 +4418,20 @@ func (x *Node) GetDrainedUntil() *timestamppb.Timestamp {
 		return x.DrainedUntil
 	}
 	return nil
+}
+
+func (x *Node) GetDrainReason() string {
+	if x != nil {
+		return x.DrainReason
+	}
+	return ""
+}
+
+func (x *Node) GetDrainedBy() string {
+	if x != nil {
+		return x.DrainedBy
+	}
+	return ""
 }
 
 func (x *Node) GetLabels() map[string]string {
@@ -5317,7 +5334,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06losses\x18\n" +
 	" \x01(\rR\x06losses\x12\x12\n" +
 	"\x04back\x18\x19 \x01(\bR\x04back\x12%\n" +
-	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\x8c\a\n" +
+	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\xce\a\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +
@@ -5337,7 +5354,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\agateway\x18\x14 \x01(\tR\agateway\x129\n" +
 	"\n" +
 	"drained_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\tdrainedAt\x12?\n" +
-	"\rdrained_until\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\fdrainedUntil\x122\n" +
+	"\rdrained_until\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\fdrainedUntil\x12!\n" +
+	"\fdrain_reason\x18\x17 \x01(\tR\vdrainReason\x12\x1d\n" +
+	"\n" +
+	"drained_by\x18\x18 \x01(\tR\tdrainedBy\x122\n" +
 	"\x06labels\x18\x96\x01 \x03(\v2\x19.weir.v1.Node.LabelsEntryR\x06labels\x12B\n" +
 	"\fgiven_labels\x18\x97\x01 \x03(\v2\x1e.weir.v1.Node.GivenLabelsEntryR\vgivenLabels\x12\x17\n" +
 	"\x06engine\x18\xa0\x01 \x01(\tR\x06engine\x12-\n" +
