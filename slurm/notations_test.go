@@ -2,10 +2,13 @@ package slurm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/plain"
 )
 
 // check compares what a reader makes of each text, as it is printed. "!" stands for a refusal.
@@ -150,6 +153,35 @@ func TestSignals(t *testing.T) {
 		func(text string) (any, error) { return ParseSignal(text) })
 }
 
+func TestUpdates(t *testing.T) {
+	check(t, map[string]string{
+		"JobId=17 TimeLimit=1:00:00 name=new": `17 map[name:new time_limit_ms:3600000 verb:update]`,
+		"job 17,18 time+=30":                  `17,18 map[more_time_ms:1800000 verb:update]`,
+		"timelimit=-5 jobid=17 dep= qos=High": `17 map[dependency: more_time_ms:-300000 priority:high verb:update]`,
+		"name=a arraytaskthrottle=2":          `Name=a map[array_throttle:2 verb:update]`,
+		"node=m[1-2] state=down reason=fan":   `[m1 m2] true fan`,
+		"nodename=m1 state=drain reason=fan":  `[m1] false fan`,
+		"nodename=m1 state=resume":            `[m1] false `,
+		"nodename=m1 state=drain":             "!",
+		"nodename=m1 weight=3":                "!",
+		"jobid=17":                            "!",
+		"jobid=17 priority=100":               "!",
+		"jobid=17 timelimit=soon":             "!",
+		"jobid=17 numnodes=2":                 "!",
+		"partitionname=a state=down":          "!",
+	}, func(text string) (any, error) {
+		update, err := ParseUpdate(strings.Fields(text), time.Unix(0, 0))
+		if update.Job == nil {
+			return fmt.Sprint(update.Nodes, " ", update.Drain.GetDeadline() != nil, " ", update.Drain.GetReason()), err
+		}
+		said := plain.Value(update.Job).(map[string]any)
+		maps.DeleteFunc(said, func(key string, value any) bool {
+			return key == "more_time_ms" && update.Job.GetMoreTimeMs() == 0 || value == nil
+		})
+		return fmt.Sprint(update.Jobs, " ", said), err
+	})
+}
+
 // FuzzNotations wants no panic, and that what was read is written so that it reads the same.
 func FuzzNotations(f *testing.F) {
 	for _, seed := range []string{"1-2:3", "m[01-3],n", "0-20:2%4", "17_[1-4].0", "1.5G", "now+1hour", "-hN2 --us=a"} {
@@ -161,6 +193,7 @@ func FuzzNotations(f *testing.F) {
 		_, _ = ParseSize(text)
 		_, _ = ParseJobIDs(text)
 		_, _ = ParseSignal(text)
+		_, _ = ParseUpdate(strings.Fields(text), time.Unix(1e9, 0))
 		if d, err := ParseDuration(text); err == nil {
 			if again, _ := ParseDuration(FormatDuration(d)); again != d {
 				t.Errorf("%v comes back as %v", d, again)

@@ -22,7 +22,11 @@ import (
 // cobra's flags nor Weir's exit codes apply to them.
 func slurmCommands() []slurmCommand {
 	return []slurmCommand{
-		// One to a line.
+		squeueCommand(),
+		sinfoCommand(),
+		sacctCommand(),
+		scancelCommand(),
+		scontrolCommand(),
 	}
 }
 

@@ -53,7 +53,7 @@ var pure = []string{
 	"serve/queue",
 	"serve/route",
 	"serve/traffic",
-	"slurm",
+	"slurm", "slurm/format",
 	"internal/fault", "internal/kernel", "internal/random", "internal/plain", "internal/moment", "internal/formula", "internal/cron",
 }
 

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"strconv"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/format"
+)
+
+func squeueCommand() slurmCommand {
+	return slurmCommand{
+		name: "squeue", usage: "[OPTIONS]", short: "List the jobs that wait or run", options: format.QueueOptions,
+		about: "Runs of workflows are jobs too: the id of a job is the number of its run.\n'weir queue why ID' says in full why one waits.",
+		run: func(ctx context.Context, call *slurmCall) error {
+			queue, err := format.NewQueue(call.Line)
+			if err != nil {
+				return err
+			}
+			err = call.print(ctx, queue.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				jobs, err := listJobs(ctx, client, queue.Request(view))
+				if err != nil {
+					return "", err
+				}
+				return queue.Print(jobs, view)
+			})
+			if errors.Is(err, format.ErrUnknownJob) {
+				return call.failf("%v", err)
+			}
+			return err
+		},
+	}
+}
+
+func sinfoCommand() slurmCommand {
+	return slurmCommand{
+		name: "sinfo", usage: "[OPTIONS]", short: "List partitions and nodes", options: format.InfoOptions,
+		about: "The partition \"all\" has every node. 'weir node label NODE partition=NAME' puts one into another.",
+		run: func(ctx context.Context, call *slurmCall) error {
+			info, err := format.NewInfo(call.Line)
+			if err != nil {
+				return err
+			}
+			return call.print(ctx, info.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
+				if err != nil {
+					return "", err
+				}
+				return info.Print(response.GetNodes(), view)
+			})
+		},
+	}
+}
+
+func sacctCommand() slurmCommand {
+	return slurmCommand{
+		name: "sacct", usage: "[OPTIONS]", short: "List jobs and their steps, also those that have ended", options: format.AccountingOptions,
+		about: "A TIME is 2026-01-31, 2026-01-31T14:30, 14:30, today or now-2days.",
+		run: func(ctx context.Context, call *slurmCall) error {
+			if call.Has("helpformat") {
+				_, err := io.WriteString(call.stdout, format.AccountingFields())
+				return err
+			}
+			accounting, err := format.NewAccounting(call.Line, os.Getenv("SACCT_FORMAT"), time.Now())
+			if err != nil {
+				return err
+			}
+			return call.print(ctx, accounting.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				jobs, err := listJobs(ctx, client, accounting.Request(view))
+				if err != nil {
+					return "", err
+				}
+				return accounting.Print(jobs, view)
+			})
+		},
+	}
+}
+
+// print connects and prints what a command makes of the cluster: once, or again and again with --iterate.
+func (c *slurmCall) print(ctx context.Context, warnings []string, render func(context.Context, weirv1.ControlClient, format.View) (string, error)) error {
+	seconds, err := strconv.ParseUint(c.Value("iterate"), 10, 31)
+	if c.Has("iterate") && (err != nil || seconds == 0) {
+		return fmt.Errorf("--iterate=%s: write a number of seconds", c.Value("iterate"))
+	}
+	for _, warning := range warnings {
+		c.errorf("%s", warning)
+	}
+	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+		view, err := newView(ctx, client)
+		for err == nil {
+			var printed string
+			if printed, err = render(ctx, client, view); err != nil {
+				break
+			}
+			if _, err = io.WriteString(c.stdout, printed); err != nil || seconds == 0 {
+				break
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case view.Now = <-time.After(time.Duration(seconds) * time.Second):
+				_, err = fmt.Fprintln(c.stdout)
+			}
+		}
+		return err
+	})
+}
+
+// newView asks the cluster who is calling.
+func newView(ctx context.Context, client weirv1.ControlClient) (format.View, error) {
+	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+	view := format.View{
+		Now: time.Now(), Me: caller.GetUser(), Login: os.Getenv("USER"), Admin: caller.GetEverywhere() == weirv1.Right_RIGHT_ADMIN,
+		TimeFormat: os.Getenv("SLURM_TIME_FORMAT"),
+	}
+	if person, err := user.Current(); err == nil {
+		view.Login = person.Username
+	}
+	numbers := map[string]string{}
+	view.UID = func(name string) string {
+		if _, known := numbers[name]; !known {
+			numbers[name] = ""
+			if person, err := user.Lookup(name); err == nil {
+				numbers[name] = person.Uid
+			}
+		}
+		return numbers[name]
+	}
+	return view, err
+}
+
+// listJobs reads all pages.
+func listJobs(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListJobsRequest) (jobs []*weirv1.Job, err error) {
+	for {
+		response, err := client.ListJobs(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, response.GetJobs()...)
+		if request.After = response.GetNext(); request.After == 0 {
+			return jobs, nil
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package slurm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Keyword returns the keyword that a word of scontrol stands for, or "". Case does not count, and a word may be cut short: then the
+// first keyword that begins so is meant.
+func Keyword(word string, keywords ...string) string {
+	word = strings.ToLower(word)
+	at := slices.Index(keywords, word)
+	if at < 0 {
+		at = slices.IndexFunc(keywords, func(keyword string) bool { return strings.HasPrefix(keyword, word) })
+	}
+	if at < 0 || word == "" {
+		return ""
+	}
+	return keywords[at]
+}
+
+// Update is what 'scontrol update' asks for: a change of jobs, or one of nodes.
+type Update struct {
+	// Jobs is a list of ids, or "Name=" and a name.
+	Jobs string
+	// Job is nil for nodes.
+	Job   *weirv1.JobChange
+	Nodes []string
+	// Drain lacks its node. It is nil for nodes that return to service.
+	Drain *weirv1.DrainNodeRequest
+}
+
+// ParseUpdate reads words of the form Key=Value. The first one may be two words, as in "job 17".
+func ParseUpdate(words []string, now time.Time) (Update, error) {
+	if len(words) > 1 && !strings.Contains(words[0]+words[1], "=") {
+		words = slices.Concat([]string{words[0] + "=" + words[1]}, words[2:])
+	}
+	for _, entities := range [][]string{{"jobid", "nodename"}, {"name", "jobname"}} {
+		for i, word := range words {
+			key, value, _ := strings.Cut(word, "=")
+			rest := slices.Delete(slices.Clone(words), i, i+1)
+			switch Keyword(key, entities...) {
+			case "jobid":
+				return parseJobUpdate(value, rest, now)
+			case "name", "jobname":
+				return parseJobUpdate("Name="+value, rest, now)
+			case "nodename":
+				return parseNodeUpdate(value, rest)
+			}
+		}
+	}
+	return Update{}, errors.New("No valid entity in update command\nInput line must include \"NodeName\" or \"JobId\"") //lint:ignore ST1005 Slurm's words
+}
+
+func unsupported(word, supported string) error {
+	return fmt.Errorf("Update of this parameter is not supported: %s\nRequest aborted: Weir can update %s", word, supported) //lint:ignore ST1005 Slurm's words
+}
+
+func parseJobUpdate(jobs string, words []string, now time.Time) (Update, error) {
+	if len(words) == 0 {
+		return Update{}, errors.New("No changes specified") //lint:ignore ST1005 Slurm's words
+	}
+	change := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE}
+	for _, word := range words {
+		if err := setJobKey(change, word, now); err != nil {
+			return Update{}, err
+		}
+	}
+	return Update{Jobs: jobs, Job: change}, nil
+}
+
+func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error) {
+	key, value, valued := strings.Cut(word, "=")
+	if sign := key[len(strings.TrimRight(key, "+-")):]; sign != "" { // as in TimeLimit+=30
+		key, value = strings.TrimSuffix(key, sign), sign+value
+	}
+	if !valued {
+		key = ""
+	}
+	switch Keyword(key, "timelimit", "qos", "priority", "jobname", "name", "comment", "dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue") {
+	case "timelimit":
+		err = setTimeLimit(change, value)
+	case "qos", "priority":
+		if value = strings.ToLower(value); !slices.Contains([]string{"low", "normal", "high"}, value) {
+			err = errors.New("write low, normal or high; the order within these follows from fair share and age")
+		}
+		change.Priority = &value
+	case "jobname", "name":
+		change.Name = &value
+	case "comment":
+		change.Comment = &value
+	case "dependency":
+		if value == "0" {
+			value = ""
+		}
+		change.Dependency = &value
+	case "starttime", "eligibletime":
+		var begin time.Time
+		begin, err = ParseMoment(value, now, Future)
+		change.Begin = timestamppb.New(begin)
+	case "arraytaskthrottle":
+		count, parseErr := strconv.ParseUint(value, 10, 31)
+		if change.ArrayThrottle = proto.Uint32(uint32(count)); parseErr != nil {
+			err = errors.New("write a number of tasks, or 0 for all")
+		}
+	case "requeue":
+		if change.Requeue = proto.Bool(value == "1"); value != "0" && value != "1" {
+			err = errors.New("write 0 or 1")
+		}
+	default:
+		return unsupported(word, "TimeLimit, QOS, JobName, Comment, Dependency, StartTime, ArrayTaskThrottle and Requeue")
+	}
+	if err != nil {
+		return fmt.Errorf("scontrol: error: Invalid %s value: %w", key, err)
+	}
+	return nil
+}
+
+// setTimeLimit reads a limit or, after a sign, what is added to it.
+func setTimeLimit(change *weirv1.JobChange, value string) error {
+	limit, err := ParseDuration(strings.TrimPrefix(strings.TrimPrefix(value, "+"), "-"))
+	switch {
+	case strings.HasPrefix(value, "+"):
+		change.MoreTimeMs = limit.Milliseconds()
+	case strings.HasPrefix(value, "-"):
+		change.MoreTimeMs = -limit.Milliseconds()
+	default:
+		change.TimeLimitMs = proto.Uint64(uint64(limit.Milliseconds()))
+	}
+	return err
+}
+
+func parseNodeUpdate(list string, words []string) (Update, error) {
+	var state, reason string
+	for _, word := range words {
+		switch key, value, _ := strings.Cut(word, "="); Keyword(key, "state", "reason") {
+		case "state":
+			state = value
+		case "reason":
+			reason = strings.Trim(value, `"`)
+		default:
+			return Update{}, unsupported(word, "State and Reason; 'weir node label' sets partition and features")
+		}
+	}
+	nodes, err := ExpandHosts(list)
+	if err != nil || len(nodes) == 0 {
+		return Update{}, errors.Join(errors.New("slurm_update error: Invalid node name specified"), err)
+	}
+	update := Update{Nodes: nodes, Drain: &weirv1.DrainNodeRequest{Reason: reason}}
+	switch Keyword(state, "drain", "down", "resume", "undrain", "idle") {
+	case "":
+		return Update{}, fmt.Errorf("Invalid input: State=%s\nRequest aborted\nValid states are: DRAIN DOWN RESUME UNDRAIN IDLE", state) //lint:ignore ST1005 Slurm's words
+	case "down": // Its jobs end now.
+		update.Drain.Deadline = durationpb.New(0)
+	case "resume", "undrain", "idle":
+		return Update{Nodes: nodes}, nil
+	}
+	if reason == "" {
+		return Update{}, errors.New("You must specify a reason when DOWNING or DRAINING a node. Request denied") //lint:ignore ST1005 Slurm's words
+	}
+	return update, nil
+}
