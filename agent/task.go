@@ -7,17 +7,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
-// defaultGrace is how long a process may take to end after SIGTERM, before SIGKILL.
-const defaultGrace = 5 * time.Second
-
-func graceOf(spec *weirv1.TaskSpec) time.Duration {
-	if grace := spec.GetGraceMs(); grace > 0 {
-		return time.Duration(grace) * time.Millisecond
-	}
-	return defaultGrace
-}
+func graceOf(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
 
 // Why the agent ends a task.
 var (

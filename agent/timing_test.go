@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // stubborn launches processes that end only by SIGKILL, and notes what they are sent.
@@ -80,8 +81,8 @@ func TestTaskHasFiveSecondsToEnd(t *testing.T) {
 		asked := time.Now()
 		s.order(t, nil)
 		s.exit(t, "r/train/1/ps/0/1")
-		if took := time.Since(asked); took != defaultGrace {
-			t.Errorf("the task was killed after %v, want %v", took, defaultGrace)
+		if took := time.Since(asked); took != workflow.DefaultGrace {
+			t.Errorf("the task was killed after %v, want %v", took, workflow.DefaultGrace)
 		}
 		if want := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}; !slices.Equal(launcher.signals, want) {
 			t.Errorf("signals = %v, want %v", launcher.signals, want)

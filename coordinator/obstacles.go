@@ -11,32 +11,20 @@ import (
 // obstacles keeps why work does not get on, in memory only: gangs without room, as the scheduler found last, and tasks that say
 // what they wait for. state.Machine.Explain makes reasons of it.
 type obstacles struct {
-	mu    sync.Mutex        // guards the fields below
-	room  map[string]string // by gang; replaced and never changed
+	queue *queueBoard
+
+	mu    sync.Mutex        // guards tasks
 	tasks map[string]string // by task id
 }
 
-func newObstacles() *obstacles { return &obstacles{tasks: make(map[string]string)} }
+func newObstacles() *obstacles {
+	return &obstacles{queue: newQueueBoard(), tasks: make(map[string]string)}
+}
 
 func (o *obstacles) now() state.Obstacles {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return state.Obstacles{Room: o.room, Tasks: maps.Clone(o.tasks)}
-}
-
-// noteRoom takes the scheduler's reasons, and wakes those who show a run for which there is a new one.
-func (t *term) noteRoom(reasons map[string]string) {
-	t.obstacles.mu.Lock()
-	before := t.obstacles.room
-	t.obstacles.room = reasons
-	t.obstacles.mu.Unlock()
-	for _, gangs := range []map[string]string{before, reasons} {
-		for gang := range gangs {
-			if before[gang] != reasons[gang] {
-				t.wakeWatchers(gang)
-			}
-		}
-	}
+	return state.Obstacles{Room: o.queue.now().reason, Tasks: maps.Clone(o.tasks)}
 }
 
 // noteTask takes what a task says of its obstacle; empty means that there is none any more.

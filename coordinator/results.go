@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/object"
@@ -41,19 +40,28 @@ type resultNote struct {
 
 // results knows which steps have looked for their outputs. Only the loop that gives processes to steps uses it.
 type results struct {
-	looked map[string]bool // "<run>/<step>/<attempt>" of steps that still wait
-	rest   time.Time       // until then the store is not asked
+	looked map[string]map[string]bool // by run: "<run>/<step>/<attempt>" of its steps that still wait
+	rest   time.Time                  // until then the store is not asked
+}
+
+// unbegun returns the steps of these runs that have not looked for their outputs yet.
+func (r *results) unbegun(m *state.Machine, runs []state.Source) (fresh []state.StepResult) {
+	if r.looked == nil {
+		r.looked = make(map[string]map[string]bool)
+	}
+	for _, run := range runs {
+		waiting, steps := m.Unbegun(run.Gangs, r.looked[run.Name])
+		if r.looked[run.Name] = waiting; len(waiting) == 0 {
+			delete(r.looked, run.Name)
+		}
+		fresh = append(fresh, steps...)
+	}
+	return fresh
 }
 
 // reuse gives waiting steps the outputs of equal ones. It reports whether there was any: then the plan of the gangs is out of date.
-func (t *term) reuse(ctx context.Context, known *results, gangs []schedule.Gang) (any bool) {
-	if !t.has(state.RuleReuse) || len(gangs) == 0 {
-		known.looked = nil
-		return false
-	}
-	var fresh []state.StepResult
-	t.store.view(func(m *state.Machine) { known.looked, fresh = m.Unbegun(gangs, known.looked) })
-	if len(fresh) == 0 || time.Now().Before(known.rest) {
+func (t *term) reuse(ctx context.Context, known *results, fresh []state.StepResult) (any bool) {
+	if len(fresh) == 0 || !t.has(state.RuleReuse) || time.Now().Before(known.rest) {
 		return false
 	}
 	found := t.lookUp(ctx, known, fresh)

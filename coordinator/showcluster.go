@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -46,9 +47,8 @@ func (s *controlService) showCluster(ctx context.Context, limit int, now time.Ti
 	}
 	obstacles := t.obstacles.now()
 	var nodes []*weirv1.Node
-	var room []schedule.Node
-	var waiting map[string][]schedule.Gang
-	var going []*weirv1.Run
+	var last map[string]int
+	plan := t.obstacles.queue.now().whole.Plan
 	runs := 0
 	t.store.view(func(m *state.Machine) {
 		nodes = m.Nodes()
@@ -56,13 +56,8 @@ func (s *controlService) showCluster(ctx context.Context, limit int, now time.Ti
 			runs += count
 		}
 		var total int
-		response.Queue, total, waiting = m.Queue(obstacles, now, limit)
+		response.Queue, total, last = m.Queue(plan, obstacles, limit)
 		response.TotalWaiting = uint32(total)
-		if total > 0 {
-			room = m.Room()
-			m.AddHolders(room)
-			going = m.RunsOn(room)
-		}
 	})
 	for _, node := range nodes {
 		node.AwaySince = awaySince(node, t.attendance.silence(node.Name), now)
@@ -83,46 +78,21 @@ func (s *controlService) showCluster(ctx context.Context, limit int, now time.Ti
 			response.Nodes = append(response.Nodes, &weirv1.NodeWork{Node: node, State: word, Text: health.Describe(node, now), Work: m.Work(node.Name)})
 		}
 	})
-	t.expect(response.Queue, room, waiting, going, now)
+	t.expect(response.Queue, plan, last, now)
 	response.Findings = health.Judge(response, nodes, now)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
 }
 
-// expect says when there will probably be room for what waits: trainings tell how far they are.
-func (t *term) expect(queue []*weirv1.WaitingWork, room []schedule.Node, waiting map[string][]schedule.Gang, going []*weirv1.Run, now time.Time) {
-	ends := make(map[string]time.Time)
-	for _, run := range going {
-		for _, p := range t.progress.reports(run.Id) {
-			for _, step := range run.Steps {
-				if step.Name == p.Step && step.StartedAt != nil && p.Version > 0 && p.TotalVersions >= p.Version {
-					took := now.Sub(step.StartedAt.AsTime())
-					left := time.Duration(float64(took) * float64(p.TotalVersions-p.Version) / float64(p.Version))
-					ends[state.WorkName(run, step.Name)] = now.Add(left)
-				}
-			}
-		}
-	}
-	if len(ends) == 0 {
+// expect says when there will probably be room for what waits. last has the index of the last gang of each in the plan.
+func (t *term) expect(queue []*weirv1.WaitingWork, plan *schedule.Plan, last map[string]int, now time.Time) {
+	if len(last) == 0 {
 		return
 	}
-	var gangs []schedule.Gang
+	expected := plan.Expect(min(slices.Max(slices.Collect(maps.Values(last)))+1, maxExpected), t.probableEnd(now))
 	for _, w := range queue {
-		gangs = append(gangs, waiting[w.Name]...)
-	}
-	expected := schedule.Expect(room, gangs, ends, now)
-	for _, w := range queue {
-		var last time.Time
-		for _, gang := range waiting[w.Name] {
-			at, known := expected[gang.Key]
-			if !known {
-				last = time.Time{}
-				break
-			}
-			last = later(last, at)
-		}
-		if !last.IsZero() {
-			w.Expected = timestamppb.New(last)
+		if i, waits := last[w.Name]; waits && i < len(expected) && !expected[i].IsZero() {
+			w.Expected = timestamppb.New(expected[i])
 		}
 	}
 }

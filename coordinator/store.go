@@ -27,6 +27,8 @@ type store struct {
 
 	served *servingNews // guarded by mu; nil if nobody follows
 
+	feed *state.Feed // guarded by mu; nil unless this coordinator leads
+
 	bulletins *bulletins
 
 	faults *fault.Plan // nil for none
@@ -117,6 +119,7 @@ func (s *store) notify(entry *weirv1.Entry, news []state.News) {
 		s.wake(topic{"pool", name})
 	}
 	s.served.add(changes, news)
+	s.feed.Note(changes)
 	s.bulletins.add(entry, changes, didChange)
 	_, added := entry.GetCommand().(*weirv1.Entry_Coordinators)
 	_, removed := entry.GetCommand().(*weirv1.Entry_RemoveCoordinator)

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -134,6 +135,9 @@ func (t *term) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		Fresh: request.GetFresh() || request.GetAnew(),
 	}
 	compiled.Fill(run)
+	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !t.soonHas(ctx, state.RuleQueue) {
+		return nil, errors.New("priority: some coordinators run a release of Weir that does not know this yet: install the newer one there")
+	}
 	if err := t.withoutNews(run); err != nil {
 		return nil, err
 	}
@@ -189,13 +193,8 @@ func passFaults(step *weirv1.Step, index int, child *weirv1.Run) {
 
 // edition returns that of new runs: the newest one that every connected node knows, so that an upgrade of one node after the other
 // leaves no run without a place.
-func (t *term) edition() edition.Edition {
-	e := edition.Newest
-	t.store.view(func(m *state.Machine) {
-		for _, node := range m.Room() {
-			e = min(e, max(node.Edition, edition.First))
-		}
-	})
+func (t *term) edition() (e edition.Edition) {
+	t.store.view(func(m *state.Machine) { e = m.Edition() })
 	return e
 }
 
@@ -203,12 +202,16 @@ func (t *term) edition() edition.Edition {
 // one may come that has them.
 func (t *term) possible(run *weirv1.Run) (warnings []string, err error) {
 	var nodes []schedule.Node
-	t.store.view(func(m *state.Machine) { nodes = m.Room() })
+	var settings *weirv1.QueueSettings
+	t.store.view(func(m *state.Machine) { nodes, settings = m.Room(), m.QueueSettings() })
 	if len(nodes) == 0 {
 		return nil, nil
 	}
 	for _, step := range run.Steps {
-		gang := schedule.Gang{Key: step.Name, Numerics: run.Numerics, Edition: edition.Edition(run.Edition), Where: step.Where}
+		gang := schedule.Gang{
+			Key: step.Name, Numerics: run.Numerics, Edition: edition.Edition(run.Edition), Where: step.Where, PerNode: int(step.PerNode),
+			Team: cmp.Or(run.Team, t.team, access.DefaultTeam), Person: run.User,
+		}
 		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Meets(node.Record, step.Where) }) {
 			warnings = append(warnings, fmt.Sprintf("step %s waits until a node has the labels %s: none that is connected has them", step.Name, schedule.DescribeWhere(step.Where)))
 			continue
@@ -217,6 +220,12 @@ func (t *term) possible(run *weirv1.Run) (warnings []string, err error) {
 			for range group.Count {
 				gang.Places = append(gang.Places, schedule.Place{Role: group.Role, Resources: schedule.FromProto(group.Resources)})
 			}
+		}
+		if len(gang.Places) == 0 {
+			continue
+		}
+		if beyond := schedule.BeyondLimit(settings, &gang); beyond != "" && step.Operator != "deploy" {
+			warnings = append(warnings, fmt.Sprintf("step %s waits until an admin raises a limit: %s", step.Name, beyond))
 		}
 		if err := schedule.Possible(nodes, gang); err != nil {
 			return warnings, fmt.Errorf("step %s can never run on this cluster: %w", step.Name, err)

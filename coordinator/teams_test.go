@@ -39,6 +39,10 @@ var askedByName = map[string]func(of things) []proto.Message{
 	"WatchRun":  func(of things) []proto.Message { return []proto.Message{&weirv1.WatchRunRequest{Run: of.run}} },
 	"CancelRun": func(of things) []proto.Message { return []proto.Message{&weirv1.CancelRunRequest{Run: of.run}} },
 	"RetryRun":  func(of things) []proto.Message { return []proto.Message{&weirv1.RetryRunRequest{Run: of.run}} },
+	"SetPriority": func(of things) []proto.Message {
+		return []proto.Message{&weirv1.SetPriorityRequest{Run: of.run, Priority: weirv1.Priority_PRIORITY_LOW}}
+	},
+	"ListQueue": func(of things) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
 	"ScaleRun": func(of things) []proto.Message {
 		return []proto.Message{&weirv1.ScaleRunRequest{Run: of.run, Workers: 2}}
 	},
@@ -144,6 +148,7 @@ var lists = map[string][]proto.Message{
 	"ListSecrets":     {&weirv1.ListSecretsRequest{}},
 	"ReadLogs":        {&weirv1.ReadLogsRequest{TaskId: sharedProcess}},
 	"ShowCluster":     {&weirv1.ShowClusterRequest{}},
+	"ShowShares":      {&weirv1.ShowSharesRequest{}},
 	"ListNodes":       {&weirv1.ListNodesRequest{}},
 	"WatchChanges":    {&weirv1.WatchChangesRequest{}},
 	"ListJobs":        {&weirv1.ListJobsRequest{EndedSince: &timestamppb.Timestamp{}}, &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}}},
@@ -164,7 +169,7 @@ var makes = map[string]proto.Message{
 var others = map[string]string{
 	"FindNeeds": "it reads the request alone", "LocateFiles": noTeam, "StoreObjects": "it takes content", "FindObjects": "it knows content by its digest",
 	"DrainNode": noTeam, "UndrainNode": noTeam, "RemoveNode": noTeam, "GetCluster": noTeam, "JoinCluster": noTeam, "RemoveCoordinator": noTeam,
-	"LabelNode": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
+	"LabelNode": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
 	"ShowStore": noTeam, "PruneStore": noTeam, "BackUp": noTeam, "CreateLogin": ownNow, "UseLogin": ownNow, "GetCaller": ownNow,
 	"SubmitJob": "see TestJobsOfTeams", "SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
 }

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -60,6 +61,14 @@ const (
 	firstPause = time.Second
 	lastPause  = time.Minute
 )
+
+// DefaultGrace is how long a process may take to end after SIGTERM, before SIGKILL, unless its step says otherwise.
+const DefaultGrace = 5 * time.Second
+
+// Grace returns that of a step with this setting.
+func Grace(graceMs uint64) time.Duration {
+	return cmp.Or(time.Duration(graceMs)*time.Millisecond, DefaultGrace)
+}
 
 // Pause returns how long to wait before the next try after so many.
 func Pause(attempt uint32) time.Duration {

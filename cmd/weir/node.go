@@ -46,9 +46,9 @@ func listNodes(nodes []*weirv1.Node) listing {
 // usedDevices says how many devices of each kind are in use, as in "3 of 4 GPUs".
 func usedDevices(n *weirv1.Node) string {
 	var all []string
-	used := schedule.FromProto(n.GetUsed()).Devices
-	for kind, count := range schedule.FromProto(n.GetCapacity()).Devices.All() {
-		all = append(all, fmt.Sprintf("%d of %s", used.Of(kind), schedule.FormatDevices(kind, count)))
+	used := schedule.FromProto(n.GetUsed())
+	for kind, count := range schedule.FromProto(n.GetCapacity()).Devices() {
+		all = append(all, fmt.Sprintf("%d of %s", used.DevicesOf(kind), schedule.FormatDevices(kind, count)))
 	}
 	return cmp.Or(strings.Join(all, ", "), "-")
 }

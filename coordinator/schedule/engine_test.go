@@ -18,10 +18,10 @@ func engineNode(name string) schedule.Node {
 func TestProcessFitsOneMachineOfAnEngine(t *testing.T) {
 	machines := []schedule.Node{engineNode("slurm")}
 	if plan := schedule.Make(machines, []schedule.Gang{gang("small", weirv1.Role_ROLE_WORKER, 10, 8*gib)}); len(plan.Placements) != 10 {
-		t.Errorf("a gang that fills the engine is not placed: %v", plan.Reasons)
+		t.Errorf("a gang that fills the engine is not placed: %v", reasons(plan))
 	}
 	plan := schedule.Make(machines, []schedule.Gang{gang("large", weirv1.Role_ROLE_WORKER, 1, 16*gib)})
-	if reason := plan.Reasons["large"]; !strings.Contains(reason, "needs 16 GiB, 8 GiB free on the largest node") {
+	if reason := reasons(plan)["large"]; !strings.Contains(reason, "needs 16 GiB, 8 GiB free on the largest node") {
 		t.Errorf("a process that no machine holds: %q, %v", reason, plan.Placements)
 	}
 }
@@ -34,6 +34,6 @@ func TestReplicasPreferNodesOfTheirOwn(t *testing.T) {
 		t.Errorf("a replica got %v", plan.Placements)
 	}
 	if plan = schedule.Make(machines[1:], []schedule.Gang{replica("r")}); len(plan.Placements) != 1 {
-		t.Errorf("a replica without another node waits: %v", plan.Reasons)
+		t.Errorf("a replica without another node waits: %v", reasons(plan))
 	}
 }

@@ -3,130 +3,187 @@ package schedule
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/plain"
 )
 
-// explain says why a process found no node after placed others of its gang did, and who has what it lacks.
-func explain(nodes []Node, gang Gang, place Place, placed int) string {
-	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n Node) bool { return n.Edition.Has(gang.Edition) }) {
-		return fmt.Sprintf("no connected node knows edition %d: install a newer program on the nodes", gang.Edition)
-	}
-	connected := len(nodes)
-	if connected > 0 && !slices.ContainsFunc(nodes, func(n Node) bool { return n.isFor(gang) }) {
-		return "every connected node is kept for serving, by the label only=serving"
-	}
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return !provides(n, gang) })
-	if len(nodes) == 0 {
-		if len(gang.Where) > 0 && connected > 0 {
-			return "no connected node has the labels " + DescribeWhere(gang.Where) + ": 'weir node ls' shows those that there are"
+// Sentences are made when somebody asks, from the floor as the pass has left it. None names work of another team than the gang's.
+
+// Reason says in a sentence why a gang of the plan waits.
+func (p *Plan) Reason(w *Waiting) string {
+	shortage := func() string { return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "there is no room for it") }
+	switch w.Cause {
+	case weirv1.WaitCause_WAIT_CAUSE_PAUSE:
+		return "it does not start before " + w.NotBefore.UTC().Format(time.DateTime) + " UTC"
+	case weirv1.WaitCause_WAIT_CAUSE_RESERVATION:
+		return fmt.Sprintf("%s; it is next, and %s reserved for it", shortage(), describeNodes(w.Reservation.Nodes))
+	case weirv1.WaitCause_WAIT_CAUSE_PREEMPTION:
+		return fmt.Sprintf("it is next: %s being cleared for it", describeNodes(w.Reservation.Nodes))
+	case weirv1.WaitCause_WAIT_CAUSE_TURN:
+		first := w.Reservation.For
+		return fmt.Sprintf("the room that it could use is reserved for %s, which is before it in the queue", nameFor(w.Team, first.Name, first.Team))
+	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT:
+		return w.limitReason(cmp.Or(w.Person, "its owner"))
+	case weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
+		return w.limitReason("team " + w.Team)
+	case weirv1.WaitCause_WAIT_CAUSE_QUOTA:
+		bound := w.bar.measure.format(w.bar.bound)
+		if w.bar.forGood {
+			return fmt.Sprintf("it cannot be preempted and needs more than %s: the rest is guaranteed to other teams", bound)
 		}
-		if gang.Numerics != "" {
-			return "no connected node computes in numerics class " + gang.Numerics
-		}
-		return "no node is connected"
+		return fmt.Sprintf("it cannot be preempted, and the %s that are not guaranteed to other teams are taken", bound)
 	}
-	var memory, cpu int64
-	for _, n := range nodes {
-		ofNode, memoryOfNode := n.largest()
-		cpu, memory = max(cpu, ofNode), max(memory, memoryOfNode)
-	}
-	var reason string
-	free, scarce := mostDevices(nodes, place.Resources.Devices)
-	switch need := place.Resources; {
-	case scarce != "":
-		format := func(n int64) string { return FormatDevices(scarce, n) }
-		reason = fmt.Sprintf("needs %s, %s", format(need.Devices.Of(scarce)), free) +
-			holders(nodes, gang.Team, func(r Resources) int64 { return r.Devices.Of(scarce) }, format)
-	case need.MemoryBytes > memory:
-		reason = fmt.Sprintf("needs %s, %s free on the largest node", formatBytes(need.MemoryBytes), formatBytes(memory)) +
-			holders(nodes, gang.Team, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
-	case need.CPUMillis > cpu:
-		reason = fmt.Sprintf("needs %s, %s free on the largest node", formatCPU(need.CPUMillis), formatCPU(cpu)) +
-			holders(nodes, gang.Team, func(r Resources) int64 { return r.CPUMillis }, formatCPU)
-	default:
-		parts := []string{formatCPU(need.CPUMillis), formatBytes(need.MemoryBytes)}
-		for kind, n := range need.Devices.All() {
-			parts = append(parts, FormatDevices(kind, n))
-		}
-		reason = fmt.Sprintf("needs %s and %s on one node", strings.Join(parts[:len(parts)-1], ", "), parts[len(parts)-1])
-	}
-	if len(gang.Places) > 1 {
-		reason = fmt.Sprintf("%d of %d processes fit; the next %s", placed, len(gang.Places), reason)
-	}
-	return reason
+	return shortage()
 }
 
-// mostDevices returns a kind of which no node has as many free as are needed, and says which node has most of it; none if there is none.
-func mostDevices(nodes []Node, need Devices) (free, scarce string) {
-	for kind, n := range need.All() {
-		most := slices.MaxFunc(nodes, func(a, b Node) int {
-			return cmp.Or(cmp.Compare(a.Free.Devices.Of(kind), b.Free.Devices.Of(kind)), cmp.Compare(a.Capacity.Devices.Of(kind), b.Capacity.Devices.Of(kind)))
-		})
-		if has := most.Free.Devices.Of(kind); has < n {
-			if most.Capacity.Devices.Of(kind) <= 0 {
-				return "no node has one", kind
-			}
-			return fmt.Sprintf("node %s has %d free", most.Name, max(has, 0)), kind
-		}
+func (w *Waiting) limitReason(who string) string {
+	limit := w.bar.measure.format(w.bar.bound)
+	if w.bar.forGood {
+		return fmt.Sprintf("it needs more than the limit of %s, which is %s", who, limit)
 	}
-	return "", ""
+	return fmt.Sprintf("%s has a limit of %s, which is taken by work that runs or is before it", who, limit)
 }
 
-// maxHolders is how many a reason names.
-const maxHolders = 3
-
-// OthersWork is how the work of other teams is called where it has to be told that there is some.
-const OthersWork = "another team's work"
-
-// holders continues a reason for a team with those who have most of what is scarce.
-func holders(nodes []Node, team string, scarce func(Resources) int64, format func(int64) string) string {
-	held := make(map[string]int64)
-	for _, node := range nodes {
-		for _, holder := range node.Holders {
-			if amount := scarce(holder.Held); amount > 0 {
-				name := holder.Name
-				if holder.Team != team && holder.Team != "" {
-					name = OthersWork
-				}
-				held[name] += amount
-			}
+// Grounds says why the gang with this index stands where it does. shares are those of Queue.Shares.
+func (p *Plan) Grounds(index int, shares []*weirv1.Share) (grounds []string) {
+	w := &p.Waiting[index]
+	say := func(format string, values ...any) { grounds = append(grounds, fmt.Sprintf(format, values...)) }
+	switch w.Standing {
+	case Urgent:
+		say("It serves a model or repairs a running step, so it goes before all new work.")
+		return grounds
+	case Guaranteed:
+		say("It is within the quota of team %s, so it goes before all work that is not within one.", w.Team)
+	case Overdue:
+		say("It has waited longer than the cluster's patience, so it goes before all priorities.")
+	}
+	if levelOf(w.Priority) < levelOf(w.Gang.Priority) {
+		say("It asks for the priority %s, but %s is the highest that it may have.", priorityName(w.Gang.Priority), priorityName(w.Priority))
+	}
+	if w.Firm {
+		say("Room has been kept for it, so fair share puts no other work before it.")
+	}
+	var counts [numPrecedences]int
+	for i := range p.Waiting[:index] {
+		counts[precedence(&p.Waiting[i], w)]++
+	}
+	for why, count := range counts {
+		if count > 0 {
+			say("Before it: %s %s.", plain.Count(count), precedences[why])
 		}
 	}
-	if len(held) == 0 {
-		return ""
+	if index == 0 {
+		say("It is the first in the queue, with the priority %s.", priorityName(w.Priority))
 	}
-	names := slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(a, b)) })
-	var parts []string
-	for _, name := range names[:min(len(names), maxHolders)] {
-		parts = append(parts, fmt.Sprintf("%s has %s", name, format(held[name])))
-	}
-	if more := len(names) - len(parts); more > 0 {
-		var rest int64
-		for _, name := range names[len(parts):] {
-			rest += held[name]
+	for _, s := range shares {
+		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.Person, Unknown)) {
+			say("%s has %.0f %% of the cluster now and had %.1f %% lately, with a weight of %g: a score of %.4f. The lowest score goes first.",
+				cmp.Or(s.Person, "Team "+s.Team), 100*s.Now, 100*s.Lately, s.Allowance.GetWeight(), s.Score)
 		}
-		have := "have"
-		if more == 1 {
-			have = "has"
-		}
-		parts = append(parts, fmt.Sprintf("%d more %s %s", more, have, format(rest)))
 	}
-	return ": " + strings.Join(parts, ", ")
+	return grounds
 }
 
-func formatBytes(n int64) string {
-	const kib, mib, gib = 1 << 10, 1 << 20, 1 << 30
+// Why one gang is before another.
+const (
+	forUrgency = iota
+	forQuota
+	forAge
+	forPriority
+	forRoomKept
+	forOwnOrder
+	forShare
+	numPrecedences
+)
+
+var precedences = [numPrecedences]string{
+	forUrgency:  "for serving or for steps that run already",
+	forQuota:    "within the quota of a team",
+	forAge:      "overdue",
+	forPriority: "with a higher priority",
+	forRoomKept: "for which room has been kept",
+	forOwnOrder: "of the same person, submitted earlier",
+	forShare:    "of others, by fair share and the order of submission",
+}
+
+func precedence(first, second *Waiting) int {
 	switch {
-	case n >= gib:
-		return fmt.Sprintf("%.3g GiB", float64(n)/gib)
-	case n >= mib:
-		return fmt.Sprintf("%.3g MiB", float64(n)/mib)
-	case n >= kib:
-		return fmt.Sprintf("%.3g KiB", float64(n)/kib)
+	case first.Standing < second.Standing || first.Standing == Overdue:
+		return [...]int{Urgent: forUrgency, Guaranteed: forQuota, Overdue: forAge}[first.Standing]
+	case first.Priority > second.Priority:
+		return forPriority
+	case first.Team == second.Team && first.Person == second.Person:
+		return forOwnOrder
+	case first.Firm:
+		return forRoomKept
 	}
-	return fmt.Sprintf("%d bytes", max(n, 0))
+	return forShare
 }
 
-func formatCPU(millis int64) string { return fmt.Sprintf("%.3g CPU", float64(max(millis, 0))/1000) }
+// Advice says what would let a gang start sooner.
+func (p *Plan) Advice(w *Waiting) (advice []string) {
+	const preemptible = "With 'preemptible: true' (sbatch --requeue) it could use that room now, and would begin again if the room is needed."
+	switch w.Cause {
+	case weirv1.WaitCause_WAIT_CAUSE_TURN:
+		if r := w.Reservation; !w.Preemptible && !r.Imminent {
+			if left := r.Start.Sub(p.now); !r.Start.IsZero() && left > time.Minute {
+				advice = append(advice, fmt.Sprintf("With a timeout (sbatch --time) of less than %s it could use that room now.", plain.Duration(left)))
+			}
+			advice = append(advice, preemptible)
+		}
+	case weirv1.WaitCause_WAIT_CAUSE_QUOTA:
+		advice = append(advice, preemptible)
+	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
+		advice = append(advice, "'weir queue shares' shows limits and what is in use. An admin changes them by 'weir queue set'.")
+	case weirv1.WaitCause_WAIT_CAUSE_NODES:
+		advice = append(advice, "It would not fit even if all runs ended: ask for less, or add nodes. It holds up no other work meanwhile.")
+	case weirv1.WaitCause_WAIT_CAUSE_RESERVATION:
+		if w.Reservation.Start.IsZero() {
+			advice = append(advice, "It waits for work that has no timeout: "+p.endless(w)+".")
+		}
+	}
+	return advice
+}
+
+// endless names holders without a time limit on the nodes that are reserved for a gang.
+func (p *Plan) endless(w *Waiting) string {
+	var names []string
+	for _, n := range w.nodes {
+		if _, reserved := slices.BinarySearch(w.Reservation.Nodes, p.floor.nodes[n].Name); !reserved {
+			continue
+		}
+		for _, t := range p.floor.held[n] {
+			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !t.Backfilled) {
+				names = append(names, nameFor(w.Team, t.Name, t.Team))
+			}
+		}
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > maxHolders {
+		names = append(names[:maxHolders], fmt.Sprintf("%d more", len(names)-maxHolders))
+	}
+	return enumerate(names)
+}
+
+// Reason continues a sentence about the holder, for its team: "run 3 train is preempted …".
+func (p Preemption) Reason() string {
+	name := nameFor(p.Holder.Team, p.For.Name, p.For.Team)
+	switch p.Why {
+	case WhyBackfilled:
+		return fmt.Sprintf("for %s, which was before it in the queue", name)
+	case WhyQuota:
+		return fmt.Sprintf("for %s, which is within the quota of its team", name)
+	case WhyPriority:
+		return fmt.Sprintf("for %s, which has a higher priority", name)
+	case WhyStalled:
+		return "since it cannot go on without a process for which there is no room"
+	}
+	return fmt.Sprintf("for %s, which needs the room", name)
+}
+
+func priorityName(p weirv1.Priority) string {
+	return [...]string{low: "low", normal: "normal", high: "high"}[levelOf(p)]
+}

@@ -1,11 +1,12 @@
 package schedule
 
 import (
-	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -15,83 +16,142 @@ import (
 type Resources struct {
 	CPUMillis   int64
 	MemoryBytes int64
-	Devices     Devices
+	GPUs        int64
+	others      devices
 }
 
+// GPU is the kind of device that has a field of its own.
+const GPU = "gpu"
+
 // FromProto converts resources; nil is none.
-func FromProto(r *weirv1.Resources) Resources {
-	return Resources{
-		CPUMillis: int64(r.GetCpuMillis()), MemoryBytes: int64(min(r.GetMemoryBytes(), 1<<62)), Devices: devicesOf(r),
+func FromProto(p *weirv1.Resources) Resources {
+	r := Resources{CPUMillis: int64(p.GetCpuMillis()), MemoryBytes: int64(min(p.GetMemoryBytes(), 1<<62)), GPUs: int64(p.GetGpus())}
+	if len(p.GetDevices()) > 0 {
+		counts := make(map[string]int64)
+		for kind, n := range p.Devices {
+			counts[kind] = int64(n)
+		}
+		r.GPUs += counts[GPU]
+		delete(counts, GPU)
+		r.others = join(counts)
 	}
+	return r
 }
 
 // Proto is the reverse of FromProto. What is below 0 is 0 there.
 func (r Resources) Proto() *weirv1.Resources {
-	p := &weirv1.Resources{CpuMillis: uint32(min(max(r.CPUMillis, 0), math.MaxUint32)), MemoryBytes: uint64(max(r.MemoryBytes, 0))}
-	for kind, n := range r.Devices.All() {
-		switch n := uint32(max(n, 0)); {
-		case kind == GPU:
-			p.Gpus = n
-		case n > 0:
+	narrow := func(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
+	p := &weirv1.Resources{CpuMillis: narrow(r.CPUMillis), MemoryBytes: uint64(max(r.MemoryBytes, 0)), Gpus: narrow(r.GPUs)}
+	for kind, n := range r.others.all() {
+		if n > 0 {
 			if p.Devices == nil {
 				p.Devices = make(map[string]uint32)
 			}
-			p.Devices[kind] = n
+			p.Devices[kind] = narrow(n)
 		}
 	}
 	return p
 }
 
 // Minus returns r without o; it may be negative.
-func (r Resources) Minus(o Resources) Resources {
-	return Resources{r.CPUMillis - o.CPUMillis, r.MemoryBytes - o.MemoryBytes, r.Devices.plus(o.Devices, -1)}
-}
+func (r Resources) Minus(o Resources) Resources { return r.plusTimes(o, -1) }
 
 // Plus returns r and o together.
-func (r Resources) Plus(o Resources) Resources {
-	return Resources{r.CPUMillis + o.CPUMillis, r.MemoryBytes + o.MemoryBytes, r.Devices.plus(o.Devices, 1)}
+func (r Resources) Plus(o Resources) Resources { return r.plusTimes(o, 1) }
+
+func (r Resources) plusTimes(o Resources, n int64) Resources {
+	if o.others != "" {
+		r.others = r.others.combine(o.others, func(a, b int64) int64 { return a + n*b })
+	}
+	return Resources{r.CPUMillis + n*o.CPUMillis, r.MemoryBytes + n*o.MemoryBytes, r.GPUs + n*o.GPUs, r.others}
+}
+
+// atMost returns the smaller amount of each resource, and none below 0.
+func (r Resources) atMost(o Resources) Resources {
+	least := func(a, b int64) int64 { return max(min(a, b), 0) }
+	if r.others != "" {
+		r.others = r.others.combine(o.others, least)
+	}
+	return Resources{least(r.CPUMillis, o.CPUMillis), least(r.MemoryBytes, o.MemoryBytes), least(r.GPUs, o.GPUs), r.others}
 }
 
 // Hold reports whether o fits into r.
 func (r Resources) Hold(o Resources) bool {
-	return r.CPUMillis >= o.CPUMillis && r.MemoryBytes >= o.MemoryBytes && r.Devices.lacks(o.Devices) == ""
+	return r.CPUMillis >= o.CPUMillis && r.MemoryBytes >= o.MemoryBytes && (o.GPUs <= 0 || r.GPUs >= o.GPUs) &&
+		(o.others == "" || r.others.times(o.others, 1) == 1)
 }
 
-// GPU is the kind of device that has a field of its own in messages.
-const GPU = "gpu"
-
-// Devices are numbers of devices by kind, as text with the kinds in order: "fpga=1 gpu=2". None of them is 0.
-type Devices string
-
-func devicesOf(r *weirv1.Resources) Devices {
-	if r.GetGpus() == 0 && len(r.GetDevices()) == 0 {
-		return ""
+// times returns how often o fits into r, at most so often.
+func (r Resources) times(o Resources, most int64) int64 {
+	if !r.Hold(o) {
+		return 0
 	}
-	counts := make(map[string]int64)
-	for kind, n := range r.GetDevices() {
-		counts[kind] = int64(n)
+	if most == 1 {
+		return 1
 	}
-	counts[GPU] += int64(r.GetGpus())
-	return join(counts)
+	for _, pair := range [...][2]int64{{r.CPUMillis, o.CPUMillis}, {r.MemoryBytes, o.MemoryBytes}, {r.GPUs, o.GPUs}} {
+		if pair[1] > 0 {
+			most = min(most, pair[0]/pair[1])
+		}
+	}
+	if o.others != "" {
+		return r.others.times(o.others, most)
+	}
+	return most
 }
 
-func join(counts map[string]int64) Devices {
+// lack returns how much of o is missing in r, in thousandths of the resource of which most is.
+func (r Resources) lack(o Resources) (most int64) {
+	note := func(has, needs int64) {
+		if needs > 0 {
+			most = max(most, int64(math.Ceil(1000*float64(needs-max(has, 0))/float64(needs))))
+		}
+	}
+	note(r.CPUMillis, o.CPUMillis)
+	note(r.MemoryBytes, o.MemoryBytes)
+	for kind, n := range o.Devices() {
+		note(r.DevicesOf(kind), n)
+	}
+	return most
+}
+
+func (r Resources) hasDevices() bool { return r.GPUs != 0 || r.others != "" }
+
+// Devices yields the numbers of devices that are not 0: GPUs, then other kinds in their order.
+func (r Resources) Devices() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		if (r.GPUs == 0 || yield(GPU, r.GPUs)) && r.others != "" {
+			r.others.all()(yield)
+		}
+	}
+}
+
+// DevicesOf returns how many there are of a kind.
+func (r Resources) DevicesOf(kind string) int64 {
+	if kind == GPU {
+		return r.GPUs
+	}
+	return r.others.of(kind)
+}
+
+// devices are numbers of devices by kind, as text with the kinds in order: "fpga=1 tpu=2". None of them is 0.
+type devices string
+
+func join(counts map[string]int64) devices {
 	var text []string
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		if counts[kind] != 0 {
 			text = append(text, fmt.Sprintf("%s=%d", kind, counts[kind]))
 		}
 	}
-	return Devices(strings.Join(text, " "))
+	return devices(strings.Join(text, " "))
 }
 
-// All yields kinds in their order.
-func (d Devices) All() func(yield func(kind string, n int64) bool) {
+func (d devices) all() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for device := range strings.FieldsSeq(string(d)) {
 			kind, text, _ := strings.Cut(device, "=")
-			var n int64
-			_, _ = fmt.Sscan(text, &n) // join has written it
+			n, _ := strconv.ParseInt(text, 10, 64) // join has written it
 			if !yield(kind, n) {
 				return
 			}
@@ -99,9 +159,8 @@ func (d Devices) All() func(yield func(kind string, n int64) bool) {
 	}
 }
 
-// Of returns how many there are of a kind.
-func (d Devices) Of(kind string) int64 {
-	for other, n := range d.All() {
+func (d devices) of(kind string) int64 {
+	for other, n := range d.all() {
 		if other == kind {
 			return n
 		}
@@ -109,46 +168,22 @@ func (d Devices) Of(kind string) int64 {
 	return 0
 }
 
-func (d Devices) plus(o Devices, sign int64) Devices {
-	switch {
-	case o == "":
-		return d
-	case d == o && sign < 0:
-		return ""
-	}
-	counts := maps.Collect(d.All())
-	for kind, n := range o.All() {
-		counts[kind] += sign * n
+// combine applies f to the numbers of each kind that d or o has.
+func (d devices) combine(o devices, f func(a, b int64) int64) devices {
+	counts := maps.Collect(o.all())
+	maps.Insert(counts, d.all())
+	for kind := range counts {
+		counts[kind] = f(d.of(kind), o.of(kind))
 	}
 	return join(counts)
 }
 
-// lacks returns the first kind of which d has less than wanted; "" if it has all.
-func (d Devices) lacks(wanted Devices) string {
-	if wanted == "" {
-		return ""
-	}
-	for kind, n := range wanted.All() {
-		if d.Of(kind) < n {
-			return kind
+// times returns how often wanted fits into d, at most so often.
+func (d devices) times(wanted devices, most int64) int64 {
+	for kind, n := range wanted.all() {
+		if n > 0 {
+			most = min(most, max(d.of(kind), 0)/n)
 		}
 	}
-	return ""
-}
-
-// FormatDevices says how many devices of a kind these are, for people.
-func FormatDevices(kind string, n int64) string {
-	if kind == GPU {
-		kind = "GPU"
-	}
-	if n == 1 {
-		return "1 " + kind
-	}
-	return fmt.Sprintf("%d %ss", max(n, 0), kind)
-}
-
-// compareFree orders nodes from the fullest to the emptiest, and equal ones by name.
-func compareFree(a, b Node) int {
-	return cmp.Or(cmp.Compare(a.Free.MemoryBytes, b.Free.MemoryBytes),
-		cmp.Compare(a.Free.CPUMillis, b.Free.CPUMillis), cmp.Compare(a.Name, b.Name))
+	return most
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
@@ -17,14 +18,32 @@ func node(name string, cpu, memory int64) schedule.Node {
 	return schedule.Node{Name: name, Capacity: r, Free: r}
 }
 
-// full returns a node whose holders have a core each.
-func full(name string, holders ...string) schedule.Node {
-	n := node(name, int64(len(holders))*1000, 8*gib)
-	n.Free.CPUMillis = 0
-	for _, holder := range holders {
-		n.Holders = append(n.Holders, schedule.Holder{Name: holder, Held: schedule.Resources{CPUMillis: 1000}})
+// cores returns holders with one core of a node each.
+func cores(node string, names ...string) (holders []schedule.Holder) {
+	for _, name := range names {
+		holders = append(holders, schedule.Holder{Name: name, Tenure: schedule.Lasting, Held: []schedule.Holding{{Node: node, Resources: schedule.Resources{CPUMillis: 1000}}}})
 	}
-	return n
+	return holders
+}
+
+// reasons returns why the gangs of a plan wait, by key.
+func reasons(plan *schedule.Plan) map[string]string {
+	all := make(map[string]string)
+	for i, w := range plan.Waiting {
+		all[w.Key] = plan.Reason(&plan.Waiting[i])
+	}
+	return all
+}
+
+func TestReasonNamesWhoHasWhatIsMissing(t *testing.T) {
+	q := schedule.New()
+	q.SetNodes([]schedule.Node{node("a", 3000, 8*gib), node("b", 2000, 8*gib)})
+	q.Put("", []schedule.Gang{gang("g", weirv1.Role_ROLE_WORKER, 1, gib)},
+		append(cores("a", "run 3 train", "deployment x", "deployment y"), cores("b", "run 3 train", "deployment z")...))
+	const want = "needs 1 CPU, 0 CPU free on the largest node: run 3 train has 2 CPU, deployment x has 1 CPU, deployment y has 1 CPU, 1 more has 1 CPU"
+	if got := reasons(q.Pass(time.Time{}, schedule.Quick))["g"]; got != want {
+		t.Errorf("got %q", got)
+	}
 }
 
 // gang returns count processes of one role that need one core and this much memory each.
@@ -35,6 +54,11 @@ func gang(key string, role weirv1.Role, count int, memory int64) schedule.Gang {
 			TaskID: fmt.Sprintf("%s/%d", key, i), Role: role, Resources: schedule.Resources{CPUMillis: 1000, MemoryBytes: memory},
 		})
 	}
+	return g
+}
+
+func with(g schedule.Gang, change func(*schedule.Gang)) schedule.Gang {
+	change(&g)
 	return g
 }
 
@@ -87,7 +111,7 @@ func TestMake(t *testing.T) {
 		},
 		{
 			"too few GPUs",
-			[]schedule.Node{withGPUs(full("a", "run 7 train"), 4), node("b", 8000, 8*gib)},
+			[]schedule.Node{withGPUs(node("a", 1000, 8*gib), 4), node("b", 8000, 8*gib)},
 			[]schedule.Gang{onGPUs(gang("w", worker, 1, gib), 8)},
 			[]string{"w: needs 8 GPUs, node a has 4 free"},
 		},
@@ -131,7 +155,7 @@ func TestMake(t *testing.T) {
 			"a gang is placed whole or not at all",
 			[]schedule.Node{node("a", 8000, 4*gib)},
 			[]schedule.Gang{gang("big", worker, 3, 2*gib), gang("small", worker, 1, 3*gib)},
-			[]string{"small/0 on a", "big: 2 of 3 processes fit; the next needs 2 GiB, 0 bytes free on the largest node"},
+			[]string{"small/0 on a", "big: 0 of 3 processes fit; the next needs 2 GiB, 1 GiB free on the largest node"},
 		},
 		{
 			"the reason names what is missing",
@@ -140,10 +164,25 @@ func TestMake(t *testing.T) {
 			[]string{"g: needs 6 GiB, 4 GiB free on the largest node"},
 		},
 		{
-			"the reason names who has what is missing",
-			[]schedule.Node{full("a", "run 3 train", "deployment x", "deployment y"), full("b", "run 3 train", "deployment z")},
-			[]schedule.Gang{gang("g", worker, 1, gib)},
-			[]string{"g: needs 1 CPU, 0 CPU free on the largest node: run 3 train has 2 CPU, deployment x has 1 CPU, deployment y has 1 CPU, 1 more has 1 CPU"},
+			"workers go where their data is",
+			[]schedule.Node{node("a", 8000, 4*gib), node("b", 8000, 8*gib)},
+			[]schedule.Gang{with(gang("g", worker, 1, gib), func(g *schedule.Gang) { g.Near = []string{"b"} })},
+			[]string{"g/0 on b"},
+		},
+		{
+			"one process on each node",
+			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
+			[]schedule.Gang{
+				with(gang("g", command, 2, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
+				with(gang("h", command, 3, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
+			},
+			[]string{"g/0 on a", "g/1 on b", "h: 2 of 3 processes fit; the next needs 1 CPU and 1 GiB on a node that has fewer than 1 of them"},
+		},
+		{
+			"a whole node is shared with no other run",
+			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
+			[]schedule.Gang{gang("f", command, 1, gib), with(gang("g", command, 1, gib), func(g *schedule.Gang) { g.WholeNodes = true }), gang("h", command, 7, gib)},
+			[]string{"f/0 on a", "g/0 on b", "h/0 on a", "h/1 on a", "h/2 on a", "h/3 on a", "h/4 on a", "h/5 on a", "h/6 on a"},
 		},
 		{
 			"no node",
@@ -159,7 +198,7 @@ func TestMake(t *testing.T) {
 				got = append(got, p.TaskId+" on "+p.Node)
 			}
 			for _, g := range test.gangs {
-				if reason := plan.Reasons[g.Key]; reason != "" {
+				if reason := reasons(plan)[g.Key]; reason != "" {
 					got = append(got, g.Key+": "+reason)
 				}
 			}
@@ -185,13 +224,12 @@ func TestNumericsClassBindsAGangToItsNodes(t *testing.T) {
 	}
 }
 
-// Whatever waits, no node gets more than it has free, and every gang is placed whole with no reason or not at all with one.
 func TestGangsOfANewEditionWaitForANodeThatKnowsIt(t *testing.T) {
 	released, upgraded := node("released", 4000, gib), node("upgraded", 4000, gib)
 	upgraded.Edition = 2
 	g := gang("run/step", weirv1.Role_ROLE_WORKER, 1, gib/2)
 	g.Edition = 2
-	if plan := schedule.Make([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) > 0 || !strings.Contains(plan.Reasons[g.Key], "knows edition 2") {
+	if plan := schedule.Make([]schedule.Node{released}, []schedule.Gang{g}); len(plan.Placements) > 0 || !strings.Contains(reasons(plan)[g.Key], "knows edition 2") {
 		t.Errorf("got %v", plan)
 	}
 	if plan := schedule.Make([]schedule.Node{released, upgraded}, []schedule.Gang{g}); len(plan.Placements) != 1 || plan.Placements[0].Node != "upgraded" {
@@ -203,6 +241,7 @@ func TestGangsOfANewEditionWaitForANodeThatKnowsIt(t *testing.T) {
 	}
 }
 
+// Whatever waits, no node gets more than it has free, and every gang is placed whole with no reason or not at all with one.
 func TestPlansHold(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amount := rapid.Int64Range(0, 8)
@@ -236,9 +275,9 @@ func TestPlansHold(t *testing.T) {
 			}
 		}
 		for _, g := range gangs {
-			waits := plan.Reasons[g.Key] != ""
+			waits := reasons(plan)[g.Key] != ""
 			if n := placed[g.Key]; waits && n != 0 || !waits && n != len(g.Places) {
-				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Places), plan.Reasons[g.Key])
+				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Places), reasons(plan)[g.Key])
 			}
 		}
 	})

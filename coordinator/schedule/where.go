@@ -23,8 +23,8 @@ const (
 )
 
 // isFor reports whether a node takes the kind of work that a gang does.
-func (n Node) isFor(gang Gang) bool {
-	return len(gang.Places) == 0 || gang.Places[0].Role == weirv1.Role_ROLE_SERVE || label(n.Record, labelOnly) != onlyServing
+func (n *Node) isFor(gang *Gang) bool {
+	return gang.serves() || label(n.Record, labelOnly) != onlyServing
 }
 
 // Labels returns all labels of a node: what its agent says, with what people have given in its place.

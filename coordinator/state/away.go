@@ -104,9 +104,10 @@ func (m *Machine) Deserted(now time.Time, inTouch func(taskID string) bool) (gan
 // away returns who has live tasks on nodes that are away or drained: deployments by name, then runs by number.
 func (m *Machine) away() []*owner {
 	owners := make(map[*owner]bool)
-	for name, load := range m.fresh().nodes {
-		if isLeaving(m.node(name)) {
-			maps.Copy(owners, load.owners)
+	x := m.fresh()
+	for _, node := range m.state.Nodes { // A node stays on the list while it has tasks.
+		if isLeaving(node) && x.nodes[node.Name] != nil {
+			maps.Copy(owners, x.nodes[node.Name].owners)
 		}
 	}
 	runs, deployments := sorted(maps.Keys(owners))

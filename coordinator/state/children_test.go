@@ -194,7 +194,7 @@ func TestParentSaysWhyItsRunsWait(t *testing.T) {
 	l.must(t, submit("A", sweepStep(2, 0)))
 	l.hatch(t)
 	run := l.run(t, "A")
-	l.Explain(run, state.Obstacles{Room: map[string]string{"A-1/x": "no node is connected"}})
+	l.Explain(run, state.Obstacles{Room: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
 	if got := run.Steps[0].Reason; got != "run 3: no node is connected" {
 		t.Errorf("it says %q", got)
 	}

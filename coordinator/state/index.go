@@ -313,6 +313,10 @@ type Changes struct {
 	Models []string
 	// Room is set if a process may find a place that did not before.
 	Room bool
+	// NodeList is set if other nodes may take processes than before, or have other labels. QueueSettings is set if these have changed.
+	NodeList, QueueSettings bool
+	// Rules is set if the entry has raised the format.
+	Rules bool
 	// Schedules is set if one was changed or has fired, or if a run has ended, for which one may wait.
 	Schedules bool
 	// Children is set if a run of a step may begin, Times if a run has a time limit that it did not have.
@@ -353,11 +357,15 @@ func (x *index) changes(entry *weirv1.Entry) Changes {
 	c.Schedules, x.fired = c.Schedules || x.fired, false
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_NodeJoined:
-		c.Nodes[command.NodeJoined.GetName()], c.Room = true, true
+		c.Nodes[command.NodeJoined.GetName()], c.Room, c.NodeList = true, true, true
 	case *weirv1.Entry_NodeLost:
-		c.Nodes[command.NodeLost.GetName()], c.Room = true, true
+		c.Nodes[command.NodeLost.GetName()], c.Room, c.NodeList = true, true, true
 	case *weirv1.Entry_ChangeNode:
-		c.Nodes[command.ChangeNode.GetNode()], c.Room = true, true
+		c.Nodes[command.ChangeNode.GetNode()], c.Room, c.NodeList = true, true, true
+	case *weirv1.Entry_QueueSettings:
+		c.Room, c.QueueSettings = true, true
+	case *weirv1.Entry_SetPriority, *weirv1.Entry_Preempt:
+		c.Room = true
 	case *weirv1.Entry_PutSchedule, *weirv1.Entry_ChangeSchedule, *weirv1.Entry_ScheduleInstant, *weirv1.Entry_ScheduleFailure:
 		c.Schedules = true
 	}

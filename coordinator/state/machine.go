@@ -16,7 +16,7 @@
 //   - What steps give each other is checked in the middle of a change, by the table of operators in package workflow. New settings do
 //     no harm there; other limits or choices of an old setting need a Rule.
 //
-// Start with Machine. Waiting says which processes lack a node, Desired which ones shall run.
+// Start with Machine. A Feed says which processes lack a node, Desired which ones shall run.
 package state
 
 import (
@@ -127,9 +127,11 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	}
 	m.state.Index, m.news = index, nil
 	m.lookup.touched = make(map[*owner]view)
+	raises := entry.GetFormat() > m.state.Format
 	defer func() {
 		m.listAdded()
 		m.changes = m.lookup.changes(entry)
+		m.changes.Rules, m.changes.Room = raises, m.changes.Room || raises
 		for id := range m.changes.Runs {
 			m.changes.Children = m.changes.Children || m.hatching[id]
 			m.changes.Times = m.changes.Times || !m.alarms[id].IsZero()
@@ -286,6 +288,11 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	if c.Has(RuleNames) {
 		if known, err := c.executeNamed(entry); known {
 			return "", err
+		}
+	}
+	if c.Has(RuleQueue) {
+		if runID, known, err := c.executeQueue(entry); known {
+			return runID, err
 		}
 	}
 	if c.Has(RuleAccess) {

@@ -104,22 +104,39 @@ func (m *Machine) Connected() (names []string) {
 	return names
 }
 
-// Room returns the nodes that take new processes, as the scheduler sees them.
+// Room returns the nodes that take new processes, as the scheduler sees them. They do not change with the state.
 func (m *Machine) Room() []schedule.Node {
-	x := m.fresh()
-	var room []schedule.Node
+	room := make([]schedule.Node, 0, len(m.state.Nodes))
 	for _, node := range m.state.Nodes {
 		if isLeaving(node) {
 			continue
 		}
-		capacity := schedule.FromProto(node.Capacity)
-		free := capacity
-		if l := x.nodes[node.Name]; l != nil {
-			free = free.Minus(l.used)
-		}
 		room = append(room, schedule.Node{
-			Name: node.Name, Capacity: capacity, Free: free, Numerics: node.Numerics, Edition: edition.Edition(node.Edition), Record: node,
+			Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeOf(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
+			Record: &weirv1.Node{ // Maps of labels are replaced and never changed.
+				Name: node.Name, CpuClass: node.CpuClass, Labels: node.Labels, GivenLabels: node.GivenLabels, Engine: node.Engine, Largest: node.Largest,
+			},
 		})
 	}
 	return room
+}
+
+// freeOf returns what no task uses of a node.
+func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
+	free := schedule.FromProto(node.Capacity)
+	if l := m.fresh().nodes[node.Name]; l != nil {
+		return free.Minus(l.used)
+	}
+	return free
+}
+
+// Edition returns the newest one that all nodes know which take new processes.
+func (m *Machine) Edition() edition.Edition {
+	e := edition.Newest
+	for _, node := range m.state.Nodes {
+		if !isLeaving(node) {
+			e = min(e, max(edition.Edition(node.Edition), edition.First))
+		}
+	}
+	return e
 }

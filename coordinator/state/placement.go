@@ -149,8 +149,10 @@ func waitingPlaces(run *weirv1.Run, step *weirv1.Step) []schedule.Place {
 func (c change) place(placements []*weirv1.Placement) error {
 	waiting, deserted := c.places(placements)
 	free, planned := make(map[string]schedule.Resources), make(map[string]schedule.Resources)
-	for _, node := range c.Room() {
-		free[node.Name] = node.Free
+	for _, p := range placements {
+		if node := c.node(p.GetNode()); !isLeaving(node) {
+			free[node.Name] = c.freeOf(node)
+		}
 	}
 	if err := c.whole(placements); err != nil {
 		return err
@@ -164,6 +166,9 @@ func (c change) place(placements []*weirv1.Placement) error {
 		planned[p.TaskId] = place.Resources
 		if !schedule.Meets(c.node(p.Node), place.where) {
 			return fmt.Errorf("%w: node %q has not the labels that %s needs", ErrStale, p.Node, p.TaskId)
+		}
+		if c.Has(RuleQueue) {
+			place.Resources = place.Resources.Plus(schedule.FromProto(p.Rest))
 		}
 		left, connected := free[p.Node]
 		if !connected || !left.Hold(place.Resources) {
@@ -306,6 +311,11 @@ func (c change) seat(p *weirv1.Placement) {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
 			task.Resources = group.Resources
+		}
+	}
+	if c.Has(RuleQueue) {
+		if task.Backfilled, task.Overdue = p.Backfilled, p.Overdue; p.Rest != nil {
+			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}
 	}
 	kept := step.Tasks[:0]

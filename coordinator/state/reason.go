@@ -11,8 +11,8 @@ import (
 
 // Obstacles are what a leader knows of why work does not get on. They live in its memory alone.
 type Obstacles struct {
-	// Room says by gang why it has no place: see schedule.Plan.
-	Room map[string]string
+	// Room says why a step, a deployment or a pool has no place, by its key; empty if it waits for none. It may be nil.
+	Room func(work string) string
 	// Tasks says by id what a running task waits for.
 	Tasks map[string]string
 	// Store says why the leader itself cannot write to the blob store, without which no checkpoint is committed.
@@ -36,7 +36,7 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 		if config, err := deployConfig(step); step.Operator == operatorDeploy && err == nil {
 			gang = servingGang(config.Name, m.deployment(config.Name))
 		}
-		step.Reason = cmp.Or(roomReason(o.Room, gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
+		step.Reason = cmp.Or(o.room(gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
 		if step.Yield != nil {
 			step.Reason = cmp.Or(o.Store, "it is preempted, and commits a checkpoint first")
 		}
@@ -60,16 +60,14 @@ func (m *Machine) ExplainDeployment(d *weirv1.Deployment, o Obstacles) string {
 		return ""
 	}
 	gang := servingGang(d.Name, d)
-	return cmp.Or(roomReason(o.Room, gang), firstReason(o.Tasks, gang))
+	return cmp.Or(o.room(gang), firstReason(o.Tasks, gang))
 }
 
-// roomReason returns the reason for which a gang has no place. The replicas of a deployment are gangs of their own; a step is one, and of
-// such there may be thousands.
-func roomReason(reasons map[string]string, gang string) string {
-	if OfDeployment(gang) {
-		return firstReason(reasons, gang)
+func (o Obstacles) room(work string) string {
+	if o.Room == nil {
+		return ""
 	}
-	return cmp.Or(reasons[gang], reasons[gang+movesSuffix])
+	return o.Room(work)
 }
 
 // childrenWait says why none of the runs of a step gets on; it is empty if one does.
@@ -83,7 +81,10 @@ func (m *Machine) childrenWait(children *weirv1.Children, o Obstacles) string {
 			if step.State == weirv1.StepState_STEP_STATE_RUNNING {
 				return ""
 			}
-			if why := roomReason(o.Room, child.RunId+"/"+step.Name); why != "" && reason == "" {
+			if reason != "" {
+				continue
+			}
+			if why := o.room(child.RunId + "/" + step.Name); why != "" {
 				reason = fmt.Sprintf("run %d: %s", child.Number, why)
 			}
 		}

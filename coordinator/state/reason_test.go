@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
@@ -19,12 +18,7 @@ func TestStepsSayWhyTheyDoNotGetOn(t *testing.T) {
 	l.start(t) // A and B have two cores each
 	l.must(t, submit("C", commandStep("x")))
 	reason := func(o state.Obstacles, run string) string {
-		gangs, _ := l.Waiting(l.now.Add(time.Minute)) // no pause goes on for longer
-		deserted, _ := l.Deserted(l.now, func(string) bool { return false })
-		gangs = append(gangs, deserted...)
-		room := l.Room()
-		l.AddHolders(room)
-		o.Room = schedule.Make(room, gangs).Reasons
+		_, o.Room = l.plan(l.now.Add(time.Minute)) // no pause goes on for longer
 		shown := l.run(t, run)
 		l.Explain(shown, o)
 		return shown.Steps[len(shown.Steps)-1].Reason

@@ -50,6 +50,8 @@ func Things(entry *weirv1.Entry) (things []Thing) {
 		changes(KindRun, command.Retry.GetRunId())
 	case *weirv1.Entry_Scale:
 		changes(KindRun, command.Scale.GetRunId())
+	case *weirv1.Entry_SetPriority:
+		changes(KindRun, command.SetPriority.GetRun())
 	case *weirv1.Entry_Labels:
 		changes(KindRun, command.Labels.GetRunId())
 	case *weirv1.Entry_LogRun:

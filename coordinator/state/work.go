@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
@@ -63,68 +62,41 @@ func (o *owner) share(task *weirv1.Task) *weirv1.WorkShare {
 // WorkName is how people call a step of a run.
 func WorkName(run *weirv1.Run, step string) string { return fmt.Sprintf("run %d %s", run.Number, step) }
 
-// RunsOn returns the runs that have processes on some nodes, without specs and events.
-func (m *Machine) RunsOn(nodes []schedule.Node) (runs []*weirv1.Run) {
-	known := make(map[*owner]bool)
-	for _, node := range nodes {
-		owners, _ := m.fresh().on(node.Name)
-		for _, o := range owners {
-			if !known[o] && o.seenBy(m) {
-				known[o] = true
-				runs = append(runs, listed(o.run))
-			}
-		}
-	}
-	return runs
-}
-
-// AddHolders tells the nodes of Room who has what is not free on them.
-func (m *Machine) AddHolders(room []schedule.Node) {
-	for i, node := range room {
-		for _, share := range m.Work(node.Name) {
-			room[i].Holders = append(room[i].Holders, schedule.Holder{Name: share.Name, Team: share.Team, Held: schedule.FromProto(share.Kept)})
-		}
-	}
-}
-
-// Queue returns the work that does not get on, each with its reason: first what lacks processes, in the order in which it gets them, and then
-// tasks that wait for something else. It has at most so many, and says how many there are. gangs are those of the first part, by the names
-// of the work.
-func (m *Machine) Queue(o Obstacles, now time.Time, limit int) (queue []*weirv1.WaitingWork, total int, gangs map[string][]schedule.Gang) {
-	gangs = make(map[string][]schedule.Gang)
+// Queue returns the work that does not get on, each with its reason: first what lacks processes, in the order of a plan, and then tasks that
+// wait for something else. It has at most so many, and says how many there are. last has the index of the last gang of each in the plan.
+func (m *Machine) Queue(plan *schedule.Plan, o Obstacles, limit int) (queue []*weirv1.WaitingWork, total int, last map[string]int) {
+	last = make(map[string]int)
 	known := make(map[string]*weirv1.WaitingWork)
 	add := func(w *weirv1.WaitingWork) *weirv1.WaitingWork {
 		if known[w.Name] != nil {
 			return known[w.Name]
 		}
-		known[w.Name] = w
 		if total++; len(queue) < limit {
-			queue = append(queue, w)
+			queue, known[w.Name] = append(queue, w), w
 		}
 		return w
 	}
-	waiting, _ := m.For(nil).Waiting(now)
-	for _, gang := range waiting {
-		reason := o.Room[gang.Key]
-		if reason == "" || gang.Kind == schedule.Spare {
-			continue // It gets its nodes in a moment, or does well without.
-		}
-		w := m.waiter(gang.Key)
-		if w == nil {
-			if w = m.For(nil).waiter(gang.Key); w == nil {
+	for i := range plan.Waiting {
+		gang := &plan.Waiting[i]
+		var w *weirv1.WaitingWork
+		switch {
+		case gang.Cause == weirv1.WaitCause_WAIT_CAUSE_PAUSE:
+			continue
+		case gang.Team != "" && !m.teams.Has(gang.Team):
+			w = add(&weirv1.WaitingWork{Name: schedule.OthersWork, Since: timestamppb.New(gang.Since)})
+		case len(queue) == limit && known[gang.Name] == nil:
+			total++
+			continue
+		default:
+			if w = m.waiter(gang.Key); w == nil {
 				continue
 			}
-			w, reason = &weirv1.WaitingWork{Name: schedule.OthersWork, Since: w.Since}, ""
+			if w = add(w); w.Reason == "" {
+				w.Reason = o.room(gang.Work())
+			}
 		}
-		w.Reason = reason
-		w = add(w)
-		for _, place := range gang.Places {
-			w.Processes++
-			w.Needs = schedule.FromProto(w.Needs).Plus(place.Resources).Proto()
-		}
-		if len(gangs) < limit || gangs[w.Name] != nil {
-			gangs[w.Name] = append(gangs[w.Name], gang)
-		}
+		w.Processes += uint32(len(gang.Places))
+		w.Needs, last[w.Name] = schedule.FromProto(w.Needs).Plus(gang.Needs()).Proto(), i
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.Tasks)) {
 		if w := m.waiter(id); w != nil {
@@ -132,7 +104,36 @@ func (m *Machine) Queue(o Obstacles, now time.Time, limit int) (queue []*weirv1.
 			add(w)
 		}
 	}
-	return queue, total, gangs
+	return queue, total, last
+}
+
+// QueuedGang describes a gang of a plan, without what only the plan knows; nil if its run or deployment is gone.
+func (m *Machine) QueuedGang(w *schedule.Waiting) *weirv1.QueuedGang {
+	work := m.waiter(w.Key)
+	if work == nil {
+		return nil
+	}
+	run, _, _ := strings.Cut(w.Key, "/")
+	gang := &weirv1.QueuedGang{
+		Name: work.Name, Run: work.Run, Step: work.Step, Deployment: work.Deployment, Workflow: m.run(run).GetWorkflow(), Since: work.Since,
+		Team: w.Team, Person: w.Person, Priority: w.Priority, Processes: uint32(len(w.Places)), Needs: w.Needs().Proto(), Cause: w.Cause,
+	}
+	if r := w.Reservation; r != nil && r.For == w.Gang {
+		gang.Reserved = r.Nodes
+	}
+	return gang
+}
+
+// IsPartOf reports whether the gang with this key is of a run, or of one that the run has started.
+func (m *Machine) IsPartOf(key, runID string) bool {
+	for key != "" {
+		id, _, _ := strings.Cut(key, "/")
+		if id == runID {
+			return true
+		}
+		key = m.run(id).GetParent()
+	}
+	return false
 }
 
 // waiter names the step or deployment of a gang or task; nil if there is none any more.

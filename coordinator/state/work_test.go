@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
@@ -22,18 +21,16 @@ func TestTheQueueNamesWhatWaitsAndWhoWorks(t *testing.T) {
 	if got, want := strings.Join(names, ", "), "run 1 train, run 2 train"; got != want {
 		t.Errorf("on n1 work %s, want %s", got, want)
 	}
-	gangs, _ := l.Waiting(l.now)
-	room := l.Room()
-	l.AddHolders(room)
-	o := state.Obstacles{Room: schedule.Make(room, gangs).Reasons, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
-	queue, total, waiting := l.Queue(o, l.now, 1)
+	plan, room := l.plan(l.now)
+	o := state.Obstacles{Room: room, Tasks: map[string]string{"B/train/1/ps/1/1": "the store is full"}}
+	queue, total, last := l.Queue(plan, o, 1)
 	if total != 2 || len(queue) != 1 {
 		t.Fatalf("%d of %d, want the first of two", len(queue), total)
 	}
-	if w := queue[0]; w.Run != 3 || w.Processes != 1 || w.Needs.CpuMillis == 0 || !strings.Contains(w.Reason, "run 1 train has 2 CPU") || len(waiting[w.Name]) != 1 {
+	if w := queue[0]; w.Run != 3 || w.Processes != 1 || w.Needs.CpuMillis == 0 || !strings.Contains(w.Reason, "run 1 train has 2 CPU") || len(last) != 1 {
 		t.Errorf("first in the queue is %v", w)
 	}
-	queue, _, _ = l.Queue(o, l.now, 10)
+	queue, _, _ = l.Queue(plan, o, 10)
 	if w := queue[1]; w.Name != "run 2 train" || w.Reason != "the store is full" {
 		t.Errorf("second in the queue is %v", w)
 	}

@@ -1,0 +1,144 @@
+package schedule
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// A limit bounds what a person or a team has at once. A quota is guaranteed to a team: others may use that room while the team does not, but
+// only with work that can be preempted.
+
+// bar is a limit or quota that keeps a gang from starting.
+type bar struct {
+	cause   weirv1.WaitCause
+	measure measure
+	// bound is the limit, or what is guaranteed to no other team.
+	bound int64
+	// forGood is set if the gang alone is beyond it.
+	forGood bool
+}
+
+// barred returns what keeps a gang from starting with these needs; its cause is 0 if nothing does. Later gangs that need the same of the same
+// account wait too, or small ones would keep a large one out for ever.
+func (p *pass) barred(e *entry, needs amount) bar {
+	if e.member == nil || e.Moves {
+		return bar{}
+	}
+	causes := [2]weirv1.WaitCause{weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT}
+	var first bar
+	for i, a := range e.member.accounts() {
+		for m := range numMeasures {
+			if needs[m] > a.limit[m] {
+				return bar{causes[i], m, a.limit[m], true}
+			}
+			if first.cause == 0 && needs[m] > 0 && (a.blocked[m] || a.used[m]+a.planned[m]+needs[m] > a.limit[m]) {
+				first = bar{cause: causes[i], measure: m, bound: a.limit[m]}
+			}
+		}
+	}
+	if first.cause == 0 {
+		if e.Preemptible {
+			return bar{}
+		}
+		return p.overQuota(e.member.team, needs)
+	}
+	if a := e.member.accounts()[slices.Index(causes[:], first.cause)]; !a.blocked[first.measure] && e.Kind != Spare {
+		a.blocked[first.measure] = true
+		p.recallSpares(e, a, first.measure, needs[first.measure])
+	}
+	return first
+}
+
+// recallSpares ends spare workers of an account if they alone keep its gang beyond a limit.
+func (p *pass) recallSpares(e *entry, a *account, m measure, needs int64) {
+	over := a.used[m] - a.spare[m] + a.planned[m] + needs - a.limit[m]
+	if over > 0 {
+		return
+	}
+	spares := slices.SortedFunc(maps.Keys(a.spares), func(x, y *holder) int { return cmp.Compare(x.Key, y.Key) })
+	for _, h := range spares {
+		if over+h.has[m] <= 0 { // It can stay.
+			over += h.has[m]
+		} else {
+			p.preempt(h, e, WhyNeeded)
+		}
+	}
+}
+
+// overQuota returns a bar if work that cannot be preempted would take room that is guaranteed to other teams.
+func (p *pass) overQuota(t *team, needs amount) bar {
+	var first bar
+	for m := range steps {
+		if p.guaranteed[m] == 0 || needs[m] == 0 {
+			continue
+		}
+		common := max(p.capacity[m]-p.serving[m]-p.guaranteed[m], 0)
+		found := bar{cause: weirv1.WaitCause_WAIT_CAUSE_QUOTA, measure: m, bound: common + t.quotaOf(m)}
+		if found.forGood = needs[m] > found.bound; found.forGood {
+			return found
+		}
+		more := t.borrowed(m, needs[m]) - t.borrowed(m, 0)
+		if first.cause == 0 && more > 0 && (p.borrows[m] || p.borrowed[m]+more > common) {
+			first = found
+		}
+	}
+	if first.cause != 0 {
+		p.borrows[first.measure] = true
+	}
+	return first
+}
+
+func (t *team) quotaOf(m measure) int64 {
+	if t.quota[m] == unbounded {
+		return 0
+	}
+	return t.quota[m]
+}
+
+// borrowed returns what the team would have beyond its quota, in work that cannot be preempted, with so much more.
+func (t *team) borrowed(m measure, more int64) int64 {
+	return max(t.kept[m]+t.plannedKept[m]+more-t.quotaOf(m), 0)
+}
+
+// covers reports whether the quota of a team is about work with these needs, and is not exceeded when the team has so much more.
+func (t *team) covers(needs, more amount) bool {
+	about := false
+	for m := range steps {
+		if t.quota[m] == unbounded || needs[m] == 0 {
+			continue
+		}
+		if about = true; t.used[m]-t.spare[m]+more[m] > t.quota[m] {
+			return false
+		}
+	}
+	return about
+}
+
+// isGuaranteed reports whether a gang is within the quota of its team, after those before it in this pass.
+func (e *entry) isGuaranteed() bool {
+	if e.member == nil || e.member.team.allowance.Quota == nil {
+		return false
+	}
+	more := e.member.team.planned
+	more.add(e.needs, 1)
+	return e.member.team.covers(e.needs, more)
+}
+
+// charge counts a gang that starts, or has a reservation, against its limits and quota for the rest of the pass.
+func (p *pass) charge(e *entry, needs amount) {
+	if e.member == nil || e.Moves {
+		return
+	}
+	for _, a := range e.member.accounts() {
+		a.planned.add(needs, 1)
+	}
+	if t := e.member.team; !e.Preemptible {
+		for m := range steps {
+			p.borrowed[m] += t.borrowed(m, needs[m]) - t.borrowed(m, 0)
+		}
+		t.plannedKept.add(needs, 1)
+	}
+}

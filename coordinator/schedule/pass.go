@@ -1,0 +1,310 @@
+package schedule
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Depth says how far a pass looks.
+type Depth int
+
+const (
+	// Quick is for the pass after a change. It looks for room for the first QuickGangs gangs that could start.
+	Quick Depth = iota
+	// Full looks at the whole queue.
+	Full
+)
+
+const (
+	// QuickGangs is how deep a quick pass looks.
+	QuickGangs = 1000
+	// quickWork and fullWork are the looks at nodes and holders after which a pass ends, once it has a result, or searches no further for holders
+	// to preempt. A million take some 10 ms.
+	quickWork, fullWork = 1_500_000, 30_000_000
+	// maxPlacements is where a plan ends, since it becomes one entry of the log. A larger gang is placed all the same.
+	maxPlacements = 4096
+	// stallPatience is how long a step may hold room while it waits for more.
+	stallPatience = 2 * time.Second
+)
+
+// Plan is what a pass has decided. It does not change, and neither does what it points to: any goroutine may read it.
+type Plan struct {
+	// Placements are those of the Started gangs, one gang after the other.
+	Placements []*weirv1.Placement
+	Started    []*Gang
+	// Preemptions give room back, for gangs that start in a later plan.
+	Preemptions []Preemption
+	// Waiting are the gangs that do not start, in their order; spare workers are not among them.
+	Waiting []Waiting
+	// Changed has the keys of those that wait for another cause than before.
+	Changed []string
+	// Partial is set if the pass has ended before the queue did, and Unsure also if it has left out a search. Another one may find more to do.
+	Partial, Unsure bool
+	// Later is when time alone may change the plan; zero if never.
+	Later time.Time
+
+	now   time.Time
+	floor *floor
+}
+
+// Waiting is a gang that does not start.
+type Waiting struct {
+	*Gang
+	Cause    weirv1.WaitCause
+	Standing Standing
+	// Priority is the one that it gets, which may be lower than the one that it asks for.
+	Priority weirv1.Priority
+	// Firm is set if room was kept for it: then fair share puts no gang before it.
+	Firm bool
+	// Reservation is its own, or with WAIT_CAUSE_TURN one that is in its way.
+	Reservation *Reservation
+
+	bar   bar
+	shape *shape
+	nodes []int32 // of its class
+}
+
+// pass is one look at the queue. It changes a snapshot of the floor, and the fields of accounts, shapes and classes that are meant for it.
+type pass struct {
+	*Queue
+	*floor
+	plan *Plan
+	now  time.Time
+	// gangsLeft and maxWork bound it.
+	gangsLeft, maxWork int
+
+	holds   []*hold // by node; nil until there is a reservation
+	vacancy *vacancy
+	crowds  map[string]map[Seat]int // by kin
+	// borrowed is what all teams have beyond their quotas in work that cannot be preempted. borrows is set where a gang waits for more of that.
+	borrowed  amount
+	borrows   [numMeasures]bool
+	preempted map[*holder]bool
+}
+
+// Pass decides what happens now. It also books past use, so it is called after every change, also while no gang waits.
+func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
+	q.passes++
+	q.accrue(now, q.settings.halfLife)
+	maps.DeleteFunc(q.shapes, func(_ string, s *shape) bool { return s.gangs == 0 })
+	maps.DeleteFunc(q.classes, func(_ string, c *class) bool { return c.gangs == 0 })
+	if len(q.shapes) == 0 {
+		return &Plan{now: now}
+	}
+	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, maxWork: quickWork}
+	p.plan = &Plan{now: now, floor: p.floor}
+	if depth == Full {
+		p.gangsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
+	}
+	for _, s := range q.shapes {
+		s.refusedFrom, s.stuck, s.obstacleAt = -1, 0, -1
+	}
+	for _, c := range q.classes {
+		c.open, c.head = nil, nil
+	}
+	for _, t := range q.teams {
+		for m := range steps {
+			p.borrowed[m] += t.borrowed(m, 0)
+		}
+	}
+	p.candidates = q.floor.candidates
+	p.walk()
+	q.floor.candidates, p.candidates = p.candidates, nil
+	return p.plan
+}
+
+func (p *pass) wake(at time.Time) {
+	if p.plan.Later.IsZero() || at.Before(p.plan.Later) {
+		p.plan.Later = at
+	}
+}
+
+// consider starts a gang, or notes why it waits.
+func (p *pass) consider(e *entry, standing Standing) {
+	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
+	if p.gangsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
+		p.plan.Partial, p.plan.Unsure = true, true
+		return
+	}
+	e.seen = p.passes
+	w := Waiting{Gang: e.Gang, Standing: standing, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
+	inLine := false // It will start when its turn comes.
+	switch {
+	case e.NotBefore.After(p.now):
+		w.Cause = weirv1.WaitCause_WAIT_CAUSE_PAUSE
+		p.wake(e.NotBefore)
+	case !p.isPossible(e.shape):
+		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
+	default:
+		if w.bar = p.barred(e, e.needs); w.bar.cause == 0 && p.contend(e, &w) {
+			return
+		}
+		if inLine = !w.bar.forGood; w.bar.cause != 0 {
+			w.Cause = w.bar.cause
+		}
+	}
+	if e.Kind == Spare {
+		return
+	}
+	if inLine && e.line.frontPass != p.passes || e.Kind == Stalled {
+		if e.line.front, e.line.frontPass = e, p.passes; e.passedSince.IsZero() {
+			e.passedSince = p.now
+			p.wake(p.now.Add(p.settings.patience))
+		}
+	}
+	if e.Kind == Stalled && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PAUSE {
+		p.dissolve(e)
+	}
+	if w.Firm = e.firm; e.cause != w.Cause {
+		e.cause, p.plan.Changed = w.Cause, append(p.plan.Changed, e.Key)
+	}
+	p.plan.Waiting = append(p.plan.Waiting, w)
+}
+
+// isPossible reports whether a shape fits when all runs have ended.
+func (p *pass) isPossible(s *shape) bool {
+	if s.layout != p.layout {
+		seats, _ := p.fit(s, s.class.nodes, p.emptyOn, preference{})
+		s.possible, s.layout = seats != nil, p.layout
+	}
+	return s.possible
+}
+
+// contend reports whether a gang starts. If not, it gets room made or reserved as far as it has a claim, and w says so.
+func (p *pass) contend(e *entry, w *Waiting) (started bool) {
+	p.gangsLeft--
+	if m := e.member; m != nil {
+		part := e.needs.partOf(p.capacity)
+		m.ahead, m.team.ahead = m.ahead+part, m.team.ahead+part
+	}
+	class := e.shape.class
+	if class.head != nil && p.settings.NoBackfill && e.Kind == Start {
+		w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_TURN, class.head
+		return false
+	}
+	if seats := p.findRoom(e, forGood); seats != nil {
+		return p.start(e, w, seats, false)
+	}
+	if p.holds != nil && borrowsFor(e) != forGood {
+		if seats := p.findRoom(e, borrowsFor(e)); seats != nil {
+			return p.start(e, w, seats, true)
+		}
+	}
+	w.Cause = weirv1.WaitCause_WAIT_CAUSE_ROOM
+	if e.Kind == Spare {
+		return false
+	}
+	if seats := p.makeRoom(e, w); seats != nil {
+		return p.start(e, w, seats, false)
+	}
+	if w.Reservation == nil && p.holds != nil {
+		w.Reservation = p.obstacle(e.shape)
+		if w.Reservation != nil {
+			w.Cause = weirv1.WaitCause_WAIT_CAUSE_TURN
+		}
+	}
+	return false
+}
+
+// findRoom returns where a gang fits now that may borrow reserved room for so long; nil if nowhere.
+func (p *pass) findRoom(e *entry, borrows time.Duration) []seating {
+	s := e.shape
+	if s.refusedFrom >= 0 && borrows >= s.refusedFrom {
+		return nil
+	}
+	room := p.freeOn
+	if p.holds != nil {
+		room = func(n int32) Resources { return p.roomFor(n, borrows) }
+	}
+	seats, _ := p.fit(s, p.openTo(s), room, p.preferenceOf(e))
+	if seats == nil {
+		s.refusedFrom = borrows
+	}
+	return seats
+}
+
+// openTo returns the nodes on which a process of a shape may fit. On a busy cluster they are few.
+func (p *pass) openTo(s *shape) []int32 {
+	c := s.class
+	if !s.needsCPU() {
+		return c.nodes
+	}
+	if c.open == nil {
+		c.open = []int32{}
+		for _, n := range c.nodes {
+			if p.free[n].CPUMillis > 0 {
+				c.open = append(c.open, n)
+			}
+		}
+		p.work += len(c.nodes)
+	}
+	return c.open
+}
+
+func (p *pass) preferenceOf(e *entry) preference {
+	prefer := preference{near: e.Near, crowd: p.crowds[e.kin()]}
+	if prefer.crowd == nil && len(e.Seated) > 0 {
+		prefer.crowd = make(map[Seat]int)
+		for _, seat := range e.Seated {
+			prefer.crowd[seat]++
+		}
+	}
+	return prefer
+}
+
+// start gives a gang its seats. It reports false if whole nodes turn out to be more than its limits allow.
+func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) bool {
+	needs := amount{steps: e.needs[steps]}
+	for _, seat := range seats {
+		needs.add(amountOf(seat.takes), 1)
+	}
+	if e.WholeNodes {
+		if w.bar = p.barred(e, needs); w.bar.cause != 0 {
+			return false
+		}
+	}
+	p.charge(e, needs)
+	places, crowd := largestFirst(e.Places), p.preferenceOf(e).crowd
+	for _, seat := range seats {
+		p.take(seat, borrowsFor(e))
+		node, rest := p.nodes[seat.node].Name, seat.takes.plusTimes(places[0].Resources, -seat.count)
+		for _, place := range places[:seat.count] {
+			placement := &weirv1.Placement{TaskId: place.TaskID, Node: node, Backfilled: backfilled && e.Kind == Start, Overdue: w.Standing == Overdue}
+			if rest != (Resources{}) {
+				placement.Rest, rest = rest.Proto(), Resources{}
+			}
+			p.plan.Placements = append(p.plan.Placements, placement)
+			if spreads(place.Role) && e.line == &p.urgent { // More of its kin may follow.
+				if crowd == nil {
+					crowd = make(map[Seat]int)
+				}
+				crowd[Seat{place.Role, node}]++
+			}
+		}
+		places = places[seat.count:]
+	}
+	if crowd != nil {
+		if p.crowds == nil {
+			p.crowds = make(map[string]map[Seat]int)
+		}
+		p.crowds[e.kin()] = crowd
+	}
+	p.plan.Started = append(p.plan.Started, e.Gang)
+	return true
+}
+
+// dissolve lets a stalled step that finds no room give back what it has. So no two steps wait for each other's room.
+func (p *pass) dissolve(e *entry) {
+	if due := e.passedSince.Add(stallPatience); due.After(p.now) {
+		p.wake(due)
+		return
+	}
+	// What it has on nodes that are away is of no use to others, and goes on if they come back.
+	if h := p.preemptible[e.Work()]; h != nil && slices.Max(h.nodes) >= 0 {
+		p.preempt(h, e, WhyStalled)
+	}
+}

@@ -1,0 +1,206 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// Defaults of weirv1.QueueSettings.
+const (
+	DefaultHalfLife = 7 * 24 * time.Hour
+	DefaultPatience = 24 * time.Hour
+)
+
+// Everybody stands for each team or person that the settings do not name.
+const Everybody = "*"
+
+// settings are those of a cluster, with the defaults filled in.
+type settings struct {
+	*weirv1.QueueSettings
+	halfLife, patience time.Duration
+}
+
+func settingsOf(s *weirv1.QueueSettings) settings {
+	if s == nil {
+		s = new(weirv1.QueueSettings)
+	}
+	return settings{s, cmp.Or(max(s.HalfLife.AsDuration(), 0), DefaultHalfLife), cmp.Or(max(s.Patience.AsDuration(), 0), DefaultPatience)}
+}
+
+// AllowanceOf returns what a team or a person may have: what is said of them, and for the rest what is said of everybody.
+func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowance {
+	own, common := all[name], all[Everybody]
+	a := &weirv1.Allowance{
+		Weight: cmp.Or(own.GetWeight(), common.GetWeight(), 1), Quota: own.GetQuota(), Limit: cmp.Or(own.GetLimit(), common.GetLimit()),
+		HighestPriority: cmp.Or(own.GetHighestPriority(), common.GetHighestPriority(), weirv1.Priority_PRIORITY_HIGH),
+	}
+	if mine, theirs := own.GetLimit(), common.GetLimit(); mine != nil && theirs != nil {
+		a.Limit = &weirv1.Amount{
+			CpuMillis: cmp.Or(mine.CpuMillis, theirs.CpuMillis), MemoryBytes: cmp.Or(mine.MemoryBytes, theirs.MemoryBytes),
+			Gpus: cmp.Or(mine.Gpus, theirs.Gpus), Steps: cmp.Or(mine.Steps, theirs.Steps),
+		}
+	}
+	return a
+}
+
+// level is a priority as an index. Spare workers have a line below all others.
+type level int
+
+const (
+	spare level = iota
+	low
+	normal
+	high
+	numLevels
+)
+
+func levelOf(p weirv1.Priority) level {
+	switch p {
+	case weirv1.Priority_PRIORITY_LOW:
+		return low
+	case weirv1.Priority_PRIORITY_HIGH:
+		return high
+	}
+	return normal
+}
+
+func (l level) priority() weirv1.Priority {
+	return weirv1.Priority_PRIORITY_LOW + weirv1.Priority(max(l, low)-low)
+}
+
+// amount is what quotas and limits count. In a bound, what is not bounded is unbounded.
+type amount [numMeasures]int64
+
+// measure is an index into an amount.
+type measure int
+
+const (
+	cpu measure = iota
+	memory
+	gpus
+	steps
+	numMeasures
+)
+
+const unbounded = math.MaxInt64
+
+func amountOf(r Resources) amount {
+	return amount{cpu: r.CPUMillis, memory: r.MemoryBytes, gpus: r.GPUs}
+}
+
+func boundOf(a *weirv1.Amount) (bound amount) {
+	if a == nil {
+		a = new(weirv1.Amount)
+	}
+	for m, n := range [numMeasures]*uint64{a.CpuMillis, a.MemoryBytes, a.Gpus, a.Steps} {
+		if bound[m] = unbounded; n != nil {
+			bound[m] = int64(min(*n, 1<<60))
+		}
+	}
+	return bound
+}
+
+func (a amount) proto() *weirv1.Amount {
+	of := func(m measure) *uint64 { return new(uint64(max(a[m], 0))) }
+	return &weirv1.Amount{CpuMillis: of(cpu), MemoryBytes: of(memory), Gpus: of(gpus), Steps: of(steps)}
+}
+
+func (a *amount) add(b amount, times int64) {
+	for m := range a {
+		a[m] += times * b[m]
+	}
+}
+
+// partOf returns the largest part that a has of any resource of the whole: its dominant share.
+// Source: Ghodsi et al. 2011, Dominant Resource Fairness.
+func (a amount) partOf(whole amount) (part float64) {
+	for m := range steps {
+		if whole[m] > 0 {
+			part = max(part, float64(a[m])/float64(whole[m]))
+		}
+	}
+	return part
+}
+
+// maxAllowances is for how many teams, and how many people, settings may say something.
+const maxAllowances = 10_000
+
+// CheckSettings returns an error that names the first setting which makes no sense.
+func CheckSettings(s *weirv1.QueueSettings) error {
+	for i, d := range []*durationpb.Duration{s.GetHalfLife(), s.GetPatience()} {
+		if d != nil && d.AsDuration() < time.Second {
+			return fmt.Errorf("%s must be a second at least, got %s", [...]string{"half_life", "patience"}[i], d.AsDuration())
+		}
+	}
+	for i, all := range []map[string]*weirv1.Allowance{s.GetTeams(), s.GetPeople()} {
+		section := [...]string{"teams", "people"}[i]
+		if len(all) > maxAllowances {
+			return fmt.Errorf("%s has %d entries and may have %d: say what they have in common under %q", section, len(all), maxAllowances, Everybody)
+		}
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			if problem := checkAllowance(all[name], AllowanceOf(all, name).Limit, i == 0 && name != Everybody); problem != "" {
+				return fmt.Errorf("%s.%s.%s", section, name, problem)
+			}
+		}
+	}
+	return nil
+}
+
+func checkAllowance(a *weirv1.Allowance, limit *weirv1.Amount, mayHaveQuota bool) (problem string) {
+	switch w := a.GetWeight(); {
+	case w != 0 && !(w >= 0.001 && w <= 1e6):
+		return fmt.Sprintf("weight must be from 0.001 to 1000000, got %g", w)
+	case a.GetQuota() == nil:
+		return ""
+	case !mayHaveQuota:
+		return "quota: only a team that is named can have one; for others there are weight and limit"
+	case a.Quota.Steps != nil:
+		return "quota: steps cannot be guaranteed, only cpu, memory and gpus"
+	}
+	most := boundOf(limit)
+	for m, n := range boundOf(a.Quota) {
+		if n != unbounded && n > most[m] {
+			return fmt.Sprintf("quota of %s is more than the limit of %s", measure(m).format(n), measure(m).format(most[m]))
+		}
+	}
+	return ""
+}
+
+// Overcommitted warns of quotas that the nodes cannot keep all at once.
+func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
+	var capacity amount
+	for _, node := range nodes {
+		capacity.add(amountOf(node.Capacity), 1)
+	}
+	for m, n := range guaranteedBy(s) {
+		switch m := measure(m); {
+		case n > capacity[m]:
+			warnings = append(warnings, fmt.Sprintf("the quotas add up to %s, but the connected nodes have %s: not all can be kept at once", m.format(n), m.format(capacity[m])))
+		case n > 0 && n == capacity[m]:
+			warnings = append(warnings, fmt.Sprintf("the quotas take all %s: beyond them only work that can be preempted gets any", m.format(n)))
+		}
+	}
+	return warnings
+}
+
+// BeyondLimit says which limit a gang exceeds by itself; empty if none.
+func BeyondLimit(s *weirv1.QueueSettings, gang *Gang) string {
+	needs := amountOf(gang.Needs())
+	needs[steps] = 1
+	for i, allowance := range []*weirv1.Allowance{AllowanceOf(s.GetPeople(), gang.Person), AllowanceOf(s.GetTeams(), gang.Team)} {
+		for m, limit := range boundOf(allowance.Limit) {
+			if needs[m] > limit {
+				w := Waiting{bar: bar{measure: measure(m), bound: limit, forGood: true}}
+				return w.limitReason([...]string{cmp.Or(gang.Person, "its owner"), "team " + gang.Team}[i])
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,137 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// explain says why a gang does not fit on the nodes of its class, and who has what it lacks. It is empty if the gang fits.
+func (f *floor) explain(s *shape, nodes []int32, gang *Gang) string {
+	if len(nodes) == 0 {
+		return f.explainNoNode(gang)
+	}
+	seats, placed := f.fit(s, nodes, f.freeOn, preference{})
+	if seats != nil {
+		return ""
+	}
+	// The processes before the one that does not fit take their room first.
+	places, before := largestFirst(gang.Places), *gang
+	before.Places = places[:placed]
+	seats, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
+	taken := needsOf(seats)
+	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, places[placed].Resources, gang)
+	if len(places) > 1 {
+		reason = fmt.Sprintf("%d of %d processes fit; the next %s", placed, len(places), reason)
+	}
+	return reason
+}
+
+func (f *floor) explainNoNode(gang *Gang) string {
+	switch {
+	case len(f.nodes) == 0:
+		return "no node is connected"
+	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.Edition.Has(gang.Edition) }):
+		return fmt.Sprintf("no connected node knows edition %d: install a newer program on the nodes", gang.Edition)
+	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) }):
+		return "every connected node is kept for serving, by the label only=serving"
+	case len(gang.Where) > 0:
+		return "no connected node has the labels " + DescribeWhere(gang.Where) + ": 'weir node ls' shows those that there are"
+	}
+	return "no connected node computes in numerics class " + gang.Numerics
+}
+
+// shortage says what one process lacks.
+func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resources, gang *Gang) string {
+	for kind, count := range need.Devices() {
+		most := slices.MaxFunc(nodes, func(a, b int32) int {
+			return cmp.Or(cmp.Compare(room(a).DevicesOf(kind), room(b).DevicesOf(kind)),
+				cmp.Compare(f.nodes[a].Capacity.DevicesOf(kind), f.nodes[b].Capacity.DevicesOf(kind)))
+		})
+		has := room(most).DevicesOf(kind)
+		if has >= count {
+			continue
+		}
+		free := fmt.Sprintf("node %s has %d free", f.nodes[most].Name, max(has, 0))
+		if f.nodes[most].Capacity.DevicesOf(kind) <= 0 {
+			free = "no node has one"
+		}
+		format := func(n int64) string { return FormatDevices(kind, n) }
+		return fmt.Sprintf("needs %s, %s", format(count), free) + f.holders(nodes, gang.Team, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+	}
+	var largest Resources // that one process could get
+	for _, n := range nodes {
+		left := room(n)
+		if machine := f.nodes[n].Record.GetLargest(); machine != nil {
+			left = left.atMost(FromProto(machine))
+		}
+		largest.CPUMillis, largest.MemoryBytes = max(largest.CPUMillis, left.CPUMillis), max(largest.MemoryBytes, left.MemoryBytes)
+	}
+	cpuOf := func(r Resources) int64 { return r.CPUMillis }
+	switch {
+	case need.MemoryBytes > largest.MemoryBytes:
+		return fmt.Sprintf("needs %s, %s free on the largest node", formatBytes(need.MemoryBytes), formatBytes(largest.MemoryBytes)) +
+			f.holders(nodes, gang.Team, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
+	case need.CPUMillis > largest.CPUMillis:
+		return fmt.Sprintf("needs %s, %s free on the largest node", formatCPU(need.CPUMillis), formatCPU(largest.CPUMillis)) +
+			f.holders(nodes, gang.Team, cpuOf, formatCPU)
+	case gang.WholeNodes:
+		return "needs a node on which no other run has a process" + f.holders(nodes, gang.Team, cpuOf, formatCPU)
+	case gang.PerNode > 0:
+		return fmt.Sprintf("needs %s on a node that has fewer than %d of them", need, gang.PerNode)
+	}
+	return fmt.Sprintf("needs %s on one node", need)
+}
+
+const (
+	// maxHolders is how many a reason names, and maxHolderNodes of how many nodes: on a large cluster no single holder is the cause.
+	maxHolders, maxHolderNodes = 3, 100
+
+	// OthersWork is how the work of other teams is called where it has to be told that there is some.
+	OthersWork = "another team's work"
+)
+
+// nameFor returns how work is called before a team.
+func nameFor(team, name, owner string) string {
+	if owner != team && owner != "" {
+		return OthersWork
+	}
+	return name
+}
+
+// holders continues a reason for a team with those who have most of what is scarce.
+func (f *floor) holders(nodes []int32, team string, scarce func(Resources) int64, format func(int64) string) string {
+	if len(nodes) > maxHolderNodes {
+		return ""
+	}
+	held := make(map[string]int64)
+	for _, n := range nodes {
+		for _, t := range f.held[n] {
+			if amount := scarce(t.has); amount > 0 {
+				held[nameFor(team, t.Name, t.Team)] += amount
+			}
+		}
+	}
+	if len(held) == 0 {
+		return ""
+	}
+	names := slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(a, b)) })
+	var parts []string
+	for _, name := range names[:min(len(names), maxHolders)] {
+		parts = append(parts, fmt.Sprintf("%s has %s", name, format(held[name])))
+	}
+	if more := len(names) - len(parts); more > 0 {
+		var rest int64
+		for _, name := range names[len(parts):] {
+			rest += held[name]
+		}
+		have := "have"
+		if more == 1 {
+			have = "has"
+		}
+		parts = append(parts, fmt.Sprintf("%d more %s %s", more, have, format(rest)))
+	}
+	return ": " + strings.Join(parts, ", ")
+}

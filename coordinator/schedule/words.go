@@ -1,0 +1,93 @@
+package schedule
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// String says how much it is: "2 CPU, 4 GiB and 1 GPU".
+func (r Resources) String() string {
+	parts := []string{formatCPU(r.CPUMillis), formatBytes(r.MemoryBytes)}
+	for kind, n := range r.Devices() {
+		parts = append(parts, FormatDevices(kind, n))
+	}
+	return enumerate(parts)
+}
+
+// DescribeAmount says what a quota or a limit is: "16 CPU, 8 GPUs"; empty if it bounds nothing.
+func DescribeAmount(a *weirv1.Amount) string {
+	var parts []string
+	for m, n := range boundOf(a) {
+		if n != unbounded {
+			parts = append(parts, measure(m).format(n))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (m measure) format(n int64) string {
+	switch m {
+	case cpu:
+		return formatCPU(n)
+	case memory:
+		return formatBytes(n)
+	case gpus:
+		return FormatDevices(GPU, n)
+	}
+	return FormatDevices("step", n)
+}
+
+// FormatDevices says how many devices of a kind these are, for people.
+func FormatDevices(kind string, n int64) string {
+	if kind == GPU {
+		kind = "GPU"
+	}
+	if n == 1 {
+		return "1 " + kind
+	}
+	return fmt.Sprintf("%d %ss", max(n, 0), kind)
+}
+
+func formatBytes(n int64) string {
+	for _, unit := range []struct {
+		name  string
+		bytes int64
+	}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}} {
+		if n >= unit.bytes {
+			return threeDigits(float64(n)/float64(unit.bytes)) + " " + unit.name
+		}
+	}
+	return fmt.Sprintf("%d bytes", max(n, 0))
+}
+
+func formatCPU(millis int64) string { return threeDigits(float64(max(millis, 0))/1000) + " CPU" }
+
+// threeDigits rounds to three digits, but keeps all before the point.
+func threeDigits(x float64) string {
+	if x >= 100 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(x, 'g', 3, 64)
+}
+
+// enumerate joins parts as a sentence does: "a, b and c".
+func enumerate(parts []string) string {
+	if len(parts) < 2 {
+		return strings.Join(parts, "")
+	}
+	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
+}
+
+// describeNodes names a few nodes, or says how many they are.
+func describeNodes(names []string) string {
+	switch {
+	case len(names) == 1:
+		return "node " + names[0] + " is"
+	case len(names) <= 3:
+		return "nodes " + enumerate(names) + " are"
+	}
+	return fmt.Sprintf("%d nodes are", len(names))
+}

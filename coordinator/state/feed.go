@@ -1,0 +1,272 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Feed keeps a schedule.Queue in step with the state. It reads only what entries have touched, so that a pass of the scheduler costs no more
+// when 100,000 runs wait. The zero value begins with everything.
+type Feed struct {
+	begun                bool
+	all, nodes, settings bool
+	// runs, deployments and pools have changed since the last Read. Runs stay in the set while a step of theirs waits for processes to be gone,
+	// which may be those of another run.
+	runs, deployments, pools map[string]bool
+}
+
+// Note takes in whom an entry may concern.
+func (f *Feed) Note(c Changes) {
+	if f == nil || !f.begun {
+		return
+	}
+	f.all = f.all || c.Rules
+	f.nodes, f.settings = f.nodes || c.NodeList, f.settings || c.QueueSettings
+	maps.Copy(f.runs, c.Runs)
+	maps.Copy(f.deployments, c.Deployments)
+	maps.Copy(f.pools, c.Pools)
+}
+
+// Demand is what a queue has to learn. No part of it changes with the state.
+type Demand struct {
+	// Nodes are all that take new processes, if NewNodes is set.
+	Nodes    []schedule.Node
+	NewNodes bool
+	Sources  []Source
+	// Later is when time alone adds to it; zero if never.
+	Later time.Time
+
+	settings    *weirv1.QueueSettings
+	newSettings bool
+	usage       *weirv1.Usage
+}
+
+// Source is all that a run or a deployment waits for and holds.
+type Source struct {
+	// Name is the id of a run, if it is one.
+	Name    string
+	Gangs   []schedule.Gang
+	Holders []schedule.Holder
+}
+
+// Tell passes all but the nodes on to a queue.
+func (d *Demand) Tell(q *schedule.Queue) {
+	if d.newSettings {
+		q.Configure(d.settings)
+	}
+	q.Recall(d.usage)
+	for _, s := range d.Sources {
+		q.Put(s.Name, s.Gangs, s.Holders)
+	}
+}
+
+// Read returns what has changed since the last call. inTouch is as for Deserted.
+func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool) (d Demand) {
+	x := m.fresh()
+	if !f.begun {
+		*f = Feed{begun: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
+		d.usage = m.state.Usage
+	}
+	if f.all {
+		for _, run := range m.state.Runs {
+			if o := x.runs[run.Id]; o.going || len(o.held) > 0 {
+				f.runs[run.Id] = true
+			}
+		}
+		for _, o := range x.servers {
+			if isPool(o.deployment) {
+				f.pools[o.deployment.Pool] = true
+			} else {
+				f.deployments[o.deployment.Name] = true
+			}
+		}
+	}
+	if d.NewNodes = f.nodes; f.nodes {
+		d.Nodes = m.Room()
+	}
+	d.settings, d.newSettings = m.state.QueueSettings, f.settings
+	withheld := make(map[string]bool)
+	for _, id := range slices.Sorted(maps.Keys(f.runs)) { // Ids are in the order of time, and so are the lines of the queue.
+		s := Source{Name: id}
+		if o := x.runs[id]; o != nil {
+			s.Holders = m.holdersOfRun(o)
+			for _, g := range o.gangs {
+				switch {
+				case len(g.gang.Places) == 0:
+				case m.gone(o.run, g.behind):
+					g.gang.NotBefore = g.notBefore
+					s.Gangs = append(s.Gangs, m.described(o.run, g.gang))
+				default:
+					withheld[id] = true
+				}
+			}
+		}
+		d.Sources = append(d.Sources, s)
+	}
+	for name := range f.deployments {
+		d.Sources = append(d.Sources, Source{Name: deploymentOwner + "/" + name, Holders: holdersOfServer(x.deployments[name])})
+	}
+	for name := range f.pools {
+		d.Sources = append(d.Sources, Source{Name: poolOwner + "/" + name, Holders: holdersOfServer(x.pools[name])})
+	}
+	*f = Feed{begun: true, runs: withheld, deployments: make(map[string]bool), pools: make(map[string]bool)}
+
+	// Replicas and successors are few, and depend on the time. They are read anew each time.
+	urgent, later := m.Deserted(now, inTouch)
+	for i := range urgent {
+		urgent[i].Moves = true
+	}
+	pause := pausing(now, &later)
+	for _, o := range x.servers {
+		urgent = append(urgent, m.waitingReplicas(o.deployment, pause)...)
+	}
+	for i, gang := range urgent {
+		if o := m.ownerOf(gang.Places[0].TaskID); o.run != nil {
+			urgent[i] = m.described(o.run, gang)
+		} else {
+			urgent[i].Name, urgent[i].Arrival.Step = o.share(nil).Name, i
+		}
+	}
+	d.Sources, d.Later = append(d.Sources, Source{Name: "urgent/", Gangs: urgent}), later
+	return d
+}
+
+// described adds to the gang of a step what decides its place in the queue.
+func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
+	id, _ := ParseTaskID(gang.Places[0].TaskID) // it was made from one
+	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == id.Step })
+	step := run.Steps[index]
+	gang.Name, gang.Person, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
+	gang.Arrival, gang.Since = schedule.Arrival{Run: run.Number, Step: index}, step.QueuedAt.AsTime()
+	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
+	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step)
+	if gang.Kind == schedule.Start {
+		gang.Takes = longest(run, step)
+	}
+	if gang.Places[0].Role == weirv1.Role_ROLE_WORKER {
+		gang.Near = nearData(run, step)
+	}
+	return gang
+}
+
+// longest returns how long a step can hold room from its start on; 0 if it has no time limit.
+func longest(run *weirv1.Run, step *weirv1.Step) time.Duration {
+	var limit time.Duration
+	if step.TimeoutMs > 0 {
+		limit = max(milliseconds(step.TimeoutMs)-milliseconds(step.WorkedMs), time.Millisecond)
+	}
+	if whole := milliseconds(run.TimeoutMs); whole > 0 && !step.OutlivesFailure && (limit == 0 || whole < limit) {
+		limit = whole
+	}
+	if limit == 0 {
+		return 0
+	}
+	return limit + workflow.Grace(step.GraceMs)
+}
+
+func milliseconds(n uint64) time.Duration { return time.Duration(min(n, 1<<42)) * time.Millisecond }
+
+// maxNear is how many nodes a gang prefers.
+const maxNear = 8
+
+// nearData returns nodes that have decoded the data of a step, or fetched it: those on which it has worked before, or a step that it needs.
+func nearData(run *weirv1.Run, step *weirv1.Step) (nodes []string) {
+	for _, name := range append([]string{step.Name}, step.Needs...) {
+		for _, task := range findStep(run, name).GetTasks() {
+			if task.Role == weirv1.Role_ROLE_WORKER && len(nodes) < maxNear && !slices.Contains(nodes, task.Node) {
+				nodes = append(nodes, task.Node)
+			}
+		}
+	}
+	return nodes
+}
+
+// holdersOfRun returns a holder for each step with processes, one for those of it that are leaving, and one for each spare worker.
+func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Holder) {
+	if len(o.held) == 0 {
+		return nil
+	}
+	run := o.run
+	for _, step := range run.Steps {
+		var staying, leaving []*weirv1.Task
+		add := func(key string, tenure schedule.Tenure, tasks ...*weirv1.Task) {
+			if len(tasks) == 0 {
+				return
+			}
+			h := holderOf(key, tenure, tasks)
+			h.Name, h.Team, h.Person, h.Priority = WorkName(run, step.Name), teamName(run.Team), run.User, run.Priority
+			if takes := longest(run, step); takes > 0 {
+				if h.Ends = h.Started.Add(takes); step.StartedAt != nil {
+					h.Ends = step.StartedAt.AsTime().Add(takes)
+				}
+			}
+			h.Saved, h.Worked = savedAt(step), milliseconds(step.WorkedMs)
+			holders = append(holders, h)
+		}
+		spare := spares(step)
+		for _, task := range step.Tasks {
+			switch {
+			case !live(task):
+			case isYielding(step, task):
+				leaving = append(leaving, task)
+			case slices.Contains(spare, task):
+				add(task.Id, schedule.UntilNeeded, task)
+			default:
+				staying = append(staying, task)
+			}
+		}
+		key, tenure := run.Id+"/"+step.Name, schedule.UntilEnd
+		if m.preemptible(step) {
+			tenure = schedule.UntilPreempted
+		}
+		add(key, tenure, staying...)
+		add(key+"/leaving", schedule.Leaving, leaving...)
+	}
+	return holders
+}
+
+func holdersOfServer(o *owner) []schedule.Holder {
+	if o == nil || len(o.held) == 0 {
+		return nil
+	}
+	tasks := slices.DeleteFunc(slices.Clone(o.deployment.Tasks), func(task *weirv1.Task) bool { return !live(task) })
+	h, share := holderOf(tasks[0].Id, schedule.Lasting, tasks), o.share(nil)
+	h.Name, h.Team = share.Name, share.Team
+	return []schedule.Holder{h}
+}
+
+func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule.Holder {
+	h := schedule.Holder{Key: key, TaskID: tasks[0].Id, Tenure: tenure, Started: tasks[0].PlacedAt.AsTime()}
+	at := make(map[string]int) // in Held, by node
+	for _, task := range tasks {
+		i, known := at[task.Node]
+		if !known {
+			i, at[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.Holding{Node: task.Node})
+		}
+		h.Held[i].Resources = h.Held[i].Resources.Plus(schedule.FromProto(task.Resources))
+		h.Backfilled, h.Overdue = h.Backfilled || task.Backfilled, h.Overdue || task.Overdue
+		if placed := task.PlacedAt.AsTime(); placed.Before(h.Started) {
+			h.Started = placed
+		}
+	}
+	return h
+}
+
+// Preemptions returns the entry that carries out those of a plan.
+func Preemptions(plan *schedule.Plan) *weirv1.Entry {
+	all := new(weirv1.Preemptions)
+	for _, p := range plan.Preemptions {
+		id, _ := ParseTaskID(p.Holder.TaskID) // it is that of a task of the state
+		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
+		if p.Holder.Tenure == schedule.UntilNeeded {
+			one.TaskId, one.Reason = p.Holder.TaskID, "spare "+describePlace(id)+" is preempted "+p.Reason()
+		}
+		all.Preemptions = append(all.Preemptions, one)
+	}
+	return &weirv1.Entry{Command: &weirv1.Entry_Preempt{Preempt: all}}
+}
