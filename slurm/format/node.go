@@ -142,13 +142,13 @@ func (n node) features() string {
 // gres counts the kinds of devices that the node has in some resources of it, such as "gpu:h100:2,fpga:0".
 func (n node) gres(resources *weirv1.Resources) string {
 	var list []string
-	counts := schedule.FromProto(resources).Devices
-	for kind := range schedule.FromProto(n.GetCapacity()).Devices.All() {
+	counts := schedule.FromProto(resources)
+	for kind := range schedule.FromProto(n.GetCapacity()).Devices() {
 		name := kind
 		if model := n.labels[kind]; model != "" {
 			name += ":" + model
 		}
-		list = append(list, fmt.Sprint(name, ":", counts.Of(kind)))
+		list = append(list, fmt.Sprint(name, ":", counts.DevicesOf(kind)))
 	}
 	return strings.Join(list, ",")
 }
