@@ -11,14 +11,18 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// deviceFlags say what a node has besides cores and memory, and by what steps ask for it.
+// deviceFlags say what a node offers, and by what steps ask for it.
 type deviceFlags struct {
+	cpus    uint16
+	memory  string
 	gpus    int
 	devices []string
 	labels  []string
 }
 
 func (f *deviceFlags) register(flags *pflag.FlagSet) {
+	flags.Uint16Var(&f.cpus, "cpus", 0, "cores that it offers (default all that it may use)")
+	flags.StringVar(&f.memory, "memory", "", "memory that it offers, such as 60GiB (default all that it may use)")
 	flags.IntVar(&f.gpus, "gpus", -1, "GPUs that it offers; 0 offers none, and lets all tasks see those that there are (default all that their drivers name, or those of CUDA_VISIBLE_DEVICES)")
 	flags.StringArrayVar(&f.devices, "device", nil, "other devices that it offers, as NAME=COUNT; can be repeated")
 	flags.StringArrayVar(&f.labels, "label", nil, "a label, as NAME=VALUE, which steps ask for by where; can be repeated. only=serving keeps the node for models")
@@ -26,6 +30,16 @@ func (f *deviceFlags) register(flags *pflag.FlagSet) {
 
 // apply fills in what the agent offers.
 func (f *deviceFlags) apply(cfg *agent.Config) error {
+	if f.cpus > 0 {
+		cfg.Resources.CpuMillis = 1000 * uint32(f.cpus)
+	}
+	if f.memory != "" {
+		bytes, ok := workflow.ParseSize(f.memory)
+		if !ok || bytes < 1 {
+			return usageError("--memory: %q is no size such as 60GiB", f.memory)
+		}
+		cfg.Resources.MemoryBytes = uint64(bytes)
+	}
 	visible, limited := os.LookupEnv("CUDA_VISIBLE_DEVICES")
 	found := agent.FindGPUs(os.DirFS("/"), visible, limited)
 	switch {
