@@ -100,7 +100,7 @@ func (g *gang) run(ctx context.Context) (outcome, error) {
 
 func (g *gang) start(ctx context.Context) error {
 	if g.servers == 0 {
-		return g.startTask(ctx, "alone", 0)
+		return g.startTask(ctx, "single", 0)
 	}
 	for i := range g.workers {
 		if err := g.startTask(ctx, "worker", i); err != nil {

@@ -34,7 +34,7 @@ const (
 	outputMemory  = "memory"  // most memory that it had at any time, in bytes; 0 if the system does not tell
 )
 
-// Task is a process of a measured training. The task id says what it does: be a worker or a ps of a gang, or, as "alone", the
+// Task is a process of a measured training. The task id says what it does: be a worker or a ps of a gang, or, as "single", the
 // one process that the gang is compared with. Orders come from in and reports go to out as they would from and to a
 // coordinator. It ends when an order says so, when its work is done, or when in ends.
 //
@@ -101,8 +101,8 @@ func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) e
 			return err
 		}
 		return paramserver.Run(ctx, paramserver.Config{Listener: listener, Store: store, TaskID: taskID, Logger: logger}, p)
-	case "alone":
-		return p.trainAlone(ctx, meter, logger)
+	case "single":
+		return p.trainSingle(ctx, meter, logger)
 	default:
 		return fmt.Errorf("task %q has an unknown role %q", taskID, role)
 	}
@@ -116,7 +116,7 @@ func roleOf(taskID string) string {
 	return ""
 }
 
-func (p *pipe) trainAlone(ctx context.Context, meter *meter, logger *slog.Logger) error {
+func (p *pipe) trainSingle(ctx context.Context, meter *meter, logger *slog.Logger) error {
 	var spec *weirv1.TaskSpec
 	select {
 	case order := <-p.orders:
@@ -124,12 +124,12 @@ func (p *pipe) trainAlone(ctx context.Context, meter *meter, logger *slog.Logger
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	alone, err := worker.OpenSingle(ctx, worker.Step{Spec: spec, Logger: logger})
+	single, err := worker.OpenSingle(ctx, worker.Step{Spec: spec, Logger: logger})
 	if err != nil {
 		return err
 	}
 	meter.begin()
-	digest, err := alone.Train(ctx)
+	digest, err := single.Train(ctx)
 	if err != nil {
 		return err
 	}

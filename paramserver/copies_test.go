@@ -167,7 +167,7 @@ func clipped(t *testing.T) *weirv1.TaskSpec {
 // TestNothingIsLostWithAServer trains while servers are lost one after the other and new ones take their place. With a norm over all partitions
 // these wait for each other.
 func TestNothingIsLostWithAServer(t *testing.T) {
-	for name, sp := range map[string]*weirv1.TaskSpec{"alone": spec(t, numUnits), "clipped": clipped(t)} {
+	for name, sp := range map[string]*weirv1.TaskSpec{"plain": spec(t, numUnits), "clipped": clipped(t)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFlock(t, sp, 5, 3)

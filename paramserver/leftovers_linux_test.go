@@ -104,7 +104,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 		step++
 	}
 	train(link.Dial)
-	train(far)
+	train(dialTCP)
 	before := belongingsNow(t)
 
 	var hello bytes.Buffer
@@ -131,7 +131,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	for _, size := range []int{10, 24, 70, 200, 100_000, 2_000_000} { // in the preface, the hello and gradients
 		dials := 0
 		train(func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := far(ctx, address)
+			conn, err := dialTCP(ctx, address)
 			if dials++; dials == 1 {
 				return &breakingConn{Conn: conn, left: size}, err
 			}
@@ -139,7 +139,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 		})
 	}
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := far(ctx, address)
+		conn, err := dialTCP(ctx, address)
 		return &fullConn{Conn: conn, left: 500, ended: make(chan struct{})}, err
 	}
 	deaf := s.connect(t, s.assignment, len(parameters), func(string, string) {})

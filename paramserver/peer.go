@@ -36,7 +36,7 @@ const (
 
 // peer is a server as a client sees it. One goroutine uses it at a time, but for hear and wake.
 type peer struct {
-	// client decides what is asked; nil for a peer that speaks for itself, see alone.go.
+	// client decides what is asked; nil for a peer that speaks for itself, see direct.go.
 	client *Client
 	slices []slice // of one that does
 	// ctx is the life of the peer: its connection is closed when it ends. It is a field since connections outlive the calls that open them.

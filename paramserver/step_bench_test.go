@@ -15,7 +15,7 @@ import (
 func BenchmarkStep(b *testing.B) {
 	for _, units := range []int{100, 10_000, 1_000_000} {
 		for _, numServers := range []int{1, 2} {
-			b.Run(fmt.Sprintf("parameters=%d/servers=%d", 7*units+2, numServers), func(b *testing.B) { benchmarkStep(b, units, numServers, far) })
+			b.Run(fmt.Sprintf("parameters=%d/servers=%d", 7*units+2, numServers), func(b *testing.B) { benchmarkStep(b, units, numServers, dialTCP) })
 		}
 	}
 }
@@ -23,7 +23,7 @@ func BenchmarkStep(b *testing.B) {
 // BenchmarkStreamedStep does the same where only HTTP/2 passes.
 func BenchmarkStreamedStep(b *testing.B) {
 	for _, units := range []int{100, 10_000, 1_000_000} {
-		b.Run(fmt.Sprintf("parameters=%d", 7*units+2), func(b *testing.B) { benchmarkStep(b, units, 1, onlyHTTP2(far, true)) })
+		b.Run(fmt.Sprintf("parameters=%d", 7*units+2), func(b *testing.B) { benchmarkStep(b, units, 1, onlyHTTP2(dialTCP, true)) })
 	}
 }
 

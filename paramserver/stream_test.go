@@ -37,7 +37,7 @@ func (p *proxies) dial(t *testing.T) func(ctx context.Context, address string) (
 		if p.addresses[address] == "" {
 			p.addresses[address] = startProxy(t, address)
 		}
-		conn, err := far(ctx, p.addresses[address])
+		conn, err := dialTCP(ctx, p.addresses[address])
 		p.conns = append(p.conns, conn)
 		return conn, err
 	}
@@ -69,7 +69,7 @@ func startProxy(t *testing.T, target string) string {
 
 func TestTrainingThroughProxyForHTTP2(t *testing.T) {
 	var p proxies
-	if proxied, all := trainRows(t, p.dial(t)), trainRows(t, far); !slices.Equal(proxied, all) {
+	if proxied, all := trainRows(t, p.dial(t)), trainRows(t, dialTCP); !slices.Equal(proxied, all) {
 		t.Error("rows differ between a training through a proxy and one without")
 	}
 }
@@ -89,7 +89,7 @@ func TestBrokenStreamIsResumed(t *testing.T) {
 	s.dial = p.dial(t)
 	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer first.disconnect()
-	s.dial = far
+	s.dial = dialTCP
 	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer second.disconnect()
 
@@ -207,7 +207,7 @@ func TestFirewallThatLetsOnlyHTTP2Through(t *testing.T) {
 	member := s.assignment.GetServers()[0]
 	member.Address, member.Certificate = address, listener.Certificate()
 	s.assign(s.assignment)
-	s.dial = far
+	s.dial = dialTCP
 	client := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer client.disconnect()
 	for step := range uint64(3) {

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// TestReplicasApartLearnAsWell trains without a common step through all histories. Bits depend on timing there; what must hold is
+// TestAsyncReplicasLearnAsWell trains without a common step through all histories. Bits depend on timing there; what must hold is
 // that the final checkpoint is whole and the model about as good. The servers refuse whatever would count twice or leave a gap.
-func TestReplicasApartLearnAsWell(t *testing.T) {
+func TestAsyncReplicasLearnAsWell(t *testing.T) {
 	for mode, config := range map[string]func(t *testing.T) workflow.TrainConfig{
 		workflow.ModeSSP: trainConfig,
 		workflow.ModeAsync: func(t *testing.T) workflow.TrainConfig {

@@ -25,7 +25,7 @@ func TestOneProcessHasTheBitsOfAGang(t *testing.T) {
 		"lists":                withLists(t, tableConfig(t, model.Spec{Factors: 4})),
 		"running averages":     withAdam(withLayers(trainConfig(t), model.Layer{Type: "batch_norm"}, model.Layer{Type: "dense", Units: 7}, model.Layer{Type: "batch_norm"})),
 	} {
-		t.Run(name, func(t *testing.T) { checkAlone(t, config) })
+		t.Run(name, func(t *testing.T) { checkSingle(t, config) })
 	}
 }
 
@@ -56,7 +56,7 @@ func withRowwise(config workflow.TrainConfig) workflow.TrainConfig {
 	return config
 }
 
-func checkAlone(t *testing.T, config workflow.TrainConfig) {
+func checkSingle(t *testing.T, config workflow.TrainConfig) {
 	t.Helper()
 	var want result
 	synctest.Test(t, func(t *testing.T) {

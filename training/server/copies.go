@@ -15,9 +15,10 @@ type follower struct {
 	session uint64
 	// counts says that nothing is answered that it lacks: it is listed, or the coordinators hear that it has joined (P3).
 	counts bool
-	// joined says that they have heard: it has everything up to position from, at which it came near. What was answered before may be as new.
-	near, joined bool
-	from         uint64
+	// caughtUp says that a joining copy came close enough to count, at position from. It has joined when it holds that position, too: all that
+	// was answered without it.
+	caughtUp, joined bool
+	from             uint64
 	// known says that it has told what it holds: everything up to position held, and it can give every version from since on.
 	known       bool
 	held, since uint64
@@ -176,10 +177,10 @@ func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
 			return
 		}
 		f.known, f.held, f.since = true, max(f.held, h.Version), h.Digest
-		if !f.counts && !f.near && p.mayJoin(f) {
-			f.near, f.counts, f.from = true, !planted.Is(planted.JoiningIgnored), p.position()
+		if !f.counts && !f.caughtUp && p.mayJoin(f) {
+			f.caughtUp, f.counts, f.from = true, !planted.Is(planted.JoiningIgnored), p.position()
 		}
-		if f.near && !f.joined && f.held >= f.from {
+		if f.caughtUp && !f.joined && f.held >= f.from {
 			f.joined = true
 			out.Events = append(out.Events, Event{Kind: Joined, Task: task, Version: f.held})
 		}

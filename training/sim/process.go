@@ -77,8 +77,8 @@ type link struct {
 	rooms   map[uint64]*memory
 }
 
-// near reports whether both ends are on one machine and share memory.
-func (l *link) near() bool { return l.ends[0].node == l.ends[1].node }
+// unix reports whether both ends are on one machine: they speak by a Unix socket and share memory.
+func (l *link) unix() bool { return l.ends[0].node == l.ends[1].node }
 
 // connect opens a connection from one process to another.
 func (w *world) connect(from, to *process) *link {

@@ -187,7 +187,7 @@ func (c *client) move() {
 		}
 	}
 	for _, task := range sortedKeys(c.links) {
-		if l := c.links[task]; l.near() {
+		if l := c.links[task]; l.unix() {
 			delete(c.links, task)
 			l.close()
 		}
@@ -202,7 +202,7 @@ func (c *client) connectTo(task string) *link {
 	l := c.connect(c.process, c.servers[task].process)
 	l.client, l.rooms = c, make(map[uint64]*memory)
 	c.links[task] = l
-	if l.near() {
+	if l.unix() {
 		c.next(&worker.Event{Kind: worker.Connected, From: task})
 	}
 	return l
@@ -220,18 +220,18 @@ func (c *client) request(r *worker.Request) {
 		dense := push.values[first:end]
 		h.Digest = noise(h.Version, uint64(h.Lo), uint64(h.Hi)).next()
 		l.queue(c.process, func() {
-			if !l.near() {
+			if !l.unix() {
 				dense = slices.Clone(dense)
 			}
 			l.send(c.process, func() {
 				to.serve(l, c.id, h, func(part *server.Partition, payload *server.Payload) {
-					*payload = part.Place(!l.near())
-					if l.near() {
+					*payload = part.Place(!l.unix())
+					if l.unix() {
 						payload.Dense, payload.Lent, payload.GiveBack = dense, true, func() {}
 					} else {
 						copy(payload.Dense, dense)
 					}
-					push.fillRows(c.model, p, payload.Rows, l.near())
+					push.fillRows(c.model, p, payload.Rows, l.unix())
 				})
 			})
 		}, nil)
@@ -244,7 +244,7 @@ func (c *client) request(r *worker.Request) {
 		m.rows[p] = make([]float32, len(keys)*c.model.dimension)
 		garbage(m.rows[p])
 	}
-	if h.Type == training.FramePull && l.near() {
+	if h.Type == training.FramePull && l.unix() {
 		h.Room = h.Request
 		l.rooms[h.Room] = m
 	}
@@ -254,7 +254,7 @@ func (c *client) request(r *worker.Request) {
 				if h.Type != training.FramePull {
 					return
 				}
-				if l.near() {
+				if l.unix() {
 					first, end := c.model.span(p)
 					garbage(m.values[first:end]) // From here on the server may write there.
 				}
@@ -262,7 +262,7 @@ func (c *client) request(r *worker.Request) {
 					return
 				}
 				lookup := &server.Lookup{Names: make([]shard.Names, 1), Into: [][]float32{make([]float32, len(keys)*c.model.dimension)}}
-				if l.near() {
+				if l.unix() {
 					lookup.Into[0] = m.rows[p]
 				}
 				lookup.Names[0].Reset(slices.Clone(keys))
@@ -289,7 +289,7 @@ func (s *workerSide) answered(l *link, r *reply) {
 	e := worker.Event{Kind: worker.Answered, From: l.other(s.process).id, Header: r.header}
 	switch r.header.Type {
 	case training.FrameValues:
-		if !l.near() {
+		if !l.unix() {
 			first, end := c.model.span(p)
 			copy(c.memory.values[first:end], r.values)
 			for _, rows := range r.rows {
@@ -318,7 +318,7 @@ func (s *workerSide) answered(l *link, r *reply) {
 func (c *client) complete() {
 	c.epoch++
 	if c.help != nil {
-		c.assist()
+		c.backUp()
 		return
 	}
 	if c.ended {
@@ -377,7 +377,7 @@ func (s *workerSide) wants(version uint64) bool {
 func (c *client) compute(step uint64, replicas []uint32) {
 	v, m := c.truth.at(step), c.memory
 	carried := func(r int) bool { return slices.Contains(replicas, uint32(r)) }
-	if c.apart(step, replicas) {
+	if c.uneven(step, replicas) {
 		m.pushes = m.pushes[:0]
 		for _, r := range replicas {
 			g := v.leaves[r]
@@ -395,8 +395,8 @@ func (c *client) compute(step uint64, replicas []uint32) {
 	}
 }
 
-// apart reports whether some partition has later steps of some replica already: then no gradients can be added up.
-func (c *client) apart(step uint64, replicas []uint32) bool {
+// uneven reports whether some partition has later steps of some replica already: then no gradients can be added up.
+func (c *client) uneven(step uint64, replicas []uint32) bool {
 	_, highest := c.machine.Marks()
 	return c.model.async && slices.ContainsFunc(replicas, func(r uint32) bool { return highest[r] > step })
 }
@@ -418,8 +418,8 @@ func (c *client) compensate(replicas []uint32) {
 	h.next(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FramePull, Version: h.version}})
 }
 
-// assist goes on with that: it has read the version, or what it sent was taken.
-func (c *client) assist() {
+// backUp goes on with that: it has read the version, or what it sent was taken.
+func (c *client) backUp() {
 	if c.memory.pushes != nil {
 		c.drop()
 		return

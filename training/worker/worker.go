@@ -118,7 +118,7 @@ type Worker struct {
 	parts         []part
 	open          int // partitions that have not answered
 	request       uint64
-	near          map[string]bool // servers that share memory with this worker
+	unix          map[string]bool // servers that share memory with this worker
 
 	lowest, highest []uint64 // marks, see Marks
 }
@@ -141,7 +141,7 @@ type part struct {
 }
 
 // New returns a worker that knows no assignment yet.
-func New(cfg Config) *Worker { return &Worker{cfg: cfg, near: make(map[string]bool)} }
+func New(cfg Config) *Worker { return &Worker{cfg: cfg, unix: make(map[string]bool)} }
 
 // Gang is the assignment in force; nil before the first.
 func (w *Worker) Gang() *training.Gang { return w.gang }
@@ -204,7 +204,7 @@ func (w *Worker) Next(e *Event, out *Out) {
 		}
 		w.ask(e.Question, out)
 	case Connected:
-		w.near[e.From] = true
+		w.unix[e.From] = true
 	case Answered:
 		w.answered(e, out)
 	case Broken:
@@ -367,13 +367,13 @@ func (w *Worker) broken(from string, out *Out) {
 			w.lose(from, out)
 		}
 	}
-	delete(w.near, from)
+	delete(w.unix, from)
 	w.again(out, func(part *part, _ int) bool { return part.to == from })
 }
 
 // lose notes that a server will not answer, but may still use the memory of this worker.
 func (w *Worker) lose(server string, out *Out) {
-	if w.near[server] && !planted.Is(planted.KeepsRoom) {
+	if w.unix[server] && !planted.Is(planted.KeepsRoom) {
 		out.Move = true
 	}
 }
@@ -382,12 +382,12 @@ func (w *Worker) lose(server string, out *Out) {
 func (w *Worker) again(out *Out, lost func(part *part, p int) bool) {
 	for p := range w.parts {
 		part := &w.parts[p]
-		if part.open && (lost(part, p) || out.Move && w.near[part.to]) {
+		if part.open && (lost(part, p) || out.Move && w.unix[part.to]) {
 			w.send(p, out)
 		}
 	}
 	if out.Move {
-		clear(w.near)
+		clear(w.unix)
 	}
 }
 
@@ -401,7 +401,7 @@ func (w *Worker) leave(out *Out) {
 		part.open = false
 	}
 	if out.Move {
-		clear(w.near)
+		clear(w.unix)
 	}
 	w.phase, w.open = idle, 0
 }

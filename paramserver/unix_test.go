@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// TestNearAndFarWorkersReadTheSame trains with a worker that shares memory with the servers and one that comes by TCP. Between two
+// TestUnixAndTCPWorkersReadTheSame trains with a worker that shares memory with the servers and one that comes by TCP. Between two
 // steps the first one's connections break.
-func TestNearAndFarWorkersReadTheSame(t *testing.T) {
+func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 	var listeners []net.Listener
 	for range 2 {
 		listener, err := link.Listen("127.0.0.1:0")
@@ -35,8 +35,8 @@ func TestNearAndFarWorkersReadTheSame(t *testing.T) {
 	defer s.stop(t)
 	s.assign(s.assignment)
 
-	var mu sync.Mutex // guards near: a connection that broke is opened again by a goroutine of its own
-	var near []net.Conn
+	var mu sync.Mutex // guards unix: a connection that broke is opened again by a goroutine of its own
+	var unix []net.Conn
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := link.Dial(ctx, address)
 		if _, ok := conn.(*net.UnixConn); err == nil && !ok {
@@ -44,12 +44,12 @@ func TestNearAndFarWorkersReadTheSame(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		near = append(near, conn)
+		unix = append(unix, conn)
 		return conn, err
 	}
 	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer first.disconnect()
-	s.dial = far
+	s.dial = dialTCP
 	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer second.disconnect()
 
@@ -77,12 +77,12 @@ func TestNearAndFarWorkersReadTheSame(t *testing.T) {
 				t.Fatalf("version %d: parameter %d is %v, want %v", step+1, i, a[i], before[i])
 			}
 		}
-		for _, conn := range near[len(near)-2:] {
+		for _, conn := range unix[len(unix)-2:] {
 			conn.Close()
 		}
 	}
-	if len(near) != 2*5 {
-		t.Errorf("%d connections, want 2 for each step", len(near))
+	if len(unix) != 2*5 {
+		t.Errorf("%d connections, want 2 for each step", len(unix))
 	}
 }
 
@@ -98,7 +98,7 @@ func TestServersOutliveBrokenGreetings(t *testing.T) {
 	s.assign(s.assignment)
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return link.Dial(ctx, address) }
 	for range 3 {
-		for _, dial := range []func(context.Context, string) (net.Conn, error){s.dial, far} {
+		for _, dial := range []func(context.Context, string) (net.Conn, error){s.dial, dialTCP} {
 			conn, err := dial(t.Context(), listener.Addr().String())
 			if err != nil {
 				t.Fatal(err)
@@ -146,7 +146,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 	}
 	want := slices.Clone(vectors[0])
 
-	s.dial = far
+	s.dial = dialTCP
 	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer second.disconnect()
 	ended := make(chan error, 1)
@@ -200,7 +200,7 @@ func TestWorkersOfOtherMachinesSpeakTLS(t *testing.T) {
 	member := s.assignment.GetServers()[0]
 	member.Address, member.Certificate = net.JoinHostPort("127.0.0.1", port), listener.Certificate()
 	s.assign(s.assignment)
-	s.dial = far
+	s.dial = dialTCP
 	client := s.connect(t, s.assignment, numParameters, noAccusation(t))
 	defer client.disconnect()
 	if _, err := client.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
@@ -270,7 +270,7 @@ func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net
 	for replica := range 2 {
 		s.dial = dial
 		if replica == 1 {
-			s.dial = far
+			s.dial = dialTCP
 		}
 		client := s.connect(t, s.assignment, 1, noAccusation(t))
 		defer client.disconnect()
@@ -313,12 +313,12 @@ func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net
 	return last[0]
 }
 
-func far(ctx context.Context, address string) (net.Conn, error) {
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
 func TestSharedMemoryChangesNoRow(t *testing.T) {
-	if near, all := trainRows(t, link.Dial), trainRows(t, far); !slices.Equal(near, all) {
+	if unix, all := trainRows(t, link.Dial), trainRows(t, dialTCP); !slices.Equal(unix, all) {
 		t.Error("rows differ between a training with shared memory and one without")
 	}
 }
