@@ -15,6 +15,7 @@ func TestLedgerSurvivesItsWorker(t *testing.T) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
+		g.network.SetLatency(time.Millisecond) // Otherwise all steps may be over before the first digest is.
 		g.spec.StepStartedAt = timestamppb.Now()
 		died := make(chan struct{})
 		g.onReport = func(report *weirv1.TaskReport) {

@@ -186,7 +186,7 @@ type runRecord struct {
 type stepRecord struct {
 	Name       string
 	Attempt    int
-	Restarts   int
+	Tasks      []struct{ Incarnation int }
 	Outputs    map[string]json.RawMessage
 	Checkpoint struct{ Manifest string }
 }
@@ -294,5 +294,10 @@ func (c *cluster) explain(t *testing.T) {
 		const most = 8 << 10
 		t.Logf("end of %s:\n%s", filepath.Base(log), content[max(0, len(content)-most):])
 	}
-	t.Logf("last run:\n%s", c.weir(t, "run", "logs", "--tail", "100").stdout)
+	ctx, cancel := context.WithTimeout(context.Background(), patience) // That of the test has ended before its cleanups.
+	defer cancel()
+	logsOfRun := exec.CommandContext(ctx, c.binary, "run", "logs", "--tail", "100")
+	logsOfRun.Env = c.environment
+	output, _ := logsOfRun.CombinedOutput() // An error stands in the output.
+	t.Logf("last run:\n%s", output)
 }

@@ -51,7 +51,10 @@ func trained(t *testing.T, c *cluster, record *runRecord) (result training, rest
 		}
 		result.EveryVersion += part.Chain
 	}
-	return result, step.Restarts
+	for _, task := range step.Tasks { // The field "restarts" leaves out losses that cost nothing.
+		restarts += task.Incarnation - 1
+	}
+	return result, restarts
 }
 
 // undisturbed is what every training here must equal. The first test that asks for it runs it on the shared cluster.
