@@ -27,6 +27,7 @@ type gang struct {
 	// replicas, or their shards, and partitions are spread over workers and servers. Without servers there is one process, which trains alone.
 	replicas, shards, partitions int
 	workers, servers             int
+	copies                       int // of each partition; 0 means one
 
 	tasks     []*task
 	listening int // servers whose address is known
@@ -228,5 +229,16 @@ func (g *gang) assignment() *weirv1.Assignment {
 		return members
 	}
 	a.Workers, a.Servers = spread(g.tasks[:g.workers], g.replicas*g.shards), spread(g.tasks[g.workers:], g.partitions)
+	if g.copies > 1 {
+		a.Copies = make([]*weirv1.Copies, g.partitions)
+		for primary, server := range a.Servers {
+			for _, p := range server.Indices {
+				a.Copies[p] = &weirv1.Copies{Fence: a.Fence}
+				for i := range g.copies {
+					a.Copies[p].Listed = append(a.Copies[p].Listed, uint32((primary+i)%g.servers))
+				}
+			}
+		}
+	}
 	return a
 }

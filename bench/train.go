@@ -30,6 +30,8 @@ type Workload struct {
 	Seed   uint64
 	// large is set if the model takes too long for several repeats.
 	large bool
+	// copies of each partition; 0 means one.
+	copies int
 }
 
 // trainRepeats are few, since each starts a gang of processes.
@@ -52,7 +54,7 @@ func Train(ctx context.Context, o Options, workloads ...Workload) ([]Row, error)
 	}
 	s := newSuite(o)
 	for _, w := range workloads {
-		if err := errors.Join(s.train(ctx, w), s.trainDivided(ctx, w)); err != nil {
+		if err := errors.Join(s.train(ctx, w), s.trainCopied(ctx, w), s.trainDivided(ctx, w)); err != nil {
 			return nil, fmt.Errorf("%s: %w", w.Name, err)
 		}
 	}
@@ -99,6 +101,36 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 	return nil
 }
 
+// trainCopied adds the price of a second copy of each partition: records in a second with it and without.
+func (s *suite) trainCopied(ctx context.Context, w Workload) error {
+	f := figure{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", against: "the same gang with one copy of each partition instead of two"}
+	if w.large || w.Config.Servers < 2 || !s.wants(f.name) {
+		return nil
+	}
+	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
+	if err := s.chooseEpochs(ctx, &w); err != nil {
+		return err
+	}
+	var speeds [2][]float64
+	for range trainRepeats {
+		var digests [2]string
+		for i := range speeds {
+			w.copies = 2 - i
+			result, err := s.trainOnce(ctx, w, w.Config.Servers)
+			if err != nil {
+				return err
+			}
+			digests[i] = result.digest
+			speeds[i] = append(speeds[i], float64(w.Config.Data.Records*w.Config.Epochs)/1e3/result.took.Seconds())
+		}
+		if digests[0] != digests[1] {
+			return fmt.Errorf("a gang ends in the model %s with two copies and in %s with one: that must never happen", digests[0], digests[1])
+		}
+	}
+	s.add(f, speeds[0], speeds[1])
+	return nil
+}
+
 // chooseEpochs lets one process train for about its share of the time.
 func (s *suite) chooseEpochs(ctx context.Context, w *Workload) error {
 	w.Config.Epochs = 1
@@ -118,7 +150,7 @@ func (s *suite) trainOnce(ctx context.Context, w Workload, servers int) (outcome
 	}
 	g := gang{
 		weir: s.options.Weir, workers: w.Config.Workers, servers: servers, replicas: w.Config.Replicas,
-		shards: max(w.Config.ModelParallel.Shards, 1), partitions: w.Config.Partitions,
+		shards: max(w.Config.ModelParallel.Shards, 1), partitions: w.Config.Partitions, copies: w.copies,
 		spec: &weirv1.TaskSpec{Operator: "train", Config: string(config), Seed: w.Seed, Numerics: kernel.Numerics},
 	}
 	return g.run(ctx)
