@@ -50,6 +50,7 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 	ctx, cancel := context.WithCancelCause(taskCtx)
 	defer cancel(nil)
 	t.heed(a)
+	t.progress.resume()
 	t.rhythm.last = time.Now()
 	carried := t.carries(a)
 	t.cfg.Logger.Info("assignment in force", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", carried)

@@ -46,9 +46,11 @@ func (p *progress) begin(a *weirv1.Assignment) {
 		p.counts = nil
 	}
 	p.assignment = a
-	p.since, p.records = time.Now(), 0
-	p.book.follow(a, p.since)
+	p.book.follow(a, time.Now())
 }
+
+// resume is called when the worker gets other replicas. It may not have spoken for long.
+func (p *progress) resume() { p.since, p.records = time.Now(), 0 }
 
 // judged notes the score of a version, and how long it took to find out.
 func (p *progress) judged(metric string, score, best float64, took time.Duration) {

@@ -18,8 +18,8 @@ const maxSameEnds = 3
 func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	step, reached := o.step, c.reachedBy(o)
 	event.Version = reached.GetVersion()
-	same := c.sameEnds(o, reached)
 	together, harmless := c.diedTogether(o), isHarmless(o)
+	same := c.sameEnds(o, reached, harmless)
 	c.tell(o.run, event)
 	if c.mustNotRepeat(o) {
 		event.Message += "; it is not started again, since it may have done a part of its work: give the step restarts or retries if that does no harm"
@@ -108,7 +108,8 @@ func (c change) diedTogether(o owned) bool {
 
 // sameEnds returns how many processes in the place of a lost task have now ended one after the other in the same way at the same
 // version, this one included; 1 for steps that make no versions, and for a process that its node took with it.
-func (c change) sameEnds(o owned, reached *weirv1.Reached) int {
+// After a harmless loss no version is made again, so every higher one is progress.
+func (c change) sameEnds(o owned, reached *weirv1.Reached, harmless bool) int {
 	same := 1
 	if exit := o.task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
 		return same
@@ -120,7 +121,7 @@ func (c change) sameEnds(o owned, reached *weirv1.Reached) int {
 			continue
 		}
 		apart := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if apart > reached.Doubt || !sameExit(event.Exit, o.task.Exit) {
+		if apart > reached.Doubt || harmless && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
 			break
 		}
 		same++
