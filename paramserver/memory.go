@@ -2,6 +2,7 @@ package paramserver
 
 import (
 	"math"
+	"runtime"
 	"runtime/debug"
 	gc "runtime/metrics"
 	"time"
@@ -61,6 +62,8 @@ func (s *host) giveUpCopy() error {
 		if gone {
 			s.cfg.Logger.Warn("copy of a partition given up: the server needs its memory", "partition", p.index)
 			s.cfg.Faults.At(fault.CopyGivenUp, 0)
+			woken.wake()
+			runtime.GC() // Otherwise the next look finds the same live memory, and another copy goes.
 			return nil
 		}
 	}

@@ -214,7 +214,7 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 		s.cfg.Logger.Info("copy of a partition is lost", "partition", p.index, "task", event.Task, "reason", event.Reason)
 	}
 	s.group.Go(func() error {
-		if lost && !report.Full && !s.staysLost(report) {
+		if lost && !report.Full && report.TaskId != s.cfg.TaskID && !s.staysLost(report) {
 			return nil
 		}
 		// Without a quorum nobody takes it. Then the training waits until there is one.

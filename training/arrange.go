@@ -60,6 +60,25 @@ func Arrange(now []Copies, servers []Server, wanted int) []Copies {
 	return next
 }
 
+// Inherit makes the joining copy the primary of each partition that has lost all listed ones. It may have everything, and only that copy knows
+// (B9). If some partition has no copy at all, Inherit returns now: then all partitions begin anew.
+func Inherit(now []Copies, servers []Server) []Copies {
+	lives := func(task string) bool {
+		return slices.ContainsFunc(servers, func(s Server) bool { return s.Task == task })
+	}
+	next := slices.Clone(now)
+	for i, c := range now {
+		if slices.ContainsFunc(c.Listed, lives) {
+			continue
+		}
+		if !lives(c.Joining) {
+			return now
+		}
+		next[i] = Copies{Fence: c.Fence, Listed: []string{c.Joining}, Inherited: c.Fence}
+	}
+	return next
+}
+
 // Same reports whether two partitions have the same copies, whatever their fences.
 func (c *Copies) Same(other *Copies) bool {
 	return c.Joining == other.Joining && slices.Equal(c.Listed, other.Listed)

@@ -64,6 +64,7 @@ const (
 	FrameUpdate                          // primary: the update is complete; payload has its norms and whose work it is
 	FrameHeld                            // follower: everything up to Version is in its memory; it can give every version from Digest on
 	FrameUnfit                           // follower: it cannot go on from Version, and needs a snapshot
+	FrameVouch                           // primary: under the frame's fence it answers nothing that the receiver, a joining copy, lacks
 
 	FrameSnapshot // primary: a snapshot of Version begins; payload has what is small of it
 	FrameSlot     // primary: payload are values of slot Hi, from place Lo on

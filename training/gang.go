@@ -23,6 +23,8 @@ type Copies struct {
 	Listed []string
 	// Joining is a task that follows the primary until it has everything; empty if there is none.
 	Joining string
+	// Inherited is set if the primary was still joining when the last listed copy was lost: the fence at that time (B9).
+	Inherited wire.Fence
 }
 
 // Primary returns the task with which workers speak; empty if all copies are lost.
@@ -66,7 +68,7 @@ func GangOf(a *weirv1.Assignment) *Gang {
 		return a.GetServers()[place].GetTaskId()
 	}
 	for i, copies := range a.GetCopies()[:min(len(a.GetCopies()), len(g.Partitions))] {
-		g.Partitions[i].Fence = FenceOf(copies.GetFence())
+		g.Partitions[i].Fence, g.Partitions[i].Inherited = FenceOf(copies.GetFence()), FenceOf(copies.GetInherited())
 		for _, place := range copies.GetListed() {
 			g.Partitions[i].Listed = append(g.Partitions[i].Listed, name(place))
 		}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/planted"
+	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
 	"google.golang.org/protobuf/proto"
 )
@@ -123,6 +125,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	servers := serversOf(step, crew)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
 	wanted := training.CopiesWanted(int(config.Copies), staying)
+	if !planted.Is(planted.OnlyListed) {
+		now = training.Inherit(now, servers)
+	}
 	anew := isLost(now, servers)
 	if anew && !crew.whole && !c.canTakeAll(step, crew) {
 		return nil
@@ -152,6 +157,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		// One that was lost and joins again at once begins anew, although the list looks as before.
 		if anew || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
 			copies[i].Fence = training.FenceOf(next.Fence)
+		}
+		if anew {
+			copies[i].Inherited = wire.Fence{}
 		}
 	}
 	next.Workers = shareOut(config.leaves(), old.GetWorkers(), crew)
@@ -234,15 +242,23 @@ func leaveToSuccessors(next, now []training.Copies) {
 
 // list writes servers and copies into an assignment. Servers that go are in it while they have copies.
 func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, stays func(task string) bool) {
-	place := make(map[string]uint32)
 	for _, task := range servers {
 		if stays(task.Id) || slices.ContainsFunc(copies, func(c training.Copies) bool { return c.Has(task.Id) }) {
-			place[task.Id] = uint32(len(next.Servers))
 			next.Servers = append(next.Servers, memberOf(task))
 		}
 	}
+	writeCopies(next, copies)
+}
+
+// writeCopies sets the copies of an assignment whose servers are known, and with them the partitions that each server leads.
+func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
+	place := make(map[string]uint32)
+	for i, server := range next.Servers {
+		place[server.TaskId], server.Indices = uint32(i), nil
+	}
+	next.Copies = nil
 	for p, c := range copies {
-		listed := &weirv1.Copies{Fence: &weirv1.Fence{Incarnation: c.Fence.Incarnation, Index: c.Fence.Index}}
+		listed := &weirv1.Copies{Fence: fenceOf(c.Fence), Inherited: fenceOf(c.Inherited)}
 		for _, task := range c.Listed {
 			listed.Listed = append(listed.Listed, place[task])
 		}
@@ -253,6 +269,14 @@ func list(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Cop
 		primary := next.Servers[listed.Listed[0]]
 		primary.Indices = append(primary.Indices, uint32(p))
 	}
+}
+
+// fenceOf writes a fence; nil for the zero one.
+func fenceOf(f wire.Fence) *weirv1.Fence {
+	if f == (wire.Fence{}) {
+		return nil
+	}
+	return &weirv1.Fence{Incarnation: f.Incarnation, Index: f.Index}
 }
 
 func memberOf(task *weirv1.Task) *weirv1.Member {

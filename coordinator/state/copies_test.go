@@ -262,7 +262,7 @@ func TestOnlyThePrimaryTellsOfCopies(t *testing.T) {
 	old := copyReport(g, 0, backup, "it is too slow")
 	old.GetCopy().Fence = &weirv1.Fence{Incarnation: 1, Index: 1}
 	for name, report := range map[string]*weirv1.Entry{
-		"an old fence": old, "the primary is lost": copyReport(g, 0, primary, "gone"), "joined, and was listed": copyReport(g, 0, backup, ""),
+		"an old fence": old, "joined, and was listed": copyReport(g, 0, backup, ""),
 		"another task": copyReport(g, 0, "A/train/1/ps/9/1", "gone"),
 	} {
 		if result := l.apply(report); !errors.Is(result.Err, state.ErrStale) || !proto.Equal(l.assignment(t).Assignment, g.Assignment) {
@@ -391,5 +391,57 @@ func TestPlaceWhoseProcessesDieAtOnceRests(t *testing.T) {
 	}
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 1 || len(l.assignment(t).Servers) != 2 {
 		t.Errorf("try %d goes on with %v", step.Attempt, step.Assignment)
+	}
+}
+
+// A primary says once that a copy is lost, and then waits for the entry.
+func TestLostCopyIsRecordedWhileNoWorkerLives(t *testing.T) {
+	l := followedGang(t, 2, trainStep(5))
+	for _, worker := range l.assignment(t).Workers {
+		l.must(t, kill(worker.TaskId))
+	}
+	g := l.wantWhole(t, 2)
+	l.must(t, copyReport(g, 0, g.Partitions[0].Listed[1], "its stream broke"))
+	if now := l.assignment(t).Partitions[0]; len(now.Listed) != 1 || now.Fence == g.Partitions[0].Fence {
+		t.Errorf("the copies are %+v, and were %+v", now, g.Partitions[0])
+	}
+	for len(l.start(t)) > 0 {
+	}
+	l.joinCopies(t)
+	l.wantWhole(t, 2)
+}
+
+func TestJoiningCopyIsAskedBeforeAllGoBack(t *testing.T) {
+	l := followedGang(t, 2, trainStep(5))
+	l.must(t, kill(l.assignment(t).Servers[0].TaskId))
+	l.start(t)
+	before := l.assignment(t)
+	heir := before.Partitions[0].Joining
+	l.must(t, kill(before.Partitions[0].Primary()))
+	g := l.assignment(t)
+	if c := g.Partitions[0]; g.Lineage != 1 || c.Primary() != heir || c.Inherited != before.Partitions[0].Fence {
+		t.Fatalf("lineage %d with %+v, after %+v", g.Lineage, c, before.Partitions[0])
+	}
+	l.must(t, copyReport(g, 0, heir, "it was promoted without the newest version"))
+	if g = l.assignment(t); g.Lineage != 2 || g.Restore.GetVersion() != 50 || g.Copies[0].Inherited != nil {
+		t.Errorf("after its report: %v", g.Assignment)
+	}
+}
+
+// Without a return to a checkpoint versions only rise, so each higher one is progress, however little the leader knows of the very newest.
+func TestHarmlessLossesAtRisingVersionsEndNoTry(t *testing.T) {
+	for rise, goesOn := range map[uint64]bool{10: true, 0: false} {
+		l := followedGang(t, 2, trainStep(5))
+		for i := range uint64(3) {
+			l.now = l.now.Add(time.Minute)
+			l.start(t)
+			l.joinCopies(t)
+			entry := kill(fmt.Sprintf("A/train/1/ps/1/%d", i+1))
+			entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: 100 + rise*i, Doubt: 500}}
+			l.must(t, entry)
+		}
+		if step := l.run(t, "A").Steps[0]; (step.State == weirv1.StepState_STEP_STATE_RUNNING) != goesOn {
+			t.Errorf("%d versions between the losses: try %d is %v", rise, step.Attempt, step.State)
+		}
 	}
 }

@@ -25,5 +25,7 @@ const (
 	CountsTwice           // in async a push that is sent again counts again
 	AnySession            // a copy takes frames of a primary that was replaced, and a primary the words of an earlier session
 	ScalesLent            // a server computes in gradients that a worker has lent, and may send again
+	OnlyListed            // all go back to a checkpoint when the last listed copy dies, although a joining one has everything
+	AnyHeir               // a joining copy that is promoted goes on with what it has, although no primary vouched for it
 	NumBugs
 )

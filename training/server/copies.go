@@ -49,6 +49,9 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 	led, changed := p.Leads(), p.copies.Fence != copies.Fence
 	p.copies, p.strict = copies, strict
 	leads := p.Leads()
+	if inherits := leads && !led && copies.Inherited != (wire.Fence{}); inherits && p.vouched != copies.Inherited && !planted.Is(planted.AnyHeir) {
+		p.clear() // Its primary may have answered with more than it has.
+	}
 	if led && leads && !changed && !strict {
 		return nil // Only an entry about these copies says what became of a report, and may let one begin again.
 	}
@@ -71,8 +74,8 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 			p.letGo()
 		}
 		return nil
-	case p.state == nil: // It was listed before it had everything, or lost that.
-		out.Events = append(out.Events, Event{Kind: Lost, Task: p.cfg.Task, Reason: "it has no state"})
+	case p.state == nil: // It was still joining, or had given up its copy.
+		out.Events = append(out.Events, Event{Kind: Lost, Task: p.cfg.Task, Reason: "it was promoted without the newest version"})
 		return nil
 	case !led:
 		if err := p.promote(out); err != nil {
@@ -135,7 +138,7 @@ func (p *Partition) lead(out *Out) {
 		case joins && isNew:
 			out.Events = append(out.Events, Event{Kind: Sends, Task: f.task})
 		case joins && f.joined: // The coordinators may have refused the report, since it was about other copies.
-			out.Events = append(out.Events, Event{Kind: Joined, Task: f.task})
+			p.vouch(f, out)
 		case isNew:
 			f.streams = true
 			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position()}, out)
@@ -157,7 +160,7 @@ func (p *Partition) known(task string) follower {
 func (p *Partition) clear() {
 	p.Close()
 	p.state, p.snapshot, p.arriving = nil, nil, nil
-	p.followers, p.held, p.free = nil, nil, nil
+	p.followers, p.held, p.free, p.vouched = nil, nil, nil, wire.Fence{}
 }
 
 // Heard takes what a follower says: FrameHeld or FrameUnfit.
@@ -182,10 +185,16 @@ func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
 		}
 		if f.caughtUp && !f.joined && f.held >= f.from {
 			f.joined = true
-			out.Events = append(out.Events, Event{Kind: Joined, Task: task, Version: f.held})
+			p.vouch(f, out)
 		}
 	}
 	p.release(out)
+}
+
+// vouch tells the coordinators that a copy has joined. The copy hears it too: this server may die before an entry lists it (B9).
+func (p *Partition) vouch(f *follower, out *Out) {
+	p.send(f.task, &wire.Header{Type: training.FrameVouch, Version: f.held}, out)
+	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.held})
 }
 
 // mayJoin reports whether a copy can do all that this one can: it has the newest position, or almost if there are new ones all the time, and every

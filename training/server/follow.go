@@ -70,7 +70,8 @@ func (p *Partition) arrives(version uint64) *update {
 func (p *Partition) Follow(f *Frame, out *Out) error {
 	h := &f.Header
 	begins := h.Type == training.FrameFollow || h.Type == training.FrameSnapshot
-	if f.Task != p.copies.Primary() || !p.copies.Has(p.cfg.Task) || !begins && h.Digest != p.session && !planted.Is(planted.AnySession) { // A primary may not have heard yet of a newer list on which it is still the first.
+	// The session decides, and not the fence: a primary may not have heard yet of a newer list on which it is still the first.
+	if f.Task != p.copies.Primary() || !p.copies.Has(p.cfg.Task) || !begins && h.Digest != p.session && !planted.Is(planted.AnySession) {
 		p.refuse(f.From, h, nil, out)
 		return nil
 	}
@@ -78,6 +79,8 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 	switch h.Type {
 	case training.FrameSum, training.FrameRowSums, training.FrameSlot:
 		return nil // It lies where it belongs.
+	case training.FrameVouch:
+		p.vouched = h.Fence
 	case training.FrameFollow:
 		p.arriving = nil
 		if err := p.CatchUp(out); err != nil {
@@ -140,8 +143,9 @@ func (p *Partition) GiveUp(out *Out) bool {
 		return false
 	}
 	p.clear()
+	p.unfit = true
 	out.Answers = append(out.Answers, Answer{To: p.source, Header: wire.Header{
-		Type: training.FrameUnfit, Flags: training.FlagFull, Partition: p.index(), Fence: p.copies.Fence,
+		Type: training.FrameUnfit, Flags: training.FlagFull, Request: p.session, Partition: p.index(), Fence: p.copies.Fence,
 	}})
 	return true
 }

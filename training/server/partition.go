@@ -65,10 +65,11 @@ type Partition struct {
 	arriving *update       // on its way
 	held     []*update     // whole, and not applied yet
 	free     []*update
-	snapshot *arrival // nil unless one arrives
-	since    uint64   // oldest version that can be given, after a snapshot
-	unfit    bool     // it cannot go on from what it has, and waits for a snapshot
-	session  uint64   // in which it follows, as the primary numbers it
+	snapshot *arrival   // nil unless one arrives
+	since    uint64     // oldest version that can be given, after a snapshot
+	unfit    bool       // it cannot go on from what it has, and waits for a snapshot
+	session  uint64     // in which it follows, as the primary numbers it
+	vouched  wire.Fence // under which the primary has said that this copy has joined
 
 	// If replicas do not wait for each other:
 	wish uint64            // version that shall become a checkpoint; 0 if none
@@ -308,7 +309,12 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		Gradient: payload.Dense, Lent: payload.Lent, GiveBack: payload.GiveBack, Tables: payload.Rows,
 	}
 	if p.async() {
-		return p.pushAsync(c, out)
+		err := p.pushAsync(c, out)
+		if errors.Is(err, shard.ErrPartlyIn) { // Its worker joins anew, reads the marks, and sends the other replicas one by one.
+			p.answer(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
+			return nil
+		}
+		return err
 	}
 	complete, err := p.state.Add(c)
 	if err != nil || !complete {

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -14,8 +15,11 @@ import (
 // moves together with the values. The version of a partition is then the lowest mark, so all updates before it are there, and
 // some later ones may be.
 
+// ErrPartlyIn says that a step is in for some replicas of a contribution and not for others. The worker that carried them before may have sent it late.
+var ErrPartlyIn = errors.New("it is in for some of these replicas only")
+
 // Push applies the contribution of a subtree of replicas. It reports whether that made a new version. A step that is in already
-// is dropped without an error; one that would leave a gap, or is in for some of the replicas only, makes no sense here.
+// is dropped without an error; one that would leave a gap makes no sense here.
 func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	if err := p.check(&c); err != nil {
 		return false, false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
@@ -26,7 +30,9 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	switch {
 	case c.Step < lowest && !planted.Is(planted.CountsTwice):
 		return false, false, nil
-	case c.Step > lowest || lowest != highest && !planted.Is(planted.CountsTwice):
+	case c.Step == lowest && lowest != highest && !planted.Is(planted.CountsTwice):
+		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyIn)
+	case c.Step > lowest:
 		return false, false, fmt.Errorf("partition %d: training step %d of %v came with steps %d to %d expected", p.cfg.Partition, c.Step, c.Subtree, lowest, highest)
 	case !p.finite(&c):
 		return false, false, notFinite(&c, p.cfg.Partition)

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -22,9 +23,19 @@ import (
 type checker struct {
 	published []uint64 // by partition, in this lineage
 	holds     map[hold]uint64
-	acked     [][]uint64 // async: steps of each replica that a partition has answered for
+	written   map[hold]uint64 // newest part of a checkpoint, whoever wrote it
+	acked     [][]uint64      // async: steps of each replica that a partition has answered for
 	computed  map[work]bool
 	repeated  map[uint64]bool // steps that a worker has computed again
+	// What primaries have said to joining copies, and what these have heard of it in time.
+	vouchSent, vouchHeard map[vouch]bool
+}
+
+// vouch is the word of a primary that a task has joined a partition.
+type vouch struct {
+	task      string
+	partition int
+	fence     wire.Fence
 }
 
 // work is what a worker does for a training step.
@@ -43,7 +54,10 @@ type hold struct {
 }
 
 func newChecker(m *model) checker {
-	c := checker{holds: make(map[hold]uint64), computed: make(map[work]bool), repeated: make(map[uint64]bool)}
+	c := checker{
+		holds: make(map[hold]uint64), written: make(map[hold]uint64), computed: make(map[work]bool), repeated: make(map[uint64]bool),
+		vouchSent: make(map[vouch]bool), vouchHeard: make(map[vouch]bool),
+	}
 	c.reset(m)
 	return c
 }
@@ -92,13 +106,36 @@ func (w *world) look(s *serverSide, p int) {
 	}
 }
 
-// published checks what a primary says that all copies have (I3, I4).
+// doomed reports whether the log has made a copy the primary that was never vouched for. All partitions are about to go back then.
+func (w *world) doomed(p int) bool {
+	c := &w.control.copies[p]
+	return c.Inherited != wire.Fence{} && !w.vouchSent[vouch{c.Primary(), p, c.Inherited}]
+}
+
+// goesBack checks that all partitions go back for a reason: one of them has no copy left that is known to have everything (I3).
+func (w *world) goesBack() {
+	for p, c := range w.control.copies {
+		has := func(task string) bool {
+			s := w.servers[task]
+			if s == nil || s.dead || w.control.late[task] || !slices.Contains(w.control.tasks, s.process) {
+				return false
+			}
+			return s.partitions[p] != nil && s.partitions[p].State() != nil
+		}
+		if !slices.ContainsFunc(c.Listed, has) && !(has(c.Joining) && w.vouchHeard[vouch{c.Joining, p, c.Fence}]) {
+			return
+		}
+	}
+	w.violate("all partitions go back to a checkpoint, although each has a copy with everything")
+}
+
+// publishes checks what a primary says that all copies have (I3, I4).
 func (w *world) publishes(s *serverSide, p int, version uint64) {
 	if s.gang.GetLineage() != w.control.lineage || w.model.async {
 		return
 	}
 	for _, task := range w.control.copies[p].Listed {
-		if task != s.id && w.holds[hold{task, p, w.control.lineage}] < version && version > w.control.restored {
+		if task != s.id && !w.doomed(p) && w.holds[hold{task, p, w.control.lineage}] < version && version > w.control.restored {
 			w.violate("%s publishes version %d of partition %d, which %s does not hold", s.id, version, p, task)
 		}
 	}
@@ -117,8 +154,7 @@ func (w *world) promoted(s *serverSide, p int) {
 		return
 	}
 	if part.State() == nil {
-		w.violate("%s is the primary of partition %d and has no state", s.id, p)
-		return
+		return // It reports itself lost, and goesBack looks at the reason.
 	}
 	if w.model.async {
 		for r, clock := range w.acked[p] {
@@ -196,6 +232,22 @@ func (w *world) checkPart(version uint64, p int, written *part) {
 	}
 }
 
+// waitsFor checks a worker that wishes for no checkpoint since one is on its way: that one can still come about (I5).
+func (w *world) waitsFor(s *workerSide, version uint64) {
+	if s.gang != w.control.gang || w.model.async {
+		return // It will hear what has changed.
+	}
+	for p, c := range w.control.copies {
+		primary := w.servers[c.Primary()]
+		if primary.dead || primary.gang != w.control.gang || w.doomed(p) || w.written[hold{"", p, w.control.lineage}] >= version {
+			continue
+		}
+		if part := primary.partitions[p]; part.State() != nil && part.State().Version() > version && (part.Frozen() == nil || part.Frozen().Version < version) {
+			w.violate("%s waits for the checkpoint %d, whose part %d is lost", s.id, version, p)
+		}
+	}
+}
+
 // computes notes what a worker does. Others may do it, too: that takes nobody's time.
 func (w *world) computes(done work) {
 	if w.computed[done] {
@@ -208,7 +260,7 @@ func same(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// held notes what a follower confirms.
+// confirms notes what a follower confirms.
 func (w *world) confirms(s *serverSide, a *server.Answer) {
 	if a.Header.Type == training.FrameHeld {
 		key := hold{s.id, int(a.Header.Partition), s.gang.GetLineage()}

@@ -58,6 +58,7 @@ func (s *serverSide) write(p int, f *server.Frozen) {
 			}
 		default:
 			f.Thaw()
+			s.written[hold{"", p, lineage}] = max(s.written[hold{"", p, lineage}], f.Version)
 			s.reach(partWritten, s.process)
 			s.do(func() { s.control.hear(func() { s.control.partDone(lineage, f.Version, p, written) }) })
 			return

@@ -8,9 +8,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/planted"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/server"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -19,6 +19,7 @@ import (
 // and in any order.
 type control struct {
 	*world
+	leader  *process // frozen while there is no quorum
 	machine *state.Machine
 	index   uint64
 	gang    *training.Gang
@@ -48,7 +49,7 @@ const trainingName = "A/train"
 
 func newControl(w *world, workers uint32) *control {
 	return &control{
-		world: w, machine: state.New(), copies: make([]training.Copies, w.model.partitions), late: make(map[string]bool), starts: make(map[string]bool),
+		world: w, leader: &process{world: w}, machine: state.New(), copies: make([]training.Copies, w.model.partitions), late: make(map[string]bool), starts: make(map[string]bool),
 		saved: make(map[uint64]*checkpoint), parts: make(map[[2]uint64]map[int]*part), numbers: [2]uint32{workers, 3},
 	}
 }
@@ -76,8 +77,16 @@ func (c *control) begin(copies int) {
 	}}}, "the training is submitted")
 }
 
-// hear brings a report to the log.
-func (c *control) hear(report func()) { c.after(c.delay(), report) }
+// after plans something that the leader does, as soon as there is a quorum.
+func (c *control) after(d time.Duration, do func()) { c.leader.later(d, do) }
+
+// hear brings a report to the log. Some come twice: their senders did not hear that they had arrived.
+func (c *control) hear(report func()) {
+	c.after(c.delay(), report)
+	if !c.calm && c.random.IntN(10) == 0 {
+		c.after(c.some(0, 5*time.Millisecond), report)
+	}
+}
 
 // time is that of the coordinators.
 func (c *control) time() time.Time { return time.Unix(0, 0).Add(c.now * slower).UTC() }
@@ -121,6 +130,7 @@ func (c *control) assign(g *training.Gang) {
 		if c.lineage > 0 {
 			c.say("  all partitions go back to version %d", g.GetRestore().GetVersion())
 			c.rollbacks++
+			c.goesBack()
 			c.checker.reset(c.model)
 		}
 		c.lineage, c.restored = g.GetLineage(), g.GetRestore().GetVersion()
@@ -225,7 +235,7 @@ func (c *control) dismiss() {
 		}
 		c.leave(p)
 		c.say("%s is told to stop", p.id)
-		p.after(c.delay(), func() {
+		c.after(c.delay(), func() {
 			p.kill()
 			c.propose(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
 				TaskId: p.id, State: weirv1.TaskState_TASK_STATE_ENDED, Pid: 7,
@@ -239,20 +249,16 @@ func (c *control) leave(p *process) {
 	delete(c.late, p.id)
 }
 
-func (c *control) report(p int, fence wire.Fence, task, lost string) *weirv1.Entry {
-	return &weirv1.Entry{Command: &weirv1.Entry_Copy{Copy: &weirv1.CopyReport{
-		Training: trainingName, Lineage: c.lineage, Partition: uint32(p), Fence: &weirv1.Fence{Incarnation: fence.Incarnation, Index: fence.Index}, TaskId: task, Lost: lost,
-	}}}
-}
-
-// joined takes the word of a primary that a copy has everything.
-func (c *control) joined(p int, fence wire.Fence, task string) {
-	c.propose(c.report(p, fence, task, ""), "%s has joined partition %d", task, p)
-}
-
-// copyLost takes its word that a copy cannot follow.
-func (c *control) copyLost(p int, fence wire.Fence, task string) {
-	c.propose(c.report(p, fence, task, "it cannot follow"), "%s has lost partition %d", task, p)
+// report takes the word of a primary that a copy has everything, or that it cannot follow.
+func (c *control) report(p int, fence wire.Fence, e server.Event) {
+	news := "%s has joined partition %d"
+	if e.Kind == server.Lost {
+		news = "%s has lost partition %d"
+	}
+	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Copy{Copy: &weirv1.CopyReport{
+		Training: trainingName, Lineage: c.lineage, Partition: uint32(p), Fence: &weirv1.Fence{Incarnation: fence.Incarnation, Index: fence.Index},
+		TaskId: e.Task, Lost: e.Reason, Full: e.Full,
+	}}}, news, e.Task, p)
 }
 
 // lost takes out a process that has ended.
@@ -272,9 +278,6 @@ func (c *control) verdict(task string, p int, fence wire.Fence, err error) {
 		Message: err.Error(), Permanent: true, Partition: new(uint32), Fence: &weirv1.Fence{Incarnation: fence.Incarnation, Index: fence.Index},
 	}
 	*failure.Partition = uint32(p)
-	if planted.Is(planted.AnyVerdict) {
-		c.violate("a healthy training ends by the word of %s: %v", task, err)
-	}
 	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure},
 	}}}, "")
@@ -295,7 +298,7 @@ func (c *control) scale(by int) {
 	}
 	c.numbers[1] = uint32(number)
 	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Scale{Scale: &weirv1.RunScale{RunId: "A", Workers: c.numbers[0], Servers: c.numbers[1]}}},
-		"there shall be %d servers", number)
+		"%d servers are wanted", number)
 }
 
 // drain empties a node, and lets one that was drained before take processes again.

@@ -8,7 +8,7 @@ import (
 
 func (f fault) String() string {
 	text := fmt.Sprintf("%v at %v %d", f.kind, f.at, f.nth)
-	if f.kind == freeze {
+	if f.lasts > 0 {
 		text += fmt.Sprintf(" for %v", f.lasts)
 	}
 	return text
@@ -39,17 +39,24 @@ func (w *world) happen(f fault, p *process) {
 		}
 		p = members[f.nth%len(members)]
 	}
-	w.lastFault = w.now
+	w.lastFault = max(w.lastFault, w.now+f.lasts)
 	w.happened++
 	switch f.kind {
 	case crash:
 		w.say("%s dies (%v)", p.id, f.at)
 		p.kill()
-		w.after(w.noticing(), func() { w.control.lost(p) })
+		w.control.after(w.noticing(), func() { w.control.lost(p) })
 	case freeze:
 		w.say("%s freezes for %v (%v)", p.id, f.lasts, f.at)
 		p.freeze(f.lasts)
-		w.lastFault = w.now + f.lasts
+	case outage:
+		w.say("the coordinators have no quorum for %v (%v)", f.lasts, f.at)
+		w.control.leader.freeze(f.lasts)
+		w.after(f.lasts, func() { w.say("the outage ends at version %d", w.control.progress) })
+	case squeeze:
+		if s := w.servers[p.id]; s != nil {
+			s.later(0, s.giveUpCopy)
+		}
 	case cut:
 		if len(p.links) > 0 {
 			l := p.links[f.nth%len(p.links)]
@@ -57,12 +64,20 @@ func (w *world) happen(f fault, p *process) {
 			l.close()
 		}
 	case drain:
-		w.after(0, func() { w.control.drain(p.node) })
+		w.control.after(0, func() { w.control.drain(p.node) })
 	case grow:
-		w.after(0, func() { w.control.scale(1) })
+		w.control.after(0, func() { w.control.scale(1) })
 	case shrink:
-		w.after(0, func() { w.control.scale(-1) })
+		w.control.after(0, func() { w.control.scale(-1) })
 	}
+}
+
+// numFaults draws how many faults are planned. Not all of their points are reached. A few plans are short: there a needless repetition stands out.
+func numFaults(random *rand.Rand) int {
+	if random.IntN(5) == 0 {
+		return random.IntN(4)
+	}
+	return 8 + random.IntN(7)
 }
 
 // plan draws faults. Each point is as likely as any other, however often it is reached.
@@ -70,25 +85,29 @@ func plan(random *rand.Rand, n int) (faults []fault) {
 	for range n {
 		f := fault{at: point(random.IntN(int(numPoints)))}
 		f.nth = 1 + random.IntN(max(usual[f.at], 10))
-		switch chance := random.IntN(20); {
-		case chance < 8:
-			f.kind = crash
-		case chance < 13:
-			f.kind = freeze
+		f.kind = drawKind(random)
+		if f.kind == freeze || f.kind == outage {
 			f.lasts = time.Duration(1+random.IntN(30)) * time.Millisecond
 			if random.IntN(3) == 0 {
 				f.lasts *= 5
 			}
-		case chance < 16:
-			f.kind = cut
-		case chance < 18:
-			f.kind = drain
-		case chance < 19:
-			f.kind = grow
-		default:
-			f.kind = shrink
 		}
 		faults = append(faults, f)
 	}
 	return faults
+}
+
+// weights say how often each kind is drawn.
+var weights = [numKinds]int{crash: 8, freeze: 5, cut: 3, drain: 2, grow: 1, shrink: 1, squeeze: 1, outage: 1}
+
+func drawKind(random *rand.Rand) kind {
+	total := 0
+	for _, weight := range weights {
+		total += weight
+	}
+	k := kind(0)
+	for left := random.IntN(total); left >= weights[k]; k++ {
+		left -= weights[k]
+	}
+	return k
 }

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"runtime/debug"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/planted"
@@ -10,12 +11,13 @@ import (
 
 // TestPlantedBugsAreFound plants one mistake after the other. Each must break an invariant within a thousand seeds.
 func TestPlantedBugsAreFound(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
 	o := Options{Kind: -1, truths: newTruths()}
 	for bug := planted.None + 1; bug < planted.NumBugs; bug++ {
 		planted.Plant(bug)
 		for seed := uint64(1); ; seed++ {
 			if r := Run(seed, o); r.Violation != "" {
-				t.Logf("bug %d, seed %d: %s", bug, seed, r.Violation)
+				t.Logf("bug %d, seed %d: %.160s", bug, seed, r.Violation)
 				break
 			}
 			if seed == 1000 {

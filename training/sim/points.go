@@ -43,16 +43,18 @@ func (p point) String() string { return pointNames[p] }
 type kind int
 
 const (
-	crash  kind = iota // the process dies; its successor starts
-	freeze             // it stops, and goes on later
-	cut                // one of its connections breaks
-	drain              // its node is to be empty, as soon as nothing there is needed
-	grow               // there shall be one more server
-	shrink             // there shall be one server less
+	crash   kind = iota // the process dies; its successor starts
+	freeze              // it stops, and goes on later
+	cut                 // one of its connections breaks
+	drain               // its node is to be empty, as soon as nothing there is needed
+	grow                // one more server is wanted
+	shrink              // one server less is wanted
+	squeeze             // a server needs its memory, and gives up a copy
+	outage              // the coordinators have no quorum for a while
 	numKinds
 )
 
-var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shrink"}
+var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shrink", "squeeze", "outage"}
 
 func (k kind) String() string { return kindNames[k] }
 
@@ -61,7 +63,7 @@ type fault struct {
 	kind kind
 	at   point
 	nth  int
-	// lasts is how long a process is frozen.
+	// lasts is how long a freeze or an outage is.
 	lasts time.Duration
 	// task and version are for scenarios: the fault happens when that process reaches the point for the first time since a version was published.
 	task    string

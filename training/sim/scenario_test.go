@@ -49,6 +49,17 @@ func TestScenarios(t *testing.T) {
 		{"stream-breaks-between-report-and-entry", dense, []fault{
 			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: cut, at: afterReport, task: server0, version: 7},
 		}},
+		{"last-listed-copy-freezes-before-its-report", dense, []fault{
+			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: freeze, at: beforeReport, task: server0, version: 12, lasts: 40 * time.Millisecond},
+		}},
+		{"last-listed-copy-dies-during-a-snapshot", dense, []fault{
+			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: crash, at: afterSnapshot, task: server0, version: 10},
+		}},
+		{"server-needs-its-memory", dense, []fault{{kind: squeeze, at: afterHandle, task: server0, version: 7}}},
+		{"no-quorum", dense, []fault{{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 8 * time.Millisecond}}},
+		{"no-quorum-and-a-follower-dies", dense, []fault{
+			{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 40 * time.Millisecond}, {kind: crash, at: afterFollow, task: server1, version: 12},
+		}},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			r := Run(1, Options{Kind: s.kind, Tell: true, calm: true, faults: s.faults})

@@ -99,12 +99,12 @@ func (s *serverSide) follow(p int, out *server.Out) {
 		case server.Joined:
 			s.say("%s says that %s has joined partition %d with version %d", s.id, e.Task, p, e.Version)
 			s.reach(beforeReport, s.process)
-			s.do(func() { s.control.hear(func() { s.control.joined(p, fence, e.Task) }) })
+			s.do(func() { s.control.hear(func() { s.control.report(p, fence, e) }) })
 			s.reach(afterReport, s.process)
 		case server.Lost:
 			s.say("%s says that %s has lost partition %d: %s", s.id, e.Task, p, e.Reason)
 			s.reach(beforeReport, s.process)
-			s.do(func() { s.control.hear(func() { s.control.copyLost(p, fence, e.Task) }) })
+			s.do(func() { s.control.hear(func() { s.control.report(p, fence, e) }) })
 			s.reach(afterReport, s.process)
 		case server.Sends:
 			s.sendSnapshot(p, e.Task)
@@ -318,6 +318,9 @@ func (s *serverSide) sendTo(task string, h wire.Header, parts [][]byte) {
 	}
 	payload := slices.Concat(parts...)
 	h.Lineage = s.gang.GetLineage()
+	if h.Type == training.FrameVouch {
+		s.vouchSent[vouch{task, int(h.Partition), h.Fence}] = true
+	}
 	l.send(s.process, func() { other.update(l, s.id, h, payload) })
 }
 
@@ -355,6 +358,9 @@ func (s *serverSide) update(from *link, task string, h wire.Header, payload []by
 			decodeRowSums(s.model, payload, f.Payload.Rows)
 		default:
 			f.Payload.Bytes = payload
+		}
+		if h.Type == training.FrameVouch && s.counts(task, p) {
+			s.vouchHeard[vouch{s.id, p, h.Fence}] = true
 		}
 		s.reach(beforeFollow, s.process)
 		return part.Follow(&f, out)
@@ -412,6 +418,22 @@ func (s *serverSide) sendSnapshot(p int, task string) {
 		}
 	}
 	s.later(s.delay(), next)
+}
+
+// giveUpCopy frees one copy of another server's partition.
+func (s *serverSide) giveUpCopy() {
+	for p := range s.partitions {
+		gone := false
+		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
+			if gone = part.GiveUp(out); gone {
+				s.say("%s gives up its copy of partition %d", s.id, p)
+			}
+			return nil
+		})
+		if gone {
+			return
+		}
+	}
 }
 
 // disconnected is called when a connection has ended.

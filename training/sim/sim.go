@@ -38,7 +38,7 @@ type Result struct {
 	// Repeated is the number of training steps of which some part was computed twice.
 	Repeated int
 	Events   int
-	// Reached counts how often each point was reached.
+	// reached counts how often each point was reached.
 	reached [numPoints]int
 	faults  []fault
 	covered Coverage
@@ -135,7 +135,7 @@ func newWorld(seed uint64, o Options) *world {
 	w.control = c
 	if w.faults = slices.Clone(o.faults); o.faults == nil {
 		random := rand.New(rand.NewPCG(seed, 2))
-		w.faults = plan(random, random.IntN(8))
+		w.faults = plan(random, numFaults(random))
 	}
 	c.begin(copies)
 	c.watch()
@@ -179,7 +179,7 @@ var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
 	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarked: "marks",
 	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow", training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
-	training.FrameUpdate: "update", training.FrameHeld: "held", training.FrameUnfit: "unfit", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
+	training.FrameUpdate: "update", training.FrameHeld: "held", training.FrameUnfit: "unfit", training.FrameVouch: "vouch", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
 	training.FrameTable: "rows of snapshot", training.FrameWhole: "end of snapshot",
 }
 

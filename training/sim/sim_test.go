@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,8 +17,11 @@ var (
 	frames    = flag.Bool("frames", false, "tell of all frames, too")
 	first     = flag.Uint64("first", 0, "the seed before the first")
 	all       = flag.Bool("all", false, "go on after a failure")
-	schedules = flag.Uint64("schedules", 3000, "how many seeds to try")
+	schedules = flag.Uint64("schedules", 1000, "how many schedules with at least five faults to try; others come on top")
 )
+
+// lazyGC suits simulations: they leave much garbage, and keep next to nothing.
+const lazyGC = 2000
 
 // TestAnySchedule tries trainings against faults that each seed plans.
 func TestAnySchedule(t *testing.T) {
@@ -29,8 +33,7 @@ func TestAnySchedule(t *testing.T) {
 		}
 		return
 	}
-	last := *first + *schedules
-	try(t, *first, func(seed uint64) bool { return seed <= last })
+	try(t, *first, func(hard uint64) bool { return hard < *schedules })
 }
 
 // TestSoak tries new seeds for as long as it is told to.
@@ -49,10 +52,11 @@ func TestSoak(t *testing.T) {
 	try(t, uint64(began.Unix())<<20, func(uint64) bool { return time.Since(began) < span })
 }
 
-// try runs the seeds behind one on all processors, for as long as goOn says so.
-func try(t *testing.T, before uint64, goOn func(seed uint64) bool) {
-	var next, events, faults, rollbacks, repeated atomic.Uint64
+// try runs the seeds behind one on all processors, for as long as goOn says so. It is told how many schedules had five faults or more.
+func try(t *testing.T, before uint64, goOn func(hard uint64) bool) {
+	var next, hard, events, faults, rollbacks, repeated atomic.Uint64
 	next.Store(before)
+	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
 	began := time.Now()
 	covered := make(Coverage)
 	var mu sync.Mutex // guards covered
@@ -60,12 +64,12 @@ func try(t *testing.T, before uint64, goOn func(seed uint64) bool) {
 	for range runtime.GOMAXPROCS(0) {
 		running.Go(func() {
 			o := Options{Kind: -1, truths: newTruths()}
-			for *all || !t.Failed() {
+			for (*all || !t.Failed()) && goOn(hard.Load()) {
 				seed := next.Add(1)
-				if !goOn(seed) {
-					return
-				}
 				r := Run(seed, o)
+				if r.Faults >= 5 {
+					hard.Add(1)
+				}
 				events.Add(uint64(r.Events))
 				faults.Add(uint64(r.Faults))
 				rollbacks.Add(uint64(r.Rollbacks))
@@ -81,8 +85,8 @@ func try(t *testing.T, before uint64, goOn func(seed uint64) bool) {
 		})
 	}
 	running.Wait()
-	t.Logf("%d schedules from seed %d on in %v: %d events, %d faults, %d returns to a checkpoint, %d training steps repeated\n%v",
-		next.Load()-before, before+1, time.Since(began).Round(time.Millisecond), events.Load(), faults.Load(), rollbacks.Load(), repeated.Load(), covered)
+	t.Logf("%d schedules from seed %d on in %v, %d with five faults or more: %d events, %d faults, %d returns to a checkpoint, %d training steps repeated\n%v",
+		next.Load()-before, before+1, time.Since(began).Round(time.Millisecond), hard.Load(), events.Load(), faults.Load(), rollbacks.Load(), repeated.Load(), covered)
 }
 
 func tail(lines []string, n int) string { return strings.Join(lines[max(len(lines)-n, 0):], "\n") }

@@ -126,7 +126,7 @@ func (c *client) begin() {
 		return
 	}
 	c.epoch++
-	c.ended = false
+	c.ended, c.sent = false, 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
 
@@ -369,6 +369,9 @@ func (s *workerSide) wants(version uint64) bool {
 	if wanted || version == s.steps {
 		s.wished = version
 		return true
+	}
+	if version%s.checkpointEvery == 0 && s.wished < version {
+		s.waitsFor(s, s.wished)
 	}
 	return s.wished == version // The step is repeated.
 }
