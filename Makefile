@@ -3,7 +3,7 @@ export CGO_ENABLED ?= 0
 TOOL := go tool -modfile=tools/go.mod
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 
-.PHONY: help build package quickstart test test-python test-kubernetes test-web python soak lint lint-python lint-web bench generate check-generated web check-web
+.PHONY: help build package quickstart test test-faults test-python test-kubernetes test-web python soak lint lint-python lint-web bench generate check-generated web check-web
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -18,6 +18,11 @@ test: ## run all tests (needs no network once the modules are there)
 	go vet ./...
 	go test -timeout 15m $$(go list ./... | grep -v /test/e2e)
 	go test -v -count 1 -timeout 15m ./test/e2e # runs a program that the cache of test results does not know
+
+test-faults: build ## simulate 10,000 trainings with bad luck, find the planted bugs, and drill a cluster for a minute
+	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules 10000
+	go test -count 1 -tags planted -run TestPlantedBugsAreFound ./training/sim
+	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs these once

@@ -27,21 +27,54 @@ type Blow struct {
 	First bool
 }
 
+// Version is the one from which on the blow falls.
+func (b Blow) Version() uint64 { return b.Faults[0].Version }
+
+// OnTasks reports whether the blow hits processes of the training alone. These know its versions; agents and coordinators are told when it is time.
+func (b Blow) OnTasks() bool {
+	return !slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
+}
+
+// Lasts is how long the blow takes at least, with a moment in which a process that was late is used again.
+func (b Blow) Lasts() (longest time.Duration) {
+	const moment = 300 * time.Millisecond
+	for _, f := range b.Faults {
+		if f.For > 0 || f.Role == fault.Agent || f.Role == fault.Coordinator {
+			longest = max(longest, f.For+moment)
+		}
+	}
+	return longest
+}
+
 // Next stands in Fault.Process for the successor of the process that is there when the fault is due.
 const Next = -1
 
 // joining are points that a server reaches when it takes the place of another one, and helping those of the servers that help it.
 var (
 	joining = []fault.Point{
-		fault.AssignmentReceived, fault.AssignmentInForce, fault.PartitionsLoaded, fault.SnapshotReceived, fault.CopyJoined,
+		fault.AssignmentReceived, fault.AssignmentInForce, fault.PartitionsLoaded, fault.SnapshotReceived, fault.PeerConnected,
 		fault.RecordsOpened, fault.ReplicasReceived, fault.ServersConnected, fault.VersionFound, fault.VersionRead,
 	}
 	helping = []fault.Point{
-		fault.SnapshotAsked, fault.SnapshotHalfSent, fault.SnapshotSent, fault.CopyReported, fault.CopyListed, fault.CopyGivenUp, fault.Promoted,
+		fault.SnapshotAsked, fault.SnapshotHalfSent, fault.SnapshotSent, fault.CopyJoined, fault.CopyReported,
+		fault.CopyListed, fault.CopyGivenUp, fault.Promoted,
 	}
 	// beginning are points from before a process can be told of anything, and ending those after which there is no time to do so.
 	beginning = []fault.Point{fault.ServerStarted, fault.WorkerStarted}
 	ending    = []fault.Point{fault.LastVersion, fault.OutputsMade}
+	// speaking are points of the worker with replica 0, which speaks for all.
+	speaking = []fault.Point{
+		fault.CheckpointWished, fault.DigestComputed, fault.DigestReported, fault.ProgressTold, fault.PointsCollected, fault.PointsWritten,
+		fault.VersionScored, fault.LastVersion, fault.OutputsMade,
+	}
+	// replacing are points that agents and coordinators reach when a process is replaced. A training that goes on brings them to none of rare.
+	replacing = []fault.Point{
+		fault.OrderReceived, fault.FolderMade, fault.TaskStarted, fault.TaskEnded, fault.StatusReported, fault.StatusKept,
+		fault.StepPlaced, fault.TaskJoined, fault.AssignmentSent,
+	}
+	rare = []fault.Point{
+		fault.AgentStarted, fault.AgentJoined, fault.CoordinatorStarted, fault.LeadershipBegun, fault.SnapshotTaken, fault.AccusationHeard,
+	}
 )
 
 // Draw returns all blows of a plan. Equal seeds give equal blows. skipped names what this training or this cluster cannot show.
@@ -79,7 +112,9 @@ func (p *Plan) Draw(seed uint64, shape Shape) (blows []Blow, skipped []string) {
 			skipped = append(skipped, "random: no point is reached by these roles")
 			break
 		}
-		f.Version = 1 + random.Uint64N(max(shape.Versions*9/10, 1))
+		if p.Every() == 0 {
+			f.Version = 1 + random.Uint64N(max(shape.Versions*9/10, 1))
+		}
 		b := shape.blow(f, random)
 		if b.First { // There is one beginning.
 			b.First, b.Faults[0].Point = false, fault.Published
@@ -124,6 +159,8 @@ func (s Shape) lacks(f Fault) string {
 			return "there is no such node"
 		case f.Kind != fault.Kill && f.Kind != fault.Stop && f.Kind != fault.Delay:
 			return "agents and coordinators can be killed, stopped and delayed"
+		case slices.Contains(rare, f.Point):
+			return "no training brings it there"
 		}
 		return ""
 	}
@@ -149,21 +186,21 @@ func (s Shape) blow(f Fault, random *rand.Rand) Blow {
 	case fault.Server:
 		f.Index = random.IntN(s.Servers)
 	case fault.Worker:
-		f.Index = random.IntN(s.Workers)
-	case fault.Agent:
-		f.Index = random.IntN(s.Nodes)
-		return Blow{Faults: []Fault{f}}
+		if f.Index = random.IntN(s.Workers); slices.Contains(speaking, f.Point) {
+			f.Index = 0
+		}
 	default:
-		f.Leader = true
-		return Blow{Faults: []Fault{f}}
+		f.Index, f.Leader = random.IntN(s.Nodes), f.Role == fault.Coordinator
+		if !slices.Contains(replacing, f.Point) {
+			return Blow{Faults: []Fault{f}}
+		}
+		f.Host = f.Role == fault.Agent
+		return Blow{Faults: []Fault{f, {Role: fault.Worker, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: f.Version}}}}
 	}
 	cause := Fault{Role: f.Role, Index: f.Index, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: f.Version}}
 	switch {
 	case slices.Contains(beginning, f.Point), slices.Contains(ending, f.Point):
 		f.Process = 1
-		if slices.Contains(ending, f.Point) {
-			f.Index = 0 // The worker with replica 0 speaks for all.
-		}
 		return Blow{Faults: []Fault{f}, First: true}
 	case slices.Contains(joining, f.Point):
 		f.Process = Next

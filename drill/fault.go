@@ -17,6 +17,8 @@ type Fault struct {
 	// Index is the place of a task in its gang, and counts agents and coordinators. Leader stands for the coordinator that leads then.
 	Index  int
 	Leader bool
+	// Host stands for the agent of worker 0.
+	Host bool
 	// Process is the one in that place that is hit, counted from 1; 0 means the one that is there when the fault is due.
 	Process int
 	fault.Fault

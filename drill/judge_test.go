@@ -41,7 +41,16 @@ func story() Observation {
 	}
 }
 
-var expect = Expect{NextStepMS: 300, Repeated: 1}
+var expect = Expect{NextStepMS: 300, Repeated: 1, GoBackMS: 500}
+
+// goBack lets the other server die too. Workers read the checkpoint of version 40 at some time.
+func goBack(ms int) func(*Observation) {
+	return func(o *Observation) {
+		o.Hits = append(o.Hits, kill("s1", fault.Server, 1001))
+		o.Gangs = append(o.Gangs, Gang{At: at(1050), Lineage: 2, Copies: o.Gangs[0].Copies, Restored: 40})
+		o.Told[2], o.Told[3] = told("w0", 50, 999, 40, ms), told("w1", 50, 999, 40, ms)
+	}
+}
 
 func TestJudge(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -57,7 +66,23 @@ func TestJudge(t *testing.T) {
 		}, "", 200 * time.Millisecond, 1},
 		"two steps are repeated": {func(o *Observation) {
 			o.Told[2], o.Told[3] = told("w0", 50, 999, 49, 1100), told("w1", 50, 999, 49, 1100)
-		}, "2 training steps were repeated", 100 * time.Millisecond, 2},
+			o.Told = slices.Insert(o.Told, 4, told("w0", 50, 1150, 51, 1151))
+		}, "2 training steps were repeated", 151 * time.Millisecond, 2},
+		"a short pause does not hide the long one behind it": {func(o *Observation) {
+			o.Told[2], o.Told[3] = told("w0", 50, 999, 51, 1005), told("w0", 51, 1005, 52, 1400)
+			o.Told = o.Told[:5]
+		}, "came after 400ms", 400 * time.Millisecond, 0},
+		"long steps are no fault": {func(o *Observation) { o.Told[2].At, o.Told[3].At, o.Pace = at(1500), at(1500), time.Second }, "", 500 * time.Millisecond, 0},
+		"a slow process is waited for": {func(o *Observation) {
+			o.Told[2].At, o.Told[3].At = at(1500), at(1500)
+			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For = fault.Delay, 400*time.Millisecond
+		}, "", 500 * time.Millisecond, 0},
+		"both copies are gone, and steps are made again": {goBack(1100), "", 1000 * time.Millisecond, 11},
+		"the way back takes too long":                    {goBack(1800), "went on from a checkpoint after 799ms", 1000 * time.Millisecond, 11},
+		"the only copy stands still": {func(o *Observation) {
+			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For, o.Gangs[0].Copies = fault.Stop, 5*time.Second, [][]string{{"s0"}, {"s1"}}
+			o.Gangs = append(o.Gangs, Gang{At: at(1150), Lineage: 2, Restored: 40})
+		}, "", 200 * time.Millisecond, 0},
 		"another model": {func(o *Observation) { o.Digest = "e" }, "has the digest e, without faults it has d", 200 * time.Millisecond, 0},
 		"another model is right where bits depend on time": {func(o *Observation) { o.Digest, o.Repeatable = "e", false }, "", 200 * time.Millisecond, 0},
 		"the next version is late":                         {func(o *Observation) { o.Told[2].At, o.Told[3].At = at(1500), at(1500) }, "came after 500ms, 300ms is the most", 500 * time.Millisecond, 0},
@@ -84,8 +109,9 @@ func TestJudge(t *testing.T) {
 		}, "", 200 * time.Millisecond, 0},
 		"the training fails":          {func(o *Observation) { o.Digest, o.Failure = "", "it gave up" }, "the training failed: it gave up", 200 * time.Millisecond, 0},
 		"wrong numbers are noticed":   {func(o *Observation) { o.Hits[0].Fault.Kind, o.Digest, o.Failure = fault.NaN, "", "not finite" }, "", 200 * time.Millisecond, 0},
-		"an update is lost":           {func(o *Observation) { o.Lost = 3 }, "3 acknowledged updates are not in the model", 200 * time.Millisecond, 0},
-		"an update counts twice":      {func(o *Observation) { o.Duplicated = 1 }, "twice", 200 * time.Millisecond, 0},
+		"an update is lost":           {func(o *Observation) { o.Undone = 3 }, "3 acknowledged updates are not in the model", 200 * time.Millisecond, 0},
+		"an update was not counted":   {func(o *Observation) { o.Count = fault.Count{Counted: 398, Made: 400} }, "2 acknowledged", 200 * time.Millisecond, 0},
+		"an update counts twice":      {func(o *Observation) { o.Count = fault.Count{Counted: 401, Made: 400} }, "twice", 200 * time.Millisecond, 0},
 		"a process is left over":      {func(o *Observation) { o.Left = []string{"process 7"} }, "left over: process 7", 200 * time.Millisecond, 0},
 		"a worker dies, others wait":  {func(o *Observation) { o.Hits[0] = kill("w0", fault.Worker, 1000) }, "", 201 * time.Millisecond, 0},
 		"nobody waits for a dead one": {func(o *Observation) { o.Told = slices.Delete(o.Told, 2, 4) }, "", 0, 0},

@@ -41,7 +41,12 @@ type Random struct {
 	Points []fault.Point `json:"points"`
 	// ForMS bounds how long a pause or a bad network lasts.
 	ForMS int64 `json:"for"`
+	// EveryMS is the time from one fault to the next. Without it they are spread over the versions of the training.
+	EveryMS int64 `json:"every"`
 }
+
+// Every is the least time between two blows.
+func (p *Plan) Every() time.Duration { return time.Duration(p.Random.EveryMS) * time.Millisecond }
 
 // Expect has the limits beyond which a drill fails.
 type Expect struct {
@@ -49,6 +54,8 @@ type Expect struct {
 	// itself stood still does not count.
 	NextStepMS int64 `json:"next_step"`
 	Repeated   int   `json:"repeated"`
+	// GoBackMS is how long it may take to go on from a checkpoint when all copies of a partition are gone, without the steps that are made again.
+	GoBackMS int64 `json:"go_back"`
 }
 
 // plannedFault is a fault as the file has it.
@@ -102,9 +109,11 @@ var (
 			workflow.Setting{Name: "roles", Default: []any{string(fault.Server), string(fault.Worker)}, Type: workflow.Type{Kind: workflow.List, Items: &roleType, AtLeast: 1}, Doc: "Whom they hit."},
 			workflow.Setting{Name: "points", Type: workflow.Type{Kind: workflow.List, Items: &workflow.Type{Kind: workflow.Text}, AtLeast: 1}, Doc: "At which points; by default at all that the training reaches."},
 			workflow.Setting{Name: "for", Default: 3000, Type: workflow.Type{Kind: workflow.Duration}, Doc: "How long a pause or a bad network lasts at most."},
+			workflow.Setting{Name: "every", Type: workflow.Type{Kind: workflow.Duration}, Doc: "Time from one fault to the next; by default they are spread over the versions."},
 		), Doc: "Faults that are drawn under the seed of the drill."},
 		workflow.Setting{Name: "expect", Type: object(
-			workflow.Setting{Name: "next_step", Default: 2000, Type: workflow.Type{Kind: workflow.Duration}, Doc: "How long the next version may take after a fault."},
+			workflow.Setting{Name: "next_step", Default: 2000, Type: workflow.Type{Kind: workflow.Duration}, Doc: "How much longer than usual the next version may take after a fault."},
+			workflow.Setting{Name: "go_back", Default: 5000, Type: workflow.Type{Kind: workflow.Duration}, Doc: "How long it may take to go on from a checkpoint when all copies of a partition are gone."},
 			workflow.Setting{Name: "repeated", Default: 1, Type: workflow.Type{Kind: workflow.Integer, Range: atLeast(0)}, Doc: "How many training steps a fault may repeat while a copy of each partition lives."},
 		), Doc: "Limits beyond which the drill fails."},
 	)

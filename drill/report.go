@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -50,7 +51,7 @@ func (r *Result) Violations() (all []string) {
 func (r *Result) recoveries() (took, own []time.Duration) {
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
-			if recovery.Known && !recovery.LastCopy {
+			if recovery.Known && !recovery.LastCopy && !recovery.Overtaken {
 				took, own = append(took, recovery.Took), append(own, recovery.Own)
 			}
 		}
@@ -67,12 +68,12 @@ func (r *Result) Report() Report {
 	for i, o := range r.Observed {
 		report.Faults += len(o.Hits)
 		report.Rollbacks += r.Verdicts[i].Rollbacks
-		report.Lost += o.Lost
-		report.Duplicated += o.Duplicated
+		report.Lost += o.Lost()
+		report.Duplicated += o.Duplicated()
 		for _, recovery := range r.Verdicts[i].Recoveries {
 			report.MaxStepsRepeated = max(report.MaxStepsRepeated, recovery.Repeated)
 		}
-		if report.Digest == "" || report.Digest == r.Clean {
+		if i == 0 || report.Digest == r.Clean {
 			report.Digest = o.Digest // One that differs stays.
 		}
 		if o.ETTR > 0 {
@@ -95,10 +96,15 @@ func (r *Result) Write(out io.Writer) error {
 		for _, recovery := range v.Recoveries {
 			note, took, own, repeated := "", "-", "-", "-"
 			if recovery.Known {
-				took, own, repeated = round(recovery.Took), round(recovery.Own), steps(recovery.Repeated)
+				took, own, repeated = round(recovery.Took), round(recovery.Own), amount(recovery.Repeated, "step")
 			}
 			if recovery.LastCopy {
 				note = "the last copy of a partition was gone"
+				if recovery.Replay > 0 {
+					note += "; " + round(recovery.Replay) + " to repeat steps"
+				}
+			} else if recovery.Overtaken {
+				note = "together with the next one"
 			}
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, took, own, repeated, note)
 		}
@@ -107,19 +113,25 @@ func (r *Result) Write(out io.Writer) error {
 		return err
 	}
 	took, own := r.recoveries()
-	fmt.Fprintf(out, "\n%d faults in %d trainings\n", report.Faults, len(r.Observed))
-	fmt.Fprintf(out, "next version   half of them within %s, 99 %% within %s; without the machine's own stalls %s and %s\n",
-		round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(own, 0.5)), round(quantile(own, 0.99)))
-	fmt.Fprintf(out, "repeated       at most %s; %d times back to a checkpoint\n", steps(report.MaxStepsRepeated), report.Rollbacks)
+	fmt.Fprintf(out, "\n%s in %s\n", amount(report.Faults, "fault"), amount(len(r.Observed), "training"))
+	if len(took) > 0 {
+		fmt.Fprintf(out, "next version   half of them within %s, 99 %% within %s; without the machine's own stalls %s and %s\n",
+			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(own, 0.5)), round(quantile(own, 0.99)))
+	}
+	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", amount(report.MaxStepsRepeated, "step"), amount(report.Rollbacks, "return"))
 	fmt.Fprintf(out, "updates        %d lost, %d counted twice\n", report.Lost, report.Duplicated)
 	if report.ETTR > 0 {
 		fmt.Fprintf(out, "productive     %.1f %% of the time\n", 100*report.ETTR)
 	}
-	same := "the same model, bit by bit"
-	if report.Digest != report.CleanDigest {
-		same = "another model"
+	fmt.Fprintf(out, "with faults    %s\nundisturbed    %s\n", cmp.Or(report.Digest, "no model"), report.CleanDigest)
+	switch {
+	case report.Digest == report.CleanDigest:
+		fmt.Fprintln(out, "the same model, bit by bit")
+	case len(r.Observed) > 0 && !r.Observed[0].Repeatable:
+		fmt.Fprintln(out, "another model, as always in the modes ssp and async")
+	case report.Digest != "":
+		fmt.Fprintln(out, "another model")
 	}
-	fmt.Fprintf(out, "with faults    %s\nundisturbed    %s\n%s\n", or(report.Digest, "no model"), report.CleanDigest, same)
 	for _, v := range r.Verdicts {
 		for _, note := range v.Notes {
 			fmt.Fprintln(out, "note:", note)
@@ -131,11 +143,11 @@ func (r *Result) Write(out io.Writer) error {
 	return nil
 }
 
-func steps(n int) string {
+func amount(n int, thing string) string {
 	if n == 1 {
-		return "1 step"
+		return "1 " + thing
 	}
-	return fmt.Sprintf("%d steps", n)
+	return fmt.Sprintf("%d %ss", n, thing)
 }
 
 func round(d time.Duration) string {
@@ -143,11 +155,4 @@ func round(d time.Duration) string {
 		return d.Round(time.Millisecond).String()
 	}
 	return d.Round(10 * time.Millisecond).String()
-}
-
-func or(text, other string) string {
-	if text == "" {
-		return other
-	}
-	return text
 }

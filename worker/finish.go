@@ -46,6 +46,9 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *sha
 			return nil, err
 		}
 	}
+	if err := t.reportCount(client); err != nil {
+		return nil, err
+	}
 	committed, err := t.orders.awaitCheckpoint(ctx, last)
 	if err != nil {
 		return nil, err
@@ -83,6 +86,23 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *sha
 	}
 	t.cfg.Faults.At(fault.OutputsMade, last)
 	return outputs, nil
+}
+
+// reportCount tells a drill whether each gradient was counted once (I2, I6). After a return to a checkpoint the count begins somewhere else.
+func (t *trainer) reportCount(client *paramserver.Client) error {
+	if !t.cfg.Faults.Planned() || t.assignment.GetRestore() != nil || t.last != t.versions() {
+		return nil
+	}
+	counts, err := client.Counts()
+	if err != nil {
+		return err
+	}
+	count := fault.Count{Made: t.last * uint64(t.assignment.GetReplicas())}
+	for _, n := range counts {
+		count.Counted += n
+	}
+	t.cfg.Faults.Report(count)
+	return nil
 }
 
 // history says what a version of the model has learned from.

@@ -273,6 +273,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			}
 		}
 	}
+	t.cfg.Faults.Conclude()
 	if err := t.stay.rest(); err != nil {
 		return err
 	}

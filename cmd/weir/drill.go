@@ -79,7 +79,7 @@ training. Without one, or with --local, it starts a cluster on this machine for 
 and coordinators may die too.
 
 If a promise was not kept, it looks for the fewest faults that show this, and ends with exit code 1.`,
-		Example: "  weir drill run examples/drills/digits.yaml --seed 7\n  weir drill points --role ps",
+		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill points --role ps",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := format.check(); err != nil {
@@ -161,6 +161,7 @@ type driller struct {
 	client  weirv1.ControlClient
 	cluster *drillCluster // nil if it is not ours
 	stalls  *stallWatch
+	pace    time.Duration // of a version without faults
 }
 
 func (d *driller) run(ctx context.Context) (*drill.Result, error) {
@@ -191,19 +192,25 @@ func (d *driller) run(ctx context.Context) (*drill.Result, error) {
 
 // deal lets trainings have blows until none is left.
 func (d *driller) deal(ctx context.Context, result *drill.Result, blows []drill.Blow) error {
-	for number := 1; len(blows) > 0; number++ {
-		fmt.Fprintf(d.story, "training %d with faults, %d to come\n", number, len(blows))
-		o, dealt, err := d.trainDisturbed(ctx, blows)
+	retried := map[*drill.Fault]bool{}
+	for len(blows) > 0 {
+		fmt.Fprintf(d.story, "training %d with faults, %d to come\n", len(result.Observed)+1, len(blows))
+		w, dealt, err := d.trainDisturbed(ctx, blows)
 		if err != nil {
 			return err
 		}
-		verdict := result.Add(o, d.plan.Expect)
+		verdict := result.Add(w.o, d.plan.Expect)
 		for _, recovery := range verdict.Recoveries {
 			fmt.Fprintf(d.story, "  %s\n", describeRecovery(recovery))
 		}
 		if len(verdict.Violations) > 0 {
 			for _, violation := range verdict.Violations {
 				fmt.Fprintf(d.story, "  NOT KEPT: %s\n", violation)
+			}
+			if path, err := w.saveLog(); err != nil {
+				fmt.Fprintf(d.story, "  its log is not saved: %v\n", err)
+			} else {
+				fmt.Fprintf(d.story, "  its log is in %s\n", path)
 			}
 			return d.shrink(ctx, result.Clean, dealt)
 		}
@@ -214,18 +221,20 @@ func (d *driller) deal(ctx context.Context, result *drill.Result, blows []drill.
 			return nil
 		}
 		blows = slices.DeleteFunc(slices.Clone(blows), func(b drill.Blow) bool {
-			return slices.ContainsFunc(dealt, func(done drill.Blow) bool { return &done.Faults[0] == &b.Faults[0] })
-		})
-		// What did not happen though the process was told of it is not tried for ever.
-		for _, blow := range dealt {
-			for _, f := range blow.Faults {
-				if !slices.ContainsFunc(o.Hits, func(h drill.Hit) bool {
-					return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind
-				}) {
-					result.Skipped = append(result.Skipped, f.String()+": the process did not get there")
-				}
+			name := &b.Faults[0]
+			if !slices.ContainsFunc(dealt, func(done drill.Blow) bool { return &done.Faults[0] == name }) {
+				return false
 			}
-		}
+			missed := w.o.Missed(b)
+			if len(missed) > 0 && !retried[name] { // The training may have ended first.
+				retried[name] = true
+				return false
+			}
+			for _, f := range missed {
+				result.Skipped = append(result.Skipped, f.String()+": the process did not get there")
+			}
+			return true
+		})
 	}
 	return nil
 }
@@ -247,8 +256,8 @@ func (d *driller) shrink(ctx context.Context, clean string, blows []drill.Blow) 
 		fmt.Fprintf(d.story, "looking for the fewest of %d faults that show this\n", len(blows))
 	}
 	fewest, err := drill.Shrink(blows, d.tries, func(some []drill.Blow) (bool, error) {
-		o, _, err := d.trainDisturbed(ctx, some)
-		failed := err == nil && len(drill.Judge(o, clean, d.plan.Expect).Violations) > 0
+		w, _, err := d.trainDisturbed(ctx, some)
+		failed := err == nil && len(drill.Judge(w.o, clean, d.plan.Expect).Violations) > 0
 		if err == nil {
 			fmt.Fprintf(d.story, "  with %d: %s\n", len(some), map[bool]string{true: "fails too", false: "all is well"}[failed])
 		}

@@ -99,8 +99,13 @@ func awaitNodes(ctx context.Context, client weirv1.ControlClient, nodes int) err
 }
 
 // strike tells an agent or a coordinator of a fault, see followFaults.
-func (c *drillCluster) strike(ctx context.Context, client weirv1.ControlClient, f drill.Fault) error {
+func (c *drillCluster) strike(ctx context.Context, client weirv1.ControlClient, f drill.Fault, step *weirv1.Step) error {
 	name := devAgentName(f.Index)
+	for _, task := range step.GetTasks() {
+		if f.Host && task.GetRole() == weirv1.Role_ROLE_WORKER && task.GetIndex() == 0 {
+			name = task.GetNode()
+		}
+	}
 	if f.Role == fault.Coordinator {
 		name = fmt.Sprintf("c%d", f.Index+1)
 		if f.Leader {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -21,8 +22,8 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-// gap is the pause between two versions from which on workers tell of it.
-const gap = 20 * time.Millisecond
+// gap is the shortest pause between two versions of which workers tell.
+const gap = 5 * time.Millisecond
 
 // roles are those of package fault as the coordinators know them.
 var roles = map[fault.Role]weirv1.Role{fault.Server: weirv1.Role_ROLE_PS, fault.Worker: weirv1.Role_ROLE_WORKER}
@@ -112,6 +113,9 @@ func (d *driller) trainClean(ctx context.Context) (o drill.Observation, shape dr
 	if w.o.Digest == "" {
 		return o, shape, fmt.Errorf("the training fails without any fault: %s", w.o.Failure)
 	}
+	if n := len(w.o.Told); n > 0 {
+		d.pace = w.o.Told[n-1].At.Sub(w.o.Told[0].At) / time.Duration(max(w.o.Versions, 1))
+	}
 	shape = drill.Shape{
 		Versions: w.o.Versions, Copies: w.copies(), Own: d.cluster != nil, Nodes: d.plan.Nodes,
 		Reached: map[fault.Role]map[fault.Point]uint64{
@@ -135,7 +139,7 @@ func (d *driller) trainClean(ctx context.Context) (o drill.Observation, shape dr
 }
 
 // trainDisturbed trains while blows fall, as many as there is time for. dealt are those that processes were told of.
-func (d *driller) trainDisturbed(ctx context.Context, blows []drill.Blow) (drill.Observation, []drill.Blow, error) {
+func (d *driller) trainDisturbed(ctx context.Context, blows []drill.Blow) (*drilled, []drill.Blow, error) {
 	var dealt []drill.Blow
 	var first []*weirv1.Fault
 	if i := slices.IndexFunc(blows, func(b drill.Blow) bool { return b.First }); i >= 0 {
@@ -146,9 +150,9 @@ func (d *driller) trainDisturbed(ctx context.Context, blows []drill.Blow) (drill
 	}
 	w, err := d.follow(ctx, first, slices.DeleteFunc(slices.Clone(blows), func(b drill.Blow) bool { return b.First }))
 	if err != nil {
-		return drill.Observation{}, nil, err
+		return nil, nil, err
 	}
-	return w.o, append(dealt, w.dealt...), nil
+	return w, append(dealt, w.dealt...), nil
 }
 
 // planned is a fault as a coordinator takes it. process is the one that is hit.
@@ -167,8 +171,9 @@ type drilled struct {
 	o     drill.Observation
 	dealt []drill.Blow
 	left  []drill.Blow
-	// since is when the last blow was dealt.
+	// since is when the training reached the version of the last blow; zero before that.
 	since  time.Time
+	due    time.Time       // of the next one, at the earliest
 	struck map[string]bool // tasks that the last blow ends
 	// assignment is the newest one that was seen.
 	assignment *weirv1.Assignment
@@ -177,12 +182,34 @@ type drilled struct {
 	version uint64
 	moved   time.Time // when that changed
 	reached []reachedPoint
+	log     []string // of its processes, each line with its time first
+}
+
+const clockTime = "15:04:05.000"
+
+// saveLog writes what the processes and the coordinators have said to a file, for whoever looks for the cause.
+func (w *drilled) saveLog() (path string, err error) {
+	lines := slices.Clone(w.log)
+	for _, event := range w.run.GetEvents() {
+		lines = append(lines, event.GetTime().AsTime().Format(clockTime)+"  "+event.GetMessage())
+	}
+	for _, gang := range w.o.Gangs {
+		lines = append(lines, fmt.Sprintf("%s  lineage %d has the copies %s", gang.At.UTC().Format(clockTime), gang.Lineage,
+			strings.ReplaceAll(fmt.Sprint(gang.Copies), w.run.GetId()+"/"+w.step+"/", "")))
+	}
+	slices.SortStableFunc(lines, func(a, b string) int { return strings.Compare(a[:len(clockTime)], b[:len(clockTime)]) })
+	file, err := os.CreateTemp("", "drill-*.log")
+	if err != nil {
+		return "", err
+	}
+	_, err = file.WriteString(strings.Join(lines, "\n") + "\n")
+	return file.Name(), errors.Join(err, file.Close())
 }
 
 // standstill is how long a training may make no version before the drill gives it up.
 const standstill = 45 * time.Second
 
-func (w *drilled) standsStill() bool { return time.Since(w.moved) > standstill }
+func (w *drilled) standsStill() bool { return time.Since(w.moved) > standstill+10*w.pace }
 
 type reachedPoint struct {
 	role    fault.Role
@@ -196,7 +223,7 @@ func (d *driller) follow(ctx context.Context, faults []*weirv1.Fault, blows []dr
 	if err != nil {
 		return nil, err
 	}
-	w := &drilled{driller: d, run: run, step: step, left: blows, moved: time.Now()}
+	w := &drilled{driller: d, run: run, step: step, left: blows, moved: time.Now(), due: time.Now().Add(d.plan.Every() / 2)}
 	defer func() {
 		if w.run.GetEndedAt() == nil { // Nobody waits for it any more.
 			ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
@@ -234,7 +261,7 @@ func (d *driller) follow(ctx context.Context, faults []*weirv1.Fault, blows []dr
 		w.o.Hits = append(w.o.Hits, d.cluster.hits(began)...)
 	}
 	slices.SortStableFunc(w.o.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
-	w.o.Stalls = d.stalls.since(began)
+	w.o.Stalls, w.o.Pace = d.stalls.since(began), d.pace
 	return w, nil
 }
 
@@ -329,9 +356,22 @@ func (w *drilled) isWhole() bool {
 // missedAfter is how long a process may take to reach the point at which it was told to fail.
 const missedAfter = 5 * time.Second
 
+// isReady reports whether the last blow is over, and it is time for the next.
+func (w *drilled) isReady() bool {
+	if len(w.dealt) > 0 && w.since.IsZero() {
+		last := w.dealt[len(w.dealt)-1]
+		if w.version < last.Version() {
+			return false
+		}
+		w.since = time.Now()
+		w.due = w.since.Add(max(last.Lasts(), w.plan.Every()))
+	}
+	return !time.Now().Before(w.due) && w.isWhole() && (w.left[0].OnTasks() || w.version >= w.left[0].Version())
+}
+
 // deal tells processes of the next blow once the training is whole.
 func (w *drilled) deal(ctx context.Context) error {
-	if len(w.left) == 0 || w.run.GetEndedAt() != nil || !w.isWhole() {
+	if len(w.left) == 0 || w.run.GetEndedAt() != nil || !w.isReady() {
 		return nil
 	}
 	blow := w.left[0]
@@ -339,7 +379,7 @@ func (w *drilled) deal(ctx context.Context) error {
 	struck := map[string]bool{}
 	for _, f := range blow.Faults {
 		if f.Role == fault.Agent || f.Role == fault.Coordinator {
-			if err := w.cluster.strike(ctx, w.client, f); err != nil {
+			if err := w.cluster.strike(ctx, w.client, f, stepNamed(w.run, w.step)); err != nil {
 				return err
 			}
 			continue
@@ -368,7 +408,7 @@ func (w *drilled) deal(ctx context.Context) error {
 		}
 	}
 	w.left, w.dealt = w.left[1:], append(w.dealt, blow)
-	w.since, w.struck = time.Now(), struck
+	w.since, w.struck = time.Time{}, struck
 	return nil
 }
 
@@ -377,6 +417,11 @@ func (w *drilled) conclude() {
 	step := stepNamed(w.run, w.step)
 	var config struct{ Mode string }
 	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // The mode of a training is a text.
+	for _, event := range w.run.GetEvents() {
+		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == w.step {
+			w.o.Ended = append(w.o.Ended, drill.End{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
+		}
+	}
 	w.o.Repeatable = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
 	if w.run.GetEndedAt() == nil {
 		w.o.Failure = fmt.Sprintf("it stood still at version %d for %v", w.version, standstill)
@@ -386,7 +431,7 @@ func (w *drilled) conclude() {
 		w.o.Failure = cmp.Or(step.GetReason(), w.run.GetFailure().GetMessage(), word(step.GetState()))
 		return
 	}
-	err := errors.Join(output(step, "digest", &w.o.Digest), output(step, "versions", &w.o.Versions), output(step, "lost", &w.o.Lost))
+	err := errors.Join(output(step, "digest", &w.o.Digest), output(step, "versions", &w.o.Versions), output(step, "lost", &w.o.Undone))
 	if err != nil {
 		w.o.Failure = err.Error()
 	}
@@ -394,13 +439,20 @@ func (w *drilled) conclude() {
 
 // readLogs finds what the processes of the training have told.
 func (w *drilled) readLogs(ctx context.Context) error {
-	stream, err := w.client.ReadLogs(ctx, &weirv1.ReadLogsRequest{Run: w.run.GetId(), Step: w.step})
+	stream, err := w.client.ReadLogs(ctx, &weirv1.ReadLogsRequest{
+		Run: w.run.GetId(), Step: w.step,
+		Follow: w.run.GetEndedAt() != nil, // until its processes have ended too, and their last lines are stored
+	})
 	for err == nil {
 		var response *weirv1.ReadLogsResponse
 		if response, err = stream.Recv(); err != nil {
 			break
 		}
 		for _, line := range response.GetLines() {
+			w.log = append(w.log, fmt.Sprintf("%s  %s  %s", line.GetTime().AsTime().Format(clockTime), nameOfTask(line), line.GetText()))
+			if count, ok := fault.ParseCount(line.GetText()); ok {
+				w.o.Count = count
+			}
 			h, ok := fault.ParseHappened(line.GetText())
 			if !ok {
 				continue

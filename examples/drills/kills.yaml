@@ -3,6 +3,6 @@
 apiVersion: weir/v1
 kind: Drill
 workflow: ../digits/digits.yaml # Yours.
-with: {epochs: 200} # Long enough for all faults: the next one waits until the training has recovered.
+with: {epochs: 600} # Long enough for all faults: the next one waits until the training has recovered.
 set: {train.copies: 2}
 random: {faults: 10}

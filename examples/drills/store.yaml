@@ -2,9 +2,9 @@
 apiVersion: weir/v1
 kind: Drill
 workflow: ../digits/digits.yaml
-with: {epochs: 300}
+with: {epochs: 800}
 set: {train.copies: 1}
 faults:
   - {at: "ps/0@chunk-written:200", kind: refuse, for: 2s}
-  - {at: "ps/1@chunk-written:800", kind: lose}
-  - {at: "ps/1@published:1500"}
+  - {at: "ps/1@chunk-written:5000", kind: lose}
+  - {at: "ps/1@published:5400"}

@@ -38,7 +38,7 @@ const (
 	FlipBit Kind = "flip-bit"
 	NaN     Kind = "nan"
 	// Tell writes a line when the point is reached for the first time. With a duration it does so as long as the process lives, whenever
-	// the point was not reached for so long, or is reached again with a version that it had already.
+	// the point was not reached for so long and longer than usual, or versions are made again. A process tells of one point in this way.
 	Tell Kind = "tell"
 )
 
@@ -51,6 +51,9 @@ func Kinds() []Kind {
 func (k Kind) Lasts() bool {
 	return k == Stop || k == Delay || k == Partition || k == Slow || k == Loss
 }
+
+// Slows reports whether the process only works more slowly. It still answers, so it keeps its work, and the training waits for it.
+func (k Kind) Slows() bool { return k == Delay || k == Slow || k == Loss }
 
 // Ends reports whether the process dies.
 func (k Kind) Ends() bool { return k == Kill || k == Memory }

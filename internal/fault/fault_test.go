@@ -156,11 +156,42 @@ func TestUnusualStepsAreTold(t *testing.T) {
 		version uint64
 		after   time.Duration
 		lines   int
-	}{{5, 0, 1}, {6, time.Millisecond, 1}, {7, time.Millisecond, 1}, {8, time.Second, 2}, {9, time.Millisecond, 2}, {9, time.Millisecond, 3}, {4, time.Millisecond, 4}, {5, time.Millisecond, 4}} {
+	}{
+		{5, 0, 1},
+		{6, time.Millisecond, 1},
+		{7, time.Millisecond, 1},
+		{8, time.Second, 2},
+		{9, time.Millisecond, 2},
+		{9, time.Millisecond, 3},
+		{4, time.Millisecond, 4},
+		{5, time.Millisecond, 4},
+		{10, time.Millisecond, 5},
+		{11, time.Millisecond, 5},
+	} {
 		w.now = w.now.Add(step.after)
 		if p.At(Published, step.version); len(w.lines) != step.lines {
 			t.Errorf("version %d after %v: %d lines, want %d:\n%s", step.version, step.after, len(w.lines), step.lines, strings.Join(w.lines, "\n"))
 		}
+	}
+}
+
+func TestSlowStepsAreNotAllTold(t *testing.T) {
+	w, p := pretend(t, "tell=5ms@published:0")
+	for version := range uint64(1000) {
+		w.now = w.now.Add(time.Second)
+		p.At(Published, version)
+	}
+	told := len(w.lines)
+	p.Conclude()
+	if last, _ := ParseHappened(w.lines[len(w.lines)-1]); told > 100 || len(w.lines) != told+1 || last.Version != 999 {
+		t.Errorf("%d lines, then %d, the last one of version %d", told, len(w.lines), last.Version)
+	}
+}
+
+func TestCountsAreWrittenAsTheyAreRead(t *testing.T) {
+	want := Count{Counted: 7, Made: 8}
+	if got, ok := ParseCount("12:00:01  " + want.String()); !ok || got != want {
+		t.Errorf("%v was read as %v", want, got)
 	}
 }
 

@@ -60,3 +60,20 @@ func versionAt(text string) (version uint64, at time.Time, ok bool) {
 	at, err = time.Parse(time.RFC3339Nano, moment)
 	return version, at, err == nil
 }
+
+// Count is what the servers of a training have counted at its end, beside what its workers have made. Both are gradients of one replica for one step.
+type Count struct{ Counted, Made uint64 }
+
+const countFormat = mark + "count: %d gradients of %d"
+
+func (c Count) String() string { return fmt.Sprintf(countFormat, c.Counted, c.Made) }
+
+// ParseCount finds what Count.String has written in a line of a log.
+func ParseCount(line string) (c Count, ok bool) {
+	at := strings.Index(line, mark)
+	if at < 0 {
+		return c, false
+	}
+	_, err := fmt.Sscanf(line[at:], countFormat, &c.Counted, &c.Made)
+	return c, err == nil
+}

@@ -29,15 +29,9 @@ type Plan struct {
 
 	mu      sync.Mutex // guards the fields below
 	faults  []Fault
-	reached map[Point]*reached // of points that are told
+	pace    pace // of the point that is told again and again
 	refused map[Point]time.Time
 	network weather
-}
-
-// reached is when a point was reached last, and with what.
-type reached struct {
-	at      time.Time
-	version uint64
 }
 
 // weather is how the network is, until when.
@@ -49,7 +43,7 @@ type weather struct {
 
 // New returns a plan in which nothing happens yet.
 func New(world World) *Plan {
-	return &Plan{world: world, reached: make(map[Point]*reached), refused: make(map[Point]time.Time)}
+	return &Plan{world: world, refused: make(map[Point]time.Time)}
 }
 
 // Add plans faults, as Parse reads them.
@@ -67,6 +61,13 @@ func (p *Plan) Add(text string) error {
 
 // Planned reports whether anything may happen. Who has to find out where it is asks this first.
 func (p *Plan) Planned() bool { return p != nil && p.open.Load() }
+
+// Report writes a count for whoever has planned faults.
+func (p *Plan) Report(c Count) {
+	if p.Planned() {
+		p.world.Write(c.String())
+	}
+}
 
 // Whenever stands in place of a version where there is none. The newest one that the process has counts there.
 const Whenever = math.MaxUint64
@@ -198,39 +199,10 @@ func (p *Plan) take(point Point, version uint64, kinds ...Kind) (Fault, bool) {
 	for i, f := range p.faults {
 		if f.Point == point && version >= f.Version && slices.Contains(kinds, f.Kind) {
 			p.faults = slices.Delete(p.faults, i, i+1)
+			p.tellLast()
 			p.world.Write(Happened{At: p.world.Now(), Fault: f, Version: version}.String())
 			return f, true
 		}
 	}
 	return Fault{}, false
-}
-
-// tell writes a line if the point is to be told, and was reached in an unusual way.
-func (p *Plan) tell(point Point, version uint64) {
-	version = p.known(version)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i, f := range p.faults {
-		if f.Kind != Tell || f.Point != point || version < f.Version {
-			continue
-		}
-		now, last := p.world.Now(), p.reached[point]
-		h := Happened{At: now, Fault: f, Version: version}
-		if last != nil {
-			h.Since, h.Before = last.at, last.version
-		}
-		if last == nil || now.Sub(last.at) >= f.For || version <= last.version {
-			p.world.Write(h.String())
-		}
-		if f.For == 0 {
-			p.faults = slices.Delete(p.faults, i, i+1)
-			return
-		}
-		if last == nil {
-			last = &reached{}
-			p.reached[point] = last
-		}
-		last.at, last.version = now, version
-		return
-	}
 }

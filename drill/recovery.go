@@ -1,0 +1,203 @@
+package drill
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-ml/weir/internal/fault"
+)
+
+// Recovery is what followed from a fault.
+type Recovery struct {
+	Hit Hit
+	// Took is how long it was until a version that was not there before, and Own is that without the stalls of the machine. Both are 0 if no worker
+	// waited longer than usual.
+	Took, Own time.Duration
+	// Replay is the part of Took in which versions were made again.
+	Replay   time.Duration
+	Repeated int
+	// LastCopy says that nothing was left of some partition before the next version, so that the training may go back to a checkpoint.
+	LastCopy bool
+	// Overtaken says that another fault came before the next version. Both then share one recovery, which is judged for the later one.
+	Overtaken bool
+	// Known is false if no version came after the fault, as at the end of a training.
+	Known bool
+}
+
+// judge returns the promises that a recovery has broken. pace is how long a version takes anyway.
+func (r Recovery) judge(expect Expect, pace time.Duration) (broken []string) {
+	if !r.Known || r.Overtaken {
+		return nil
+	}
+	if r.LastCopy {
+		// A server with the only copy that stands still is waited for, since that is cheaper than to go back.
+		limit := time.Duration(expect.GoBackMS)*time.Millisecond + r.Hit.Fault.For
+		if took := r.Own - r.Replay; expect.GoBackMS > 0 && took > limit+pace {
+			return []string{fmt.Sprintf("%v: the training went on from a checkpoint after %s, %v is the most", r.Hit.Fault, round(took), limit)}
+		}
+		return nil
+	}
+	if r.Repeated > expect.Repeated {
+		broken = append(broken, fmt.Sprintf("%v: %d training steps were repeated, at most %d are promised", r.Hit.Fault, r.Repeated, expect.Repeated))
+	}
+	limit := time.Duration(expect.NextStepMS) * time.Millisecond
+	if r.Hit.Fault.Kind.Slows() {
+		limit += r.Hit.Fault.For
+	}
+	if expect.NextStepMS > 0 && r.Own > limit+time.Duration(1+r.Repeated)*pace {
+		broken = append(broken, fmt.Sprintf("%v: the next version came after %s, %v is the most", r.Hit.Fault, round(r.Own), limit))
+	}
+	return broken
+}
+
+// recoveries returns what followed from each hit.
+func (o *Observation) recoveries() []Recovery {
+	byTask := map[string][]Told{}
+	for _, t := range o.Told {
+		byTask[t.Task] = append(byTask[t.Task], t)
+	}
+	all := make([]Recovery, len(o.Hits))
+	for i := range slices.Backward(o.Hits) {
+		r := o.recovery(o.Hits[i], byTask)
+		r.LastCopy = o.lastCopy(i)
+		if i+1 < len(all) && all[i+1].Known && o.Hits[i+1].At.Before(r.Hit.At.Add(r.Took)) {
+			r.Overtaken = true
+			r.LastCopy = r.LastCopy || all[i+1].LastCopy
+		}
+		all[i] = r
+	}
+	for i := 1; i < len(all); i++ {
+		all[i].LastCopy = all[i].LastCopy || all[i-1].Overtaken && all[i-1].LastCopy
+	}
+	return all
+}
+
+// gangAt returns the gang that was in force at a time.
+func (o *Observation) gangAt(at time.Time) *Gang {
+	var found *Gang
+	for i := range o.Gangs {
+		if !o.Gangs[i].At.After(at) {
+			found = &o.Gangs[i]
+		}
+	}
+	return found
+}
+
+// lastCopy reports whether some partition had no copy left that could answer after hit i.
+func (o *Observation) lastCopy(i int) bool {
+	hit := o.Hits[i]
+	gang := o.gangAt(hit.At)
+	if gang == nil {
+		return false
+	}
+	gone := map[string]bool{}
+	for _, h := range o.Hits[:i+1] {
+		kind := h.Fault.Kind
+		if kind.Ends() || (kind == fault.Stop || kind == fault.Partition) && h.until().After(hit.At) {
+			gone[h.Task] = true
+		}
+		for task, node := range gang.Nodes {
+			if kind.Ends() && h.Fault.Role == fault.Agent && node == h.Node && !h.At.Before(gang.At) {
+				gone[task] = true // Tasks end with their agent.
+			}
+		}
+	}
+	return slices.ContainsFunc(gang.Copies, func(tasks []string) bool {
+		return !slices.ContainsFunc(tasks, func(task string) bool { return !gone[task] })
+	})
+}
+
+// reaction is how long after a fault a worker may still read a version that was on its way.
+const reaction = 50 * time.Millisecond
+
+// wait is what a fault has cost one worker.
+type wait struct {
+	resumed, next time.Time // when it read a version, and when one that it did not have before
+	had           uint64
+	repeated      int
+}
+
+// waitAfter finds that among the lines of a worker. ok is false if the worker came later, or ended before a new version.
+func waitAfter(at time.Time, told []Told) (w wait, ok bool) {
+	first := slices.IndexFunc(told, func(t Told) bool { return t.At.After(at) })
+	if first <= 0 {
+		return w, false
+	}
+	longest := -1
+	pause := func(i int) time.Duration { return told[i].At.Sub(told[i].Since) }
+	for i := first; i < len(told) && !told[i].Since.After(at.Add(reaction)); i++ {
+		if told[i].Version <= told[i].Before {
+			longest = i
+			break
+		}
+		if longest < 0 || pause(i) > pause(longest) {
+			longest = i
+		}
+	}
+	if longest < 0 {
+		return wait{resumed: at, next: at}, true
+	}
+	t := told[longest]
+	w = wait{resumed: t.At, had: t.Before}
+	for _, later := range told[longest:] {
+		if later.Version > w.had {
+			w.next = later.At
+			return w, true
+		}
+		w.repeated = max(w.repeated, int(w.had-later.Version)+1)
+	}
+	return w, false
+}
+
+// recovery finds out when the next version was there after a hit. The workers that live through it say so: each tells when it had to wait for a
+// version, or read one again. If none does, the first words of a successor count.
+func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
+	r := Recovery{Hit: hit}
+	var soonest wait
+	var known uint64 // newest version that some worker had before
+	var successor *Told
+	for task, told := range byTask {
+		if first := &told[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
+			successor = first
+		}
+		if task == hit.Task && hit.Fault.Kind.Ends() {
+			continue
+		}
+		w, ok := waitAfter(hit.At, told)
+		if !ok {
+			continue
+		}
+		if !r.Known || w.next.Before(soonest.next) {
+			soonest = w
+		}
+		r.Known, r.Repeated, known = true, max(r.Repeated, w.repeated), max(known, w.had)
+	}
+	if successor != nil && !r.Known {
+		r.Known, soonest = true, wait{resumed: successor.At, next: successor.At}
+	}
+	if !r.Known {
+		return r
+	}
+	if successor != nil && known > 0 && successor.Version <= known && !successor.At.After(soonest.next.Add(reaction)) {
+		r.Repeated = max(r.Repeated, int(known-successor.Version)+1)
+	}
+	r.Took, r.Replay = soonest.next.Sub(hit.At), soonest.next.Sub(soonest.resumed)
+	r.Own = max(r.Took-overlap(o.Stalls, Interval{hit.At, soonest.next}), 0)
+	return r
+}
+
+// overlap adds up how much of some intervals lies in another one.
+func overlap(intervals []Interval, in Interval) (sum time.Duration) {
+	for _, i := range intervals {
+		from, to := i.From, i.To
+		if from.Before(in.From) {
+			from = in.From
+		}
+		if to.After(in.To) {
+			to = in.To
+		}
+		sum += max(to.Sub(from), 0)
+	}
+	return sum
+}
