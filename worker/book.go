@@ -35,7 +35,7 @@ type book struct {
 
 func newBook(t *trainer) *book {
 	b := &book{
-		store: t.cfg.Store, logger: t.cfg.Logger, metrics: t.cfg.metrics, task: t.cfg.TaskID, ledger: new(ledger.Ledger),
+		store: t.cfg.Store, logger: t.cfg.Logger, metrics: t.cfg.metrics, task: t.cfg.TaskID, ledger: &ledger.Ledger{Preemptions: t.step.Spec.GetPreemptions()},
 		saving: func() bool { return t.frozen > max(t.orders.committed(), t.abandoned.Load()) },
 	}
 	if began := t.step.Spec.GetStepStartedAt(); began != nil {
@@ -83,7 +83,9 @@ func (b *book) open(ctx context.Context, a *weirv1.Assignment) error {
 		if stored, err := ledger.Decode(content); err != nil {
 			b.logger.Warn("where the time of the training went is known from now on only", "error", err)
 		} else {
-			if stored.At.Before(b.tried) {
+			if preemptions := b.ledger.Preemptions; stored.Preemptions < preemptions {
+				stored.Resume(preemptions)
+			} else if stored.At.Before(b.tried) {
 				stored.Begin(b.first)
 			}
 			stored.Follow(a)

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,6 +14,8 @@ import (
 
 // orders keeps the newest order of each kind, so that nobody has to read them in time.
 type orders struct {
+	preempted atomic.Bool // the training has to yield, see yield.go
+
 	mu         sync.Mutex // guards the fields below
 	spec       *weirv1.TaskSpec
 	assignment *weirv1.Assignment
@@ -51,6 +54,8 @@ func (o *orders) take(order *weirv1.TaskOrder) {
 		o.assignment = order.Assignment
 	case *weirv1.TaskOrder_Checkpoint:
 		o.checkpoint, o.learned = order.Checkpoint, time.Now()
+	case *weirv1.TaskOrder_Yield:
+		o.preempted.Store(true)
 	default:
 		return
 	}

@@ -44,9 +44,9 @@ func (r *rhythm) due(now time.Time) bool { return now.Sub(r.last) >= r.pause(now
 // what the settings say.
 func (r *rhythm) affords(now time.Time) bool { return !r.copied || now.Sub(r.last) >= 30*r.cost }
 
-// follow notes an assignment. The names of tasks count how often each was replaced.
+// follow notes an assignment. The names of tasks count how often each was replaced, also after preemptions.
 func (r *rhythm) follow(a *weirv1.Assignment) {
-	r.deaths, r.copied = 0, len(a.GetCopies()) > 0
+	r.deaths, r.copied = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
 	for _, copies := range a.GetCopies() {
 		r.copied = r.copied && len(copies.GetListed()) > 1
 	}

@@ -196,7 +196,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		}
 	}
 	t.cfg.Faults.At(fault.Published, version)
-	first, moves := s.speaks(), client.Moves()
+	first, moves, joined := s.speaks(), client.Moves(), version
 	began := time.Now()
 	for t.last = t.versions(); version < t.last; version++ {
 		if err := t.stay.step(); err != nil {
@@ -214,6 +214,11 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 				return err
 			}
 			began = time.Now()
+		}
+		if t.orders.preempted.Load() {
+			if err := t.yield(ctx, taskCtx, client, s, version, t.frozen == version && version > joined); err != nil {
+				return err
+			}
 		}
 		contributions, err := s.compute(version, t.parameters)
 		if err != nil {
@@ -234,7 +239,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
 		}
 		own := computed.Sub(began)
-		if t.isJudged(version) { // Replica 0 may be late with good reason, and no other may take its place.
+		if t.isJudged(version) || t.orders.preempted.Load() { // Replica 0 may be late with good reason, and no other may take its place.
 			own = anyTime
 		}
 		a.begin(version, wanted, own)
@@ -326,17 +331,25 @@ func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool
 	}
 	every := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
 	wanted := (version%every == 0 && t.rhythm.affords(now) || t.rhythm.due(now)) && t.mayFreeze()
+	wanted = wanted || t.orders.preempted.Load() && !t.async
 	if !t.divided() {
 		return wanted, nil
 	}
-	if version%every != 0 && version%agreeEvery != 0 {
+	if version%every != 0 && version%t.agreeEvery() != 0 {
 		return false, nil // Whoever carries shards of replica 0 has to ask the others at the same versions.
 	}
 	return s.agree(version-1, wanted)
 }
 
-// agreeEvery is how often the workers with shards of replica 0 ask each other whether it is time for a checkpoint.
-const agreeEvery = 16
+// agreeEvery is how often the workers with shards of replica 0 ask each other whether it is time for a checkpoint. The steps of a large model
+// are so long that the question costs nothing, and a preemption must not wait for many of them. Workers of earlier releases do not know that.
+func (t *trainer) agreeEvery() uint64 {
+	const large = 1 << 22
+	if t.model.NumParameters() >= large && len(t.assignment.GetCopies()) > 0 {
+		return 1
+	}
+	return 16
+}
 
 // mayFreeze reports whether no checkpoint is on its way.
 func (t *trainer) mayFreeze() bool {

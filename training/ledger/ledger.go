@@ -66,6 +66,8 @@ type Ledger struct {
 	Lineage uint32
 	// Next is what is known of the interval that goes on.
 	Next Interval
+	// Preemptions is how often the step had been preempted when its processes began.
+	Preemptions uint32 `json:",omitempty"`
 }
 
 // Interval is the time in which some versions were made.
@@ -98,6 +100,11 @@ func (l *Ledger) Begin(now time.Time) {
 	if l.Furthest > 0 {
 		l.Next = Interval{Part: Recovery, Reason: "the step was tried again"}
 	}
+}
+
+// Resume notes that new processes go on after a preemption. The time since the last version was spent waiting for room.
+func (l *Ledger) Resume(preemptions uint32) {
+	l.Preemptions, l.Tasks, l.Next = preemptions, nil, Interval{Part: Waiting, Reason: "the training was preempted"}
 }
 
 // Follow notes an assignment. Processes that carry nothing any more are the cause of what takes long now, or did just before. A new lineage

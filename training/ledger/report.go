@@ -29,7 +29,9 @@ func (l *Ledger) Report() *weirv1.Ledger {
 // Explain puts what the events of a run say of lost and late processes in place of what a worker could know, and sums up.
 func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
 	for _, c := range r.GetCauses() {
-		for _, kind := range []weirv1.EventKind{weirv1.EventKind_EVENT_KIND_TASK_LOST, weirv1.EventKind_EVENT_KIND_TASK_LATE} { // One that is late may be lost in the end.
+		for _, kind := range []weirv1.EventKind{ // One that is late may be lost in the end.
+			weirv1.EventKind_EVENT_KIND_TASK_LOST, weirv1.EventKind_EVENT_KIND_PREEMPTED, weirv1.EventKind_EVENT_KIND_TASK_LATE,
+		} {
 			at := slices.IndexFunc(events, func(e *weirv1.Event) bool { return c.TaskId != "" && e.GetKind() == kind && e.GetTaskId() == c.TaskId })
 			if at >= 0 {
 				c.Text = events[at].GetMessage()
