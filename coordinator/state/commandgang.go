@@ -105,13 +105,14 @@ func (m *Machine) gangPlace(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 }
 
 // Stranded returns the processes of command gangs that are to be given up, since their nodes are away or go out of service. None of
-// them can have a successor alone. later is when it is worth another look, zero if never.
+// them can have a successor alone. Workers on drained nodes that their training can spare go as well. later is when it is worth another look, zero if never.
 func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, later time.Time) {
 	pause := pausing(now, &later)
 	for _, o := range m.away() {
 		if o.run == nil || workflow.RunEnded(o.run.State) {
 			continue
 		}
+		lost = append(lost, m.drainedSpares(o.run)...)
 		for t := range o.desired(o.run.Steps) {
 			node := m.node(t.task.Node)
 			if t.step.Gang == nil || !isLeaving(node) {

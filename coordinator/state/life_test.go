@@ -53,6 +53,8 @@ func (l *life) draw() *weirv1.Entry {
 		return l.depart()
 	case chance < 18 && len(l.left) > 0:
 		return l.comeBack()
+	case chance >= 94 && l.Has(state.RulePreempt) && len(l.Desired()) > 0:
+		return l.preempt()
 	}
 	active := 0
 	for _, run := range l.Runs(100) {
@@ -94,6 +96,18 @@ func (l *life) draw() *weirv1.Entry {
 		}
 	}
 	return l.work(specs[l.rand.IntN(len(specs))])
+}
+
+// preempt names a task that shall live, or its step.
+func (l *life) preempt() *weirv1.Entry {
+	specs := l.Desired()
+	task := specs[l.rand.IntN(len(specs))].TaskId
+	id, _ := state.ParseTaskID(task) // the state has made it
+	p := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt}
+	if l.rand.IntN(2) == 0 {
+		p.TaskId = task
+	}
+	return preemption(p)
 }
 
 // copyReport tells of a copy that has joined or cannot follow; nil if no partition has one that could.
@@ -151,10 +165,13 @@ func (l *life) submit() *weirv1.Entry {
 	training := trainStep(uint32(l.rand.IntN(8)))
 	training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 2}`
 	training.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 5}}
-	id := fmt.Sprint("R", l.runs)
+	id, first := fmt.Sprint("R", l.runs), commandStep("first")
+	if l.Has(state.RulePreempt) && l.runs%2 == 0 {
+		training.Groups[0].Most, first.Preemptible = 4, proto.Bool(true)
+	}
 	switch l.rand.IntN(4) {
 	case 0:
-		return submit(id, commandStep("first"), commandStep("second", "first"))
+		return submit(id, first, commandStep("second", "first"))
 	case 1:
 		return submit(id, training)
 	default:
@@ -196,6 +213,8 @@ func (l *life) work(spec *weirv1.TaskSpec) *weirv1.Entry {
 	switch chance := l.rand.IntN(100); {
 	case err != nil:
 		return l.wish()
+	case task.Yield != nil && chance%2 == 0:
+		return yielded(spec.TaskId, task.Checkpoint.GetVersion()+uint64(l.rand.IntN(4)/3))
 	case len(task.Assignment.GetCopies()) > 0 && chance >= 20 && chance < 70:
 		return l.tellOfCopy(task.Assignment)
 	case chance < 8:

@@ -215,6 +215,10 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		func() *weirv1.Entry {
 			return scale(runID, uint32(number), uint32(rapid.IntRange(0, 7).Draw(t, "servers")))
 		},
+		func() *weirv1.Entry {
+			return preemption(&weirv1.Preemption{RunId: runID, Step: "train", Attempt: 1}, nil, &weirv1.Preemption{RunId: runID, Step: "train", Attempt: 1, TaskId: taskID})
+		},
+		func() *weirv1.Entry { return yielded(taskID, number) },
 		func() *weirv1.Entry { return randomNamed(t, l, number) },
 		func() *weirv1.Entry { return randomTrial(t, l, number) },
 		func() *weirv1.Entry { return randomPool(t, nodeName, number) },

@@ -103,7 +103,7 @@ func holdsRoom(step *weirv1.Step) bool {
 func (c change) preemptStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	return c.update(run, func() error {
 		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
-		if !makesVersions(step) {
+		if !c.makesVersions(step) {
 			return c.vacate(run, step, "it was preempted")
 		}
 		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(yieldTime(step)))}
@@ -120,12 +120,13 @@ func yieldTime(step *weirv1.Step) time.Duration {
 }
 
 // makesVersions reports whether a step is a training that can get on: it has a worker and a copy of each partition, and these answer.
-func makesVersions(step *weirv1.Step) bool {
+func (m *Machine) makesVersions(step *weirv1.Step) bool {
 	if !trains(step) || !isBegun(step) || len(step.Assignment.Copies) == 0 {
 		return false
 	}
 	crew := crewOf(step)
-	return len(crew.workers) > 0 && hasAllPartitions(step, crew.servers)
+	away := func(task *weirv1.Task) bool { return !m.isReachable(task) }
+	return slices.ContainsFunc(crew.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(crew.servers, away))
 }
 
 // takeYielded ends a training that stands still at a committed checkpoint.
@@ -139,7 +140,7 @@ func (c change) takeYielded(o owned, version uint64) error {
 // settleYields ends the trainings of a run whose last checkpoint will not come, or not in time.
 func (c change) settleYields(run *weirv1.Run) (err error) {
 	for _, step := range run.Steps {
-		if step.Yield == nil || makesVersions(step) && c.now.Before(step.Yield.Until.AsTime()) {
+		if step.Yield == nil || c.makesVersions(step) && c.now.Before(step.Yield.Until.AsTime()) {
 			continue
 		}
 		reason := fmt.Sprintf("it was preempted, could not commit another checkpoint, and goes back to version %d", step.Checkpoint.GetVersion())

@@ -77,3 +77,25 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 		return c.assign(run, step)
 	})
 }
+
+// drainedSpares returns the workers on drained nodes of trainings that have enough others. They need no successor, so no drain waits for room.
+func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
+	for _, step := range run.Steps {
+		if !isElastic(step) || !active(step) {
+			continue
+		}
+		var drained []*weirv1.TaskStatus
+		others := uint32(0)
+		for _, task := range holders(step, weirv1.Role_ROLE_WORKER) {
+			if node := m.node(task.Node); node.GetConnected() && node.DrainedAt != nil {
+				drained = append(drained, &weirv1.TaskStatus{TaskId: task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: givenUp(node)})
+			} else if node.GetConnected() && task.CpuClass != "" && !isLate(task) {
+				others++
+			}
+		}
+		if others >= groupOf(step, weirv1.Role_ROLE_WORKER).Count {
+			lost = append(lost, drained...)
+		}
+	}
+	return lost
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
@@ -17,16 +18,18 @@ type witness struct {
 	runs    map[string]*weirv1.Run // as they were
 	desired map[string]bool        // tasks that were wanted
 	// successes and assignments say whether the histories had anything to look at.
-	successes, assignments int
+	successes, assignments, preemptions int
 }
 
 // Whatever a busy cluster goes through, under the rules of any format: steps succeed once and by the word of a process that has a place,
 // nothing gets more than its node has, and who carries what is said completely.
 func TestAnyHistoryIsLegal(t *testing.T) {
 	w := new(witness)
-	for seed := range uint64(2 * state.Format) {
+	for seed := range uint64(3 * state.Format) {
 		life := newLife(100 + seed)
-		life.format = uint32(1 + seed%state.Format)
+		if life.format = uint32(1 + seed%state.Format); seed >= 2*state.Format {
+			life.format = state.Format
+		}
 		life.copies = true // which earlier formats do not look at
 		w.remember(life, nil)
 		for i := range 200 {
@@ -37,9 +40,15 @@ func TestAnyHistoryIsLegal(t *testing.T) {
 				t.Fatalf("seed %d, entry %d, %v: %v", seed, i, before, err)
 			}
 		}
+		life.settle(t)
+		for _, run := range life.Runs(100) {
+			if run.EndedAt == nil {
+				t.Errorf("seed %d: run %s never ends: %v", seed, run.Id, run.Steps)
+			}
+		}
 	}
-	if w.successes < 50 || w.assignments < 50 {
-		t.Errorf("the histories had %d successes and %d assignments: too few to say anything", w.successes, w.assignments)
+	if w.successes < 50 || w.assignments < 50 || w.preemptions < 10 {
+		t.Errorf("the histories had %d successes, %d assignments and %d preemptions: too few to say anything", w.successes, w.assignments, w.preemptions)
 	}
 }
 
@@ -58,6 +67,9 @@ func (w *witness) check(l *life, entry *weirv1.Entry, refused error) error {
 	runs := l.Runs(1000)
 	defer w.remember(l, runs)
 	if err := checkNodes(l, runs); err != nil {
+		return err
+	}
+	if err := checkDemands(l); err != nil {
 		return err
 	}
 	for _, run := range runs {
@@ -112,9 +124,33 @@ func (w *witness) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) err
 			return err
 		}
 	}
+	if after.Preemptions != before.Preemptions {
+		w.preemptions++
+		return checkPreemption(before, after)
+	}
+	if entry.GetPreempt() != nil && (after.Attempt != before.Attempt || after.Restarts != before.Restarts || after.State != before.State) {
+		return fmt.Errorf("a preemption that leaves it its room has made %v of it", after)
+	}
 	if after.Assignment != nil && !proto.Equal(before.Assignment, after.Assignment) {
 		w.assignments++
 		return checkAssignment(entry, before.Assignment, after)
+	}
+	return nil
+}
+
+// checkPreemption wants a step that may be preempted back in the queue: in the same try, with its checkpoint, and with no process that is wanted.
+func checkPreemption(before, after *weirv1.Step) error {
+	if before.Operator == "command" && !before.GetPreemptible() {
+		return fmt.Errorf("it is preempted, and does not allow that")
+	}
+	if after.State != weirv1.StepState_STEP_STATE_QUEUED || after.Attempt != before.Attempt || after.Preemptions != before.Preemptions+1 ||
+		after.Yield != nil || len(after.Assignment.GetWorkers()) > 0 || after.Assignment.GetLineage() < before.Assignment.GetLineage() {
+		return fmt.Errorf("a preemption has made %v of it", after)
+	}
+	for _, task := range after.Tasks {
+		if task.EndedAt == nil && !task.Preempted {
+			return fmt.Errorf("it is preempted, and %s stays", task.Id)
+		}
 	}
 	return nil
 }
@@ -129,6 +165,20 @@ func (w *witness) checkSuccess(entry *weirv1.Entry, before *weirv1.Step) error {
 	task, err := state.ParseTaskID(id)
 	if err != nil || !w.desired[id] || task.Step != before.Name || task.Attempt != before.Attempt {
 		return fmt.Errorf("it succeeded in try %d by the word of task %q", before.Attempt, id)
+	}
+	return nil
+}
+
+// checkDemands wants a key for each gang that waits, and no other wish of a step that cannot get on.
+func checkDemands(l *life) error {
+	gangs, _ := l.Waiting(l.now)
+	keys, kinds := make(map[string]bool), make(map[string]schedule.Kind)
+	for _, gang := range gangs {
+		kind, known := kinds[gang.Kin]
+		if keys[gang.Key] || known && !state.OfDeployment(gang.Key) && gang.Kin != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
+			return fmt.Errorf("%s waits beside another gang of its step: %v", gang.Key, gangs)
+		}
+		keys[gang.Key], kinds[gang.Kin] = true, gang.Kind
 	}
 	return nil
 }
@@ -225,7 +275,9 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 				return fmt.Errorf("partition %d lists %s, which was not following: %v after %v", p, task, copies, was)
 			}
 		}
-		if !slices.ContainsFunc(copies.Listed, func(task string) bool { return slices.Contains(was.Listed, task) }) {
+		if !slices.ContainsFunc(copies.Listed, func(task string) bool {
+			return slices.Contains(was.Listed, task) || task == was.Joining && task == entry.GetCopy().GetTaskId() // A move of the only copy ends so.
+		}) {
 			return fmt.Errorf("partition %d keeps none of its copies: %v after %v", p, copies, was)
 		}
 	}

@@ -1,0 +1,105 @@
+package state_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+)
+
+// wantShares wants workers that carry so many replicas each.
+func (l *log) wantShares(t testing.TB, want ...int) {
+	t.Helper()
+	var got []int
+	for _, worker := range l.step(t).Assignment.GetWorkers() {
+		got = append(got, len(worker.Indices))
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("workers carry %v replicas, want %v", got, want)
+	}
+}
+
+// elasticGang starts a training of 12 replicas with 2..4 workers.
+func elasticGang(t testing.TB) *log {
+	t.Helper()
+	training := trainStep(5)
+	training.Config, training.Groups[0].Most = `{"replicas": 12, "partitions": 6}`, 4
+	l := followedGang(t, 2, training)
+	l.joinCopies(t)
+	return l
+}
+
+func TestSparesComeAndGoOneByOne(t *testing.T) {
+	l := elasticGang(t)
+	l.wantShares(t, 6, 6)
+	l.wantWaiting(t, "Spare worker/2/1", "Spare worker/3/1")
+	l.place(t)
+	l.must(t, taskJoined("A/train/1/worker/3/1", "host:3"))
+	l.wantShares(t, 4, 4, 4) // without waiting for the other one
+	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.wantShares(t, 3, 3, 3, 3)
+
+	l.must(t, preempt("train", "A/train/1/worker/0/1")) // no spare
+	l.must(t, preempt("train", "A/train/1/ps/0/1"))
+	l.wantShares(t, 3, 3, 3, 3)
+	l.must(t, preempt("train", "A/train/1/worker/2/1"))
+	l.wantShares(t, 4, 4, 4)
+	l.wantWaiting(t)
+	l.endPreempted(t)
+	l.wantWaiting(t, "Spare worker/2/2")
+	l.wantWhole(t, 2)
+	if step := l.step(t); step.Assignment.ShortSince != nil || step.Preemptions != 0 || step.Restarts != 0 {
+		t.Errorf("without a spare it is %v", step)
+	}
+}
+
+func TestSpareStandsInForALostWorker(t *testing.T) {
+	l := elasticGang(t)
+	l.start(t)
+	l.must(t, kill("A/train/1/worker/0/1"))
+	l.wantWaiting(t, "Spare worker/0/2")
+	l.must(t, preemption(
+		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/3/1"},
+		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/2/1"}, // is needed now
+	))
+	l.wantShares(t, 6, 6)
+	l.endPreempted(t)
+	l.must(t, kill("A/train/1/worker/1/1"))
+	l.wantWaiting(t, "Repair worker/0/2")
+}
+
+func TestSparesLeaveADrainedNodeWithoutSuccessors(t *testing.T) {
+	l := elasticGang(t)
+	l.must(t, nodeJoined("extra"))
+	l.must(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/2/1", Node: "extra"}))
+	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.must(t, drained("extra", time.Time{}))
+	if lost, _ := l.Stranded(l.now); len(lost) != 1 || lost[0].TaskId != "A/train/1/worker/2/1" {
+		t.Errorf("these are given up: %v", lost)
+	}
+}
+
+func TestScaleSetsAndEndsARange(t *testing.T) {
+	l := elasticGang(t)
+	l.start(t)
+	toRange := func(least, most uint32) *weirv1.Entry {
+		entry := scale("A", least, 0)
+		entry.GetScale().MostWorkers = most
+		return entry
+	}
+	for _, wrong := range [][2]uint32{{0, 3}, {4, 3}, {2, 13}} {
+		if err := l.apply(toRange(wrong[0], wrong[1])).Err; !errors.Is(err, state.ErrInvalid) {
+			t.Errorf("%d..%d workers: %v", wrong[0], wrong[1], err)
+		}
+	}
+	l.must(t, scale("A", 0, 2))
+	l.wantShares(t, 3, 3, 3, 3)
+	l.must(t, toRange(1, 5))
+	l.wantWaiting(t, "Spare worker/4/1")
+	l.must(t, scale("A", 3, 0))
+	l.wantShares(t, 4, 4, 4)
+	l.wantWaiting(t)
+}
