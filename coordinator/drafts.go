@@ -195,10 +195,10 @@ var roleNames = map[weirv1.Role]string{
 func listProcesses(groups []*weirv1.TaskGroup) string {
 	var texts []string
 	for _, group := range groups {
-		if n := group.GetCount(); n == 1 {
+		if n := workflow.CountOf(group); n.Most == 1 {
 			texts = append(texts, "1 "+roleNames[group.GetRole()])
-		} else if n > 1 {
-			texts = append(texts, fmt.Sprintf("%d %ss", n, roleNames[group.GetRole()]))
+		} else if n.Most > 1 {
+			texts = append(texts, fmt.Sprintf("%v %ss", n, roleNames[group.GetRole()]))
 		}
 	}
 	return strings.Join(texts, " and ")

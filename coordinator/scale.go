@@ -4,6 +4,9 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // ScaleRun gives a training of the run more or fewer processes.
@@ -14,6 +17,9 @@ func (s *controlService) ScaleRun(ctx context.Context, request *weirv1.ScaleRunR
 		return nil, err
 	}
 	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
+	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !t.has(state.RulePreempt) {
+		return nil, status.Error(codes.FailedPrecondition, "a range of workers needs a newer release on all coordinators: give one number until then")
+	}
 	if _, err := t.changeRun(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Scale{Scale: scale}}); err != nil {
 		return nil, err
 	}

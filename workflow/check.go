@@ -112,6 +112,8 @@ func (c *checker) value(t Type, n *node, p place) (value any, ok bool) {
 		return n.value, true
 	case Span:
 		return c.replicas(t, n, p)
+	case Elastic:
+		return c.elastic(t, n, p)
 	case Share:
 		return c.share(t, n, p)
 	}
@@ -144,6 +146,8 @@ func (t Type) want() string {
 		return "true or false"
 	case Span:
 		return wantReplicas
+	case Elastic:
+		return wantWorkers
 	case Share:
 		return "a share such as 0.1, or true for all"
 	case Object:

@@ -61,7 +61,7 @@ func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 
 func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	kinds := map[Kind][]reflect.Kind{
-		Text: {reflect.String}, File: {reflect.String}, Boolean: {reflect.Bool}, Integer: {reflect.Int}, Size: {reflect.Int64}, Duration: {reflect.Int64}, Share: {reflect.Float64}, Span: {reflect.Struct},
+		Text: {reflect.String}, File: {reflect.String}, Boolean: {reflect.Bool}, Integer: {reflect.Int}, Size: {reflect.Int64}, Duration: {reflect.Int64}, Share: {reflect.Float64}, Span: {reflect.Struct}, Elastic: {reflect.Int},
 		Number: {reflect.Float32, reflect.Float64}, List: {reflect.Slice}, Map: {reflect.Map}, Object: {reflect.Struct},
 		Dataset: {reflect.Struct}, Records: {reflect.Struct}, Model: {reflect.Struct},
 	}

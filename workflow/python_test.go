@@ -158,7 +158,7 @@ func (p *pythonWriter) typeOf(name string, t Type) string {
 		return "bool"
 	case File:
 		return "File"
-	case Size, Span:
+	case Size, Span, Elastic:
 		return "int | str"
 	case Duration:
 		return "str"

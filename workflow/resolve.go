@@ -83,7 +83,7 @@ func someValue(t Type, at span) *node {
 		return nodeOf(json.Number(strconv.Itoa(int(t.Range.Low)+1)), at)
 	case t.Kind == Duration:
 		return nodeOf("1s", at)
-	case t.Kind == Span, t.Kind == Share:
+	case t.Kind == Span, t.Kind == Elastic, t.Kind == Share:
 		return nodeOf(json.Number("1"), at)
 	case t.Kind == Boolean:
 		return nodeOf(false, at)

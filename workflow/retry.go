@@ -83,7 +83,7 @@ func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 }
 
 // means are settings of a step that say with what it works, and not what it does.
-var means = []string{"resources", "where", "timeout", "retries", "restarts", "grace", "cache"}
+var means = []string{"resources", "where", "timeout", "retries", "restarts", "grace", "preemptible", "cache"}
 
 // ChangesWork reports whether a step does something else with another value of a setting, named as for WriteSettings.
 func ChangesWork(setting string) bool {

@@ -117,8 +117,8 @@ func schemaOf(t Type) jsonSchema {
 		return jsonSchema{"type": []string{"string", "number"}}
 	case Duration:
 		value = jsonSchema{"type": "string", "pattern": `^([0-9.]+(ms|s|m|h|d))+$`}
-	case Span:
-		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": 0, "maximum": maxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
+	case Span, Elastic:
+		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": maxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
 	case Share:
 		share := jsonSchema{"type": "number"}
 		addRange(share, t.Range)

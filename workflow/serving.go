@@ -82,7 +82,7 @@ func ParseReplicas(text string) (r Replicas, err error) {
 	}
 	switch {
 	case err != nil:
-		return r, errors.New(wantReplicas)
+		return r, errNoReplicas
 	case r.Least < 0 || r.Most > maxGang:
 		return r, fmt.Errorf("from 0 to %d", maxGang)
 	case r.Least > r.Most:
@@ -95,6 +95,8 @@ func ParseReplicas(text string) (r Replicas, err error) {
 
 // wantReplicas completes "must be …".
 const wantReplicas = "a number such as 2, or a range such as 0..8"
+
+var errNoReplicas = errors.New(wantReplicas)
 
 func (r Replicas) String() string {
 	if r.Least == r.Most {

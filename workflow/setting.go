@@ -30,6 +30,7 @@ const (
 	Model    Kind = "model"            // Of a setting: either of them, as model.Trained.
 	Records  Kind = "dataset or table" // Of a setting with a model beside it: a table is read as that model needs it. dataloader.Dataset
 	Span     Kind = "integer or range" // Of a setting: Replicas.
+	Elastic  Kind = "number or range"  // Of a setting: the workers of a training.
 	Share    Kind = "share"            // Of a setting: a number from 0 to 1, or true for all.
 	JSON     Kind = "JSON"             // Of a setting: whatever there is, with references in it.
 	Any      Kind = "value"            // Of an output: whatever a command says. Of a setting: one with rules of its own.
@@ -62,7 +63,7 @@ func (k Kind) takes(from Kind) bool {
 		return from == Dataset || from == File
 	case k == Number:
 		return from == Integer
-	case k == Span:
+	case k == Span, k == Elastic:
 		return from == Integer || from == Text
 	case k == Share:
 		return from == Integer || from == Number || from == Boolean

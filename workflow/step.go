@@ -27,7 +27,8 @@ var stepType = withFree(object(
 	Setting{Name: "restarts", Type: Type{Kind: Integer, Range: between(0, 10_000)}, Doc: "How often lost processes are replaced within a try; a training that gets further than it ever was begins to count anew. 10 by default for train, 3 for commands with processes, otherwise 0. The processes of such a command begin again together."},
 	Setting{Name: "timeout", Type: Type{Kind: Duration, Range: atLeast(1)}, Doc: "How long a try may take, such as 30m. For ever by default."},
 	Setting{Name: "cache", Type: Type{Kind: Boolean}, Doc: "Whether the step may take the outputs of an equal one of an earlier run, which had the same settings, data and seed. By default true for operators that only compute, and false for commands: set it for one that makes nothing but its outputs. Export and deploy always do their work."},
-	Setting{Name: "grace", Type: Type{Kind: Duration, Range: between(0, 3_600_000)}, Doc: "How long processes have to save their work when they are told to end. 5s by default."},
+	Setting{Name: "grace", Type: Type{Kind: Duration, Range: between(0, 3_600_000)}, Doc: "How long processes have to save their work when they are told to end. 5s by default, and 30s for the last checkpoint of a training that is preempted."},
+	Setting{Name: "preemptible", Type: Type{Kind: Boolean}, Doc: "Whether the step gives its room to work that goes first, and is queued again. A training goes on from a checkpoint that it commits before; other steps begin again, commands with what they have saved. By default true for Weir's own operators, and false for commands."},
 ))
 
 const (
@@ -76,7 +77,7 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 	}
 	config, valid := c.compileConfig(operator, f)
 	when, survives := c.compileCondition(f.value.get("when"))
-	for _, name := range []string{"retries", "restarts", "timeout", "grace"} {
+	for _, name := range []string{"retries", "restarts", "timeout", "grace", "preemptible"} {
 		if n := f.value.get(name); n != nil && operator.Outlives && name != "timeout" {
 			c.report(n.at, "%s has no %s: its processes are replaced for as long as they are wanted", operator.Name, name)
 		}
@@ -89,6 +90,7 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 	if operator.Outlives && f.value.get("resources").get("cpu") == nil {
 		resources["cpu"] = 0 // A model that nobody asks must keep no room from a training.
 	}
+	mostWorkers := takeRange(config)
 	step := &weirv1.Step{
 		Name: f.name, Operator: operator.Name, Config: encode(config),
 		When: when, OutlivesFailure: survives,
@@ -98,6 +100,9 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 		TimeoutMs:   uint64(count(settings["timeout"], 0)),
 		GraceMs:     uint64(count(settings["grace"], 0)),
 		Where:       whereOf(settings["where"]),
+	}
+	if preemptible, given := settings["preemptible"].(bool); given {
+		step.Preemptible = &preemptible
 	}
 	if config["processes"] != nil {
 		step.Gang = new(weirv1.CommandGang)
@@ -118,7 +123,11 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 		if n := countPython(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && f.value.get("resources").get("memory") == nil {
 			needed.MemoryBytes = uint64(n) * pythonMemory
 		}
-		step.Groups = append(step.Groups, &weirv1.TaskGroup{Role: place.Role, Count: uint32(processes(config[place.Count])), Resources: needed})
+		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processes(config[place.Count])), Resources: needed}
+		if place.Role == weirv1.Role_ROLE_WORKER {
+			group.Most = mostWorkers
+		}
+		step.Groups = append(step.Groups, group)
 	}
 	return step
 }

@@ -120,7 +120,7 @@ func printRecord(w io.Writer, run *weirv1.Run) {
 		fmt.Fprintf(w, "file      %s  sha256 %s\n", file.GetPath(), file.GetSha256())
 	}
 	for _, step := range run.GetSteps() {
-		if a := step.GetAssignment(); a != nil {
+		if a := step.GetAssignment(); len(a.GetWorkers()) > 0 {
 			copies := ""
 			if a.GetCopiesWanted() > 1 {
 				copies = fmt.Sprintf(" with %d copies of each", a.CopiesWanted)

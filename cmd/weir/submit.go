@@ -177,7 +177,7 @@ func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRe
 		fmt.Fprintln(w)
 		for _, group := range step.GetGroups() {
 			r := group.GetResources()
-			fmt.Fprintf(w, "  %d × %s with %.2g cores and %s\n", group.GetCount(), word(group.GetRole()), float64(r.GetCpuMillis())/1000, formatBytes(r.GetMemoryBytes()))
+			fmt.Fprintf(w, "  %v × %s with %.2g cores and %s\n", workflow.CountOf(group), word(group.GetRole()), float64(r.GetCpuMillis())/1000, formatBytes(r.GetMemoryBytes()))
 		}
 		settings, err := yaml.JSONToYAML([]byte(step.GetConfig()))
 		if err != nil {

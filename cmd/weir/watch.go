@@ -17,6 +17,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // watchRun follows a run until it has ended and returns its last state. On a terminal it keeps one live block; elsewhere
@@ -227,7 +228,7 @@ func describeRun(run *weirv1.Run, progress []*weirv1.Progress, now time.Time) []
 func replaced(step *weirv1.Step) int {
 	n := 0
 	for _, task := range step.GetTasks() {
-		n += max(int(task.GetIncarnation())-int(step.GetSkippedIncarnations()), 1) - 1
+		n += max(int(task.GetIncarnation())-int(step.GetSkippedIncarnations()+task.GetPreemptions()), 1) - 1
 	}
 	return max(n, int(step.GetRestarts()))
 }
@@ -254,12 +255,12 @@ func describeStep(step *weirv1.Step, progress []*weirv1.Progress, lost string, n
 	} else if step.GetStartedAt() == nil {
 		words = append(words, word(step.GetState()))
 	} else {
-		words = append(words, formatDuration(span(step.GetStartedAt(), step.GetEndedAt(), now)))
+		words = append(words, formatDuration(workflow.Worked(step, now)))
 	}
 	if step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
 		for _, p := range progress {
 			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {
-				words = append(words, describeProgress(p, now.Sub(step.GetStartedAt().AsTime())))
+				words = append(words, describeProgress(p, workflow.Worked(step, now)))
 			}
 		}
 	}
@@ -268,6 +269,12 @@ func describeStep(step *weirv1.Step, progress []*weirv1.Progress, lost string, n
 	}
 	if c := step.GetCheckpoint(); c.GetFile() != "" && step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {
 		words = append(words, "saved "+formatAge(c.GetCommittedAt(), now))
+	}
+	if workers := elasticWorkers(step); workers != nil && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
+		words = append(words, fmt.Sprintf("%d of %d..%d workers", len(step.GetAssignment().GetWorkers()), workers.Count, workers.Most))
+	}
+	if n := int(step.GetPreemptions()); n > 0 {
+		words = append(words, plural(n, "preemption", "preemptions"))
 	}
 	if n := replaced(step); n > 0 {
 		text := plural(n, "process", "processes") + " replaced"
@@ -280,6 +287,16 @@ func describeStep(step *weirv1.Step, progress []*weirv1.Progress, lost string, n
 		words = append(words, step.GetReason())
 	}
 	return strings.Join(words, "  ")
+}
+
+// elasticWorkers returns the workers of a training with a range of them; nil for other steps.
+func elasticWorkers(step *weirv1.Step) *weirv1.TaskGroup {
+	for _, group := range step.GetGroups() {
+		if group.GetMost() > group.GetCount() {
+			return group
+		}
+	}
+	return nil
 }
 
 // describeProgress begins with what a person looks for, since a narrow terminal cuts off the end.

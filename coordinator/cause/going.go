@@ -59,7 +59,7 @@ func (f Facts) headway() []*weirv1.Headway {
 				}
 			}
 		}
-		if worked := f.Now.Sub(step.GetStartedAt().AsTime()); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
+		if worked := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
 			h.SecondsLeft = worked.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
 		}
 		list = append(list, h)

@@ -31,7 +31,7 @@ const (
 
 // Of reads the events of a run. Of a long one they are only the last thousand: then its steps say when they began.
 func Of(run *weirv1.Run, now time.Time) *weirv1.ShowTimesResponse {
-	r := reader{steps: make(map[string]*weirv1.StepTimes)}
+	r := reader{steps: make(map[string]*weirv1.StepTimes), preempted: make(map[string]bool)}
 	for _, event := range run.GetEvents() {
 		r.take(event)
 	}
@@ -64,6 +64,8 @@ type reader struct {
 	steps map[string]*weirv1.StepTimes
 	rests []*weirv1.Span
 	over  *timestamppb.Timestamp // when the run ended, if nothing has come since
+	// preempted are the steps that give their room back: when they are queued next, their try goes on.
+	preempted map[string]bool
 }
 
 func (r *reader) take(event *weirv1.Event) {
@@ -94,15 +96,18 @@ func (r *reader) take(event *weirv1.Event) {
 		step.Marks = append(step.Marks, &weirv1.Mark{Time: event.Time, What: Lost, Text: event.Message})
 	case weirv1.EventKind_EVENT_KIND_CHECKPOINT:
 		step.Marks = append(step.Marks, &weirv1.Mark{Time: event.Time, What: Checkpoint, Text: event.Message, Version: event.Version})
+	case weirv1.EventKind_EVENT_KIND_PREEMPTED:
+		r.preempted[step.Step] = r.preempted[step.Step] || event.GetTaskId() == ""
 	case weirv1.EventKind_EVENT_KIND_STEP:
 		if state, reason, ok := state.Told(event); ok {
-			advance(step, state, reason, event.Time)
+			advance(step, state, reason, event.Time, r.preempted[step.Step])
+			delete(r.preempted, step.Step)
 		}
 	}
 }
 
 // advance ends the span that goes on, and begins the next one.
-func advance(step *weirv1.StepTimes, to weirv1.StepState, reason string, at *timestamppb.Timestamp) {
+func advance(step *weirv1.StepTimes, to weirv1.StepState, reason string, at *timestamppb.Timestamp, preempted bool) {
 	attempt := uint32(1)
 	if n := len(step.Spans); n > 0 {
 		last := step.Spans[n-1]
@@ -114,7 +119,11 @@ func advance(step *weirv1.StepTimes, to weirv1.StepState, reason string, at *tim
 			}
 		}
 		if last.What == Worked && to == weirv1.StepState_STEP_STATE_QUEUED {
-			attempt++
+			if preempted {
+				last.Result = "preempted"
+			} else {
+				attempt++
+			}
 		}
 	}
 	switch to {

@@ -84,7 +84,7 @@ class Cluster:
         batch: int | None = None,
         rate: float | None = None,
         optimizer: str | Mapping[str, Any] | None = None,
-        workers: int | None = None,
+        workers: int | str | None = None,
         validation: float | None = None,
         categories: Sequence[str] | None = None,
         settings: Mapping[str, Any] | None = None,

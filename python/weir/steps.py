@@ -53,7 +53,9 @@ if TYPE_CHECKING:
         cache: bool
         """Whether the step may take the outputs of an equal one of an earlier run, which had the same settings, data and seed. By default true for operators that only compute, and false for commands: set it for one that makes nothing but its outputs. Export and deploy always do their work."""
         grace: str
-        """How long processes have to save their work when they are told to end. 5s by default."""
+        """How long processes have to save their work when they are told to end. 5s by default, and 30s for the last checkpoint of a training that is preempted."""
+        preemptible: bool
+        """Whether the step gives its room to work that goes first, and is queued again. A training goes on from a checkpoint that it commits before; other steps begin again, commands with what they have saved. By default true for Weir's own operators, and false for commands."""
         after: Any
         """What steps have returned that must have succeeded although nothing is taken from them."""
         step: str
@@ -354,7 +356,7 @@ def train(
     table: TrainTable | None = None,
     replicas: int | None = None,
     partitions: int | None = None,
-    workers: int | None = None,
+    workers: int | str | None = None,
     servers: int | None = None,
     copies: int | None = None,
     batch: int | None = None,
@@ -388,7 +390,7 @@ def train(
     table: For data with categories: how their rows are kept.
     replicas: Number of logical data-parallel workers. Part of the experiment: it changes the result. 4 by default.
     partitions: Number of slices of the parameters. Part of the experiment. 6 by default.
-    workers: Processes that carry the replicas, at most one for each. They change the speed, not the result. 2 by default.
+    workers: Processes that carry the replicas, at most one for each. They change the speed, not the result. With a range such as 2..8 the training starts with the least number, grows into idle room, and gives that back when other work needs it. 2 by default.
     servers: Processes that carry the partitions, at most one for each. They change the speed, not the result. 2 by default.
     copies: Copies of each partition, each on another server. While one of them lives, a lost server or node takes nothing with it; they change the memory of the servers and the speed, not the result. By default 2 where the servers are on several nodes, otherwise 1.
     batch: Records of one replica in one training step. 32 by default.
@@ -735,7 +737,7 @@ def replicate(
     code: str | None = None,
     replicas: int | None = None,
     partitions: int | None = None,
-    workers: int | None = None,
+    workers: int | str | None = None,
     servers: int | None = None,
     copies: int | None = None,
     checkpoint_every: int | None = None,
@@ -752,7 +754,7 @@ def replicate(
     code: Folder whose files lie in that of the script, by its path from the workflow. By default that is the folder of the workflow itself; see the operator command.
     replicas: Number of logical data-parallel workers. Part of the experiment: it changes the result. 4 by default.
     partitions: Number of slices of the parameters. Part of the experiment. 6 by default.
-    workers: Processes that carry the replicas, at most one for each. They change the speed, not the result. 2 by default.
+    workers: Processes that carry the replicas, at most one for each. They change the speed, not the result. With a range such as 2..8 the training starts with the least number, grows into idle room, and gives that back when other work needs it. 2 by default.
     servers: Processes that carry the partitions, at most one for each. They change the speed, not the result. 2 by default.
     copies: Copies of each partition, each on another server. While one of them lives, a lost server or node takes nothing with it; they change the memory of the servers and the speed, not the result. By default 2 where the servers are on several nodes, otherwise 1.
     checkpoint_every: Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. 100 by default.

@@ -219,7 +219,7 @@ type Span struct {
 	Begin   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=begin,proto3" json:"begin,omitempty"`
 	// Absent while it goes on.
 	End *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
-	// How the try ended: "succeeded", "failed", "cancelled" or "skipped"; empty while it goes on, and for what did not work.
+	// How the try ended: "succeeded", "failed", "cancelled" or "skipped", or "preempted" if it goes on later; empty while it goes on, and for what did not work.
 	Result string `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
 	// Why.
 	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -1,0 +1,64 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func compileTraining(step, with string) (*weirv1.Step, error) {
+	w, err := Compile("spec.yaml", `apiVersion: weir/v1
+kind: Workflow
+name: w
+inputs: {data: {type: file, default: a.csv}, size: {type: string, default: 3..5}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  train: {operator: train, `+step+` with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 0.1}, replicas: 8, `+with+`}}
+`, Options{})
+	if err != nil {
+		return nil, err
+	}
+	return w.Steps()[1], nil
+}
+
+// A range of workers goes to the gang alone. The settings are those of the least number: equal steps stay equal, and every release reads them.
+func TestWorkersMayBeARange(t *testing.T) {
+	for text, want := range map[string]Replicas{"2..8": {2, 8}, "4..4": {4, 4}, "4": {4, 4}, `"${inputs.size}"`: {3, 5}} {
+		step, err := compileTraining("", "workers: "+text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fixed, err := compileTraining("", "workers: "+Replicas{want.Least, want.Least}.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := CountOf(step.Groups[0]); got != want || step.Groups[1].Most != 0 || step.Config != fixed.Config {
+			t.Errorf("workers: %s gives %v and %s, want %v and %s", text, step.Groups, step.Config, want, fixed.Config)
+		}
+	}
+	for text, want := range map[string]string{
+		"0..4": "workers must be from 1 to", "0": "workers must be from 1 to", "8..2": "a range that grows, such as 2..8", "2..9": "9 workers for 8 replicas",
+		"2..": wantWorkers, "many": wantWorkers, "2.5": wantWorkers, "[2, 8]": wantWorkers, "2..99999999999": "workers must be from 1 to",
+	} {
+		if _, err := compileTraining("", "workers: "+text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("workers: %s: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestStepSaysWhetherItIsPreemptible(t *testing.T) {
+	for setting, want := range map[string]string{"": "unset", "preemptible: false,": "false", "preemptible: true,": "true"} {
+		step, err := compileTraining(setting, "workers: 2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := "unset"
+		if step.Preemptible != nil {
+			got = encode(*step.Preemptible)
+		}
+		if got != want {
+			t.Errorf("%q gives %s", setting, got)
+		}
+	}
+}
