@@ -3,9 +3,13 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/containerd/cgroups/v3/cgroup1"
 	"github.com/opencontainers/runtime-spec/specs-go"
@@ -15,8 +19,8 @@ import (
 // version1 has a hierarchy for each kind of resource. The folders of a group have the same name in all of them.
 type version1 struct {
 	// own is the group that the agent runs in.
-	own    cgroup1.Cgroup
-	folder string // of own, for memory
+	own     cgroup1.Cgroup
+	folders folders
 }
 
 func openVersion1() (hierarchy, error) {
@@ -24,15 +28,11 @@ func openVersion1() (hierarchy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the control group of this process: %w", err)
 	}
-	if len(own.Subsystems()) != 2 {
-		return nil, errors.New("memory and CPU are not both under control groups")
-	}
-	path, err := cgroup1.NestedPath("")(cgroup1.Memory)
+	folders, err := foldersOf(own, cgroup1.NestedPath(""))
 	if err != nil {
-		return nil, fmt.Errorf("find the control group of this process: %w", err)
+		return nil, err
 	}
-	memory := own.Subsystems()[1].(interface{ Path(string) string }) // all kinds of resources have a path
-	return version1{own, memory.Path(path)}, nil
+	return version1{own, folders}, nil
 }
 
 // cpuAndMemory returns these two kinds of resources, in this order, as far as they are mounted. Groups are deleted in the
@@ -48,7 +48,7 @@ func cpuAndMemory() ([]cgroup1.Subsystem, error) {
 	return found, err
 }
 
-func (v version1) home() string { return v.folder }
+func (v version1) home() string { return v.folders.memory() }
 
 // lasting returns the same place: systemd knows the processes of a unit by another hierarchy.
 func (v version1) lasting() hierarchy { return v }
@@ -59,8 +59,8 @@ func (v version1) of(pid int) (group, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	folder, err := path(cgroup1.Memory)
-	return groupVersion1{control, v.own}, filepath.Base(folder), err
+	folders, err := foldersOf(control, path)
+	return groupVersion1{control, folders, v.folders}, filepath.Base(folders.memory()), err
 }
 
 func (v version1) open(name string, b bounds) (group, error) {
@@ -68,7 +68,7 @@ func (v version1) open(name string, b bounds) (group, error) {
 	if err != nil {
 		return nil, err
 	}
-	return groupVersion1{control, v.own}, nil
+	return groupVersion1{control, folders{filepath.Join(v.folders[0], name), filepath.Join(v.folders[1], name)}, v.folders}, nil
 }
 
 func resourcesVersion1(b bounds) *specs.LinuxResources {
@@ -94,44 +94,85 @@ const periodMicros = 100_000
 // quotaMicros returns the CPU time in a period. The kernel wants a millisecond at least.
 func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicros/1000, 1000)) }
 
+// groupVersion1 reads and writes the kernel's files itself where every task does so. The library looks at each file of a group to find one,
+// which takes longer than a short task.
 type groupVersion1 struct {
 	cgroup1.Cgroup
-	own cgroup1.Cgroup
+	folders, own folders
+}
+
+// folders are those of one group: for CPU, then for memory.
+type folders [2]string
+
+func foldersOf(control cgroup1.Cgroup, path cgroup1.Path) (f folders, err error) {
+	if len(control.Subsystems()) != len(f) {
+		return f, errors.New("memory and CPU are not both under control groups")
+	}
+	for i, resource := range control.Subsystems() {
+		below, err := path(resource.Name())
+		if err != nil {
+			return f, fmt.Errorf("find a control group: %w", err)
+		}
+		f[i] = resource.(interface{ Path(string) string }).Path(below) // all kinds of resources have a path
+	}
+	return f, nil
+}
+
+func (f folders) memory() string { return f[1] }
+
+// join moves the calling thread into the group. The thread is named as 0: for any other number the kernel locks all processes of the machine,
+// and waits some milliseconds for that lock.
+func (f folders) join() error {
+	for _, folder := range f {
+		if err := os.WriteFile(filepath.Join(folder, "tasks"), []byte("0"), 0); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // start visits the group with the calling thread, since a process begins in the groups of the thread that starts it.
 func (g groupVersion1) start(command *exec.Cmd) error {
-	thread := cgroup1.Process{Pid: unix.Gettid()}
 	// Memory belongs to the group of a process's first thread, so that of the agent stays where it is.
-	defer func() { _ = g.own.AddTask(thread) }() // a thread that cannot return ends with the task
-	if err := g.AddTask(thread); err != nil {
+	defer func() { _ = g.own.join() }() // a thread that cannot return ends with the task
+	if err := g.folders.join(); err != nil {
 		return fmt.Errorf("join the control group of the task: %w", err)
 	}
 	return command.Start()
 }
 
-func (g groupVersion1) processes() ([]int, error) {
-	var pids []int
-	for _, resource := range g.Subsystems() {
-		processes, err := g.Processes(resource.Name(), true)
-		if err != nil {
-			return nil, err
-		}
-		for _, p := range processes {
-			pids = append(pids, p.Pid)
-		}
+func (g groupVersion1) processes() (pids []int, err error) {
+	for _, folder := range g.folders {
+		err = errors.Join(err, filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || !entry.IsDir() {
+				return err
+			}
+			list, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
+			for number := range strings.FieldsSeq(string(list)) {
+				if pid, _ := strconv.Atoi(number); pid > 0 { // 0 is one of another namespace
+					pids = append(pids, pid)
+				}
+			}
+			return err
+		}))
 	}
-	return pids, nil
+	return pids, err
 }
 
 func (g groupVersion1) outOfMemory() (killed, limited bool) {
-	metrics, err := g.Stat(cgroup1.IgnoreNotExist) // some kernels do not count swap
-	if err != nil {
-		return false, false
+	counts := func(file, key string) bool {
+		content, _ := os.ReadFile(filepath.Join(g.folders.memory(), file)) // a group that is gone has counted nothing
+		_, count, found := strings.Cut(string(content), key)
+		return found && count != "" && count[0] != '0'
 	}
-	return metrics.GetMemoryOomControl().GetOomKill() > 0, metrics.GetMemory().GetUsage().GetFailcnt() > 0
+	return counts("memory.oom_control", "\noom_kill "), counts("memory.failcnt", "")
 }
 
 func (g groupVersion1) resize(b bounds) error { return g.Update(resourcesVersion1(b)) }
 
-func (g groupVersion1) remove() error { return g.Delete() }
+func (g groupVersion1) remove() error {
+	if unix.Rmdir(g.folders[0]) == nil && unix.Rmdir(g.folders[1]) == nil {
+		return nil
+	}
+	return g.Delete() // It has groups below it, or is still busy.
+}
