@@ -284,7 +284,7 @@ func StatedDevices(kind string, count int) (stated []Device) {
 func ParseDevices(text string) ([]Device, error) {
 	kind, number, _ := strings.Cut(text, "=")
 	count, err := strconv.Atoi(number)
-	if err != nil || count < 1 || count > 1024 || !deviceKind.MatchString(kind) || kind == KindGPU {
+	if err != nil || count < 1 || count > 1024 || !deviceKind().MatchString(kind) || kind == KindGPU {
 		return nil, fmt.Errorf("devices are offered as NAME=COUNT, such as fpga=2, with lower-case letters, digits and '-' in the name, got %q (GPUs have --gpus)", text)
 	}
 	return StatedDevices(kind, count), nil

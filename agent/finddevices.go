@@ -9,9 +9,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
-var deviceKind = regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
+var deviceKind = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
+})
 
 // FindGPUs returns the GPUs of this machine, by what their drivers say in files: no library of theirs is needed. visible is the value of
 // CUDA_VISIBLE_DEVICES with which the agent was started, if there is one: it offers no others.

@@ -11,6 +11,7 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -125,11 +126,13 @@ func aboutTable(data string, err error) error {
 }
 
 // uploaded matches the path that PUT /api/v1/files/{name} has answered.
-var uploaded = regexp.MustCompile(`^/stored/([0-9a-f]{64})/([^/]+)$`)
+var uploaded = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^/stored/([0-9a-f]{64})/([^/]+)$`)
+})
 
 // storedData finds what a data set consists of. data is how a workflow names it.
 func (t *term) storedData(ctx context.Context, name string) (data string, file object.File, err error) {
-	if parts := uploaded.FindStringSubmatch(name); parts != nil {
+	if parts := uploaded().FindStringSubmatch(name); parts != nil {
 		return name, object.File{Name: parts[2], Digest: parts[1]}, nil
 	}
 	parsed, ok := workflow.ParseName(name)

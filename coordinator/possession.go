@@ -147,7 +147,9 @@ func (t *term) checkContent(ctx context.Context, request any) error {
 const maxDepth = 4
 
 // storedValue finds references to stored values, in JSON and in specs.
-var storedValue = regexp.MustCompile(`\$object\W{1,9}([0-9a-f]{64})`)
+var storedValue = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$object\W{1,9}([0-9a-f]{64})`)
+})
 
 // checkMentions looks at every digest in a text, and into stored values: what they refer to is named as well.
 func (t *term) checkMentions(ctx context.Context, text []byte, depth int) error {
@@ -166,7 +168,7 @@ func (t *term) checkMentions(ctx context.Context, text []byte, depth int) error 
 			return status.Errorf(codes.InvalidArgument, "nothing is stored under the digest %s: store the file first", digest)
 		}
 	}
-	for _, value := range storedValue.FindAllSubmatch(text, -1) {
+	for _, value := range storedValue().FindAllSubmatch(text, -1) {
 		if depth == maxDepth {
 			return status.Error(codes.InvalidArgument, "stored values refer to each other too deeply")
 		}

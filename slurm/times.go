@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -69,10 +70,12 @@ func FormatMoment(t time.Time) string {
 }
 
 var (
-	relativeMoment = regexp.MustCompile(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`)
+	relativeMoment = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`) })
 	// A day, a time of day, or both.
-	absoluteMoment = regexp.MustCompile(`^(today|tomorrow|\d{4}-\d\d?-\d\d?|\d\d?[/.]\d\d?(?:[/.]\d\d)?|\d{6}|\d{4})?[-t ]?` +
-		`(midnight|noon|fika|teatime|\d\d?:\d\d(?::\d\d)? ?(?:am|pm)?|\d\d? ?(?:am|pm))?$`)
+	absoluteMoment = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(today|tomorrow|\d{4}-\d\d?-\d\d?|\d\d?[/.]\d\d?(?:[/.]\d\d)?|\d{6}|\d{4})?[-t ]?` +
+			`(midnight|noon|fika|teatime|\d\d?:\d\d(?::\d\d)? ?(?:am|pm)?|\d\d? ?(?:am|pm))?$`)
+	})
 	namedHours = map[string]string{"midnight": "0:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}
 	timeUnits  = map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": day, "week": 7 * day}
 )
@@ -92,7 +95,7 @@ const (
 func ParseMoment(text string, now time.Time, direction Direction) (time.Time, error) {
 	invalid := fmt.Errorf("%q is no moment: write YYYY-MM-DD[THH:MM[:SS]], HH:MM, today, or now+2hours", text)
 	text = strings.ToLower(text)
-	if match := relativeMoment.FindStringSubmatch(text); match != nil {
+	if match := relativeMoment().FindStringSubmatch(text); match != nil {
 		count, _ := strconv.ParseInt(match[1], 10, 64) // 0 if there is none
 		unit, ok := timeUnits[strings.TrimSuffix(match[2], "s")]
 		if !ok || time.Duration(max(count, -count)) > maxDuration/unit {
@@ -100,7 +103,7 @@ func ParseMoment(text string, now time.Time, direction Direction) (time.Time, er
 		}
 		return now.Add(time.Duration(count) * unit), nil
 	}
-	match := absoluteMoment.FindStringSubmatch(text)
+	match := absoluteMoment().FindStringSubmatch(text)
 	if match == nil || match[1]+match[2] == "" {
 		return time.Time{}, invalid
 	}

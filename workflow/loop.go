@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -41,7 +42,9 @@ type dimension struct {
 	Values any    `json:"values"`
 }
 
-var wholeRange = regexp.MustCompile(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
+var wholeRange = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
+})
 
 // listed returns the values of a list or a range.
 func listed(values any) ([]any, error) {
@@ -52,7 +55,7 @@ func listed(values any) ([]any, error) {
 		}
 		return values, nil
 	case string:
-		ends := wholeRange.FindStringSubmatch(values)
+		ends := wholeRange().FindStringSubmatch(values)
 		if ends == nil {
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
@@ -14,10 +15,12 @@ var secretsSetting = Setting{
 	Doc: "Secrets of your team that the step's programs find as variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} for a variable of another name. 'weir secret set' keeps them. No log shows them, and no result depends on them.",
 }
 
-var secretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+var secretName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+})
 
 // IsSecretName reports whether a secret can have this name, and so its variable.
-func IsSecretName(name string) bool { return secretName.MatchString(name) }
+func IsSecretName(name string) bool { return secretName().MatchString(name) }
 
 // compileSecrets notes what a step gets of its team's secrets.
 func (c *compiler) compileSecrets(step *weirv1.Step, f field) {

@@ -54,9 +54,12 @@ func main() {
 
 // execute runs what the command line says. Under the name of one of Slurm's commands the program is that command.
 func execute(ctx context.Context) error {
-	if command, ok := findSlurmCommand(os.Args[0]); ok {
-		return command.execute(ctx, os.Args[1:])
+	for i, word := range os.Args[:min(len(os.Args), 2)] { // Scripts call these in loops, so they skip all that other commands need.
+		if command, ok := findSlurmCommand(word); ok && (i == 0 || word == command.name) {
+			return command.execute(ctx, os.Args[i+1:])
+		}
 	}
+	trustBundledRoots()
 	return newRootCommand().ExecuteContext(ctx)
 }
 

@@ -14,12 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// These are where a ClusterState has its runs and its deployments.
-var (
-	runsField        = fieldOf("runs")
-	deploymentsField = fieldOf("deployments")
-)
-
+// fieldOf says where a ClusterState has a field.
 func fieldOf(name protoreflect.Name) protowire.Number {
 	return new(weirv1.ClusterState).ProtoReflect().Descriptor().Fields().ByName(name).Number()
 }
@@ -65,6 +60,7 @@ func (f *Frozen) WriteTo(w io.Writer) (written int64, err error) {
 		}
 		write(content)
 	}
+	runsField, deploymentsField := fieldOf("runs"), fieldOf("deployments")
 	for _, run := range f.runs {
 		part(runsField, run.Id, run)
 	}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // A JSON value may hold two kinds of references to objects, which everybody between those who write and those who read it passes on as
@@ -137,12 +138,14 @@ func Localize(value string, place func(f File) (string, error)) (string, error) 
 }
 
 // storedPath is how a data set names a file that a step made, see package source.
-var storedPath = regexp.MustCompile(`\bstored:([0-9a-f]{64})/`)
+var storedPath = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\bstored:([0-9a-f]{64})/`)
+})
 
 // References returns the digests of the objects without which a JSON value is not whole, each once, in order.
 func References(value string) ([]string, error) {
 	var digests []string
-	for _, path := range storedPath.FindAllStringSubmatch(value, -1) {
+	for _, path := range storedPath().FindAllStringSubmatch(value, -1) {
 		digests = append(digests, path[1])
 	}
 	var err error
@@ -157,13 +160,15 @@ func References(value string) ([]string, error) {
 }
 
 // What follows a digest in a binary message may look like a part of it.
-var anyDigest = regexp.MustCompile(`[0-9a-f]{64,}`)
+var anyDigest = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`[0-9a-f]{64,}`)
+})
 
 // Mentions returns whatever may be the digest of an object in a text or message, each once, in order. Who keeps what is mentioned keeps a
 // little too much, and never too little.
 func Mentions(text []byte) []string {
 	var found []string
-	for _, digest := range anyDigest.FindAll(text, -1) {
+	for _, digest := range anyDigest().FindAll(text, -1) {
 		found = append(found, string(digest[:64]))
 	}
 	slices.Sort(found)
@@ -221,7 +226,9 @@ func replace(value any, f func(reference) (any, error)) (any, error) {
 }
 
 // embedded is how a reference looks within a text.
-var embedded = regexp.MustCompile(`\{"\$(?:object|file)":"(?:[^"\\]|\\.)*","bytes":[0-9]+(?:,"(?:executable|folder)":true)*(?:,"object":"[0-9a-f]{64}")?\}`)
+var embedded = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\{"\$(?:object|file)":"(?:[^"\\]|\\.)*","bytes":[0-9]+(?:,"(?:executable|folder)":true)*(?:,"object":"[0-9a-f]{64}")?\}`)
+})
 
 func replaceText(text string, f func(reference) (any, error)) (any, error) {
 	if !strings.Contains(text, `{"$`) {
@@ -232,7 +239,7 @@ func replaceText(text string, f func(reference) (any, error)) (any, error) {
 		return encode(replaced), err
 	}
 	var failed error
-	replaced := embedded.ReplaceAllStringFunc(text, func(written string) string {
+	replaced := embedded().ReplaceAllStringFunc(text, func(written string) string {
 		decoded, err := decode(written)
 		if err != nil {
 			return written
