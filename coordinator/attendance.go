@@ -14,6 +14,8 @@ import (
 const (
 	// Agents send a heartbeat every second. One that was silent for shortSilence may have been stopped, or replaced.
 	shortSilence = 3 * time.Second
+	// overdue is the silence in which one heartbeat is missing.
+	overdue = 1250 * time.Millisecond
 	// ownPause is the time between two looks at the clock after which this process must have stood still itself.
 	ownPause = 2 * time.Second
 )
@@ -32,6 +34,8 @@ type contact struct {
 	heard time.Time
 	// back is when it was heard again after a silence.
 	back time.Time
+	// doubted is set from the silence of one of its processes to the next heartbeat.
+	doubted bool
 	// visit is the open stream, nil without one.
 	visit *visit
 }
@@ -182,7 +186,16 @@ func (c *contact) hear() {
 	if now.Sub(c.heard) > shortSilence {
 		c.back = now
 	}
-	c.heard = now
+	c.heard, c.doubted = now, false
+}
+
+// doubt is called when a process of a node does not answer. If a heartbeat is missing too, the machine is silent, and must not get the successor.
+func (a *attendance) doubt(node string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if c := a.nodes[node]; c != nil && time.Since(c.heard) > overdue {
+		c.doubted = true
+	}
 }
 
 // listens returns for how long this leader has been listening.
@@ -219,7 +232,7 @@ func (a *attendance) present(node string) (since time.Time, ok bool) {
 	defer a.mu.Unlock()
 	a.look()
 	c := a.nodes[node]
-	if c == nil || c.visit == nil || time.Since(c.heard) > shortSilence {
+	if c == nil || c.visit == nil || c.doubted || time.Since(c.heard) > shortSilence {
 		return time.Time{}, false
 	}
 	if c.back.After(a.since) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -190,6 +191,20 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 	}
 	seen.late = false
 	late, back := t.roll.call(w, usual, now)
+	working := make(map[weirv1.Role]int)
+	for _, task := range w.Tasks {
+		if task.LateSince.IsZero() {
+			working[task.Role]++
+		}
+	}
+	setAside := func(task state.WatchedTask, reason string) {
+		seen.late = true
+		if task.Spared && working[task.Role] == 1 {
+			return // Those who would do its work have just been set aside. The next look knows that.
+		}
+		working[task.Role]--
+		t.setAside(ctx, task, reason)
+	}
 	for _, task := range w.Tasks {
 		silence, silent := late[task.ID]
 		if !silent && !stands && task.LateSince.IsZero() {
@@ -202,11 +217,9 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 				t.replaceSilent(ctx, task.ID, now.Sub(task.LateSince))
 			}
 		case silent:
-			seen.late = true
-			t.setAside(ctx, task, fmt.Sprintf("has not answered for %v", silence.Round(100*time.Millisecond)))
-		case away && now.Sub(absent) >= control.SearchTime:
-			seen.late = true
-			t.setAside(ctx, task, fmt.Sprintf("is out of touch for %v", now.Sub(absent).Round(100*time.Millisecond)))
+			setAside(task, fmt.Sprintf("has not answered for %v", silence.Round(100*time.Millisecond)))
+		case away && (now.Sub(absent) >= control.SearchTime || t.leftWithNode(task, w, absent) && now.Sub(absent) >= patienceWith(task, w, usual, now)):
+			setAside(task, fmt.Sprintf("is out of touch for %v", now.Sub(absent).Round(100*time.Millisecond)))
 		}
 	}
 	for _, task := range back {
@@ -215,8 +228,18 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 	return seen
 }
 
+// leftWithNode reports whether a process and its agent have both closed their streams, while others of the training have kept theirs. Then it does not
+// look for a leader: its machine or its agent has died. A leader that has just begun to listen cannot tell.
+func (t *term) leftWithNode(task state.WatchedTask, w state.Watched, left time.Time) bool {
+	if _, speaks := t.attendance.present(task.Node); speaks || left.Sub(t.attendance.start()) < answerTime {
+		return false
+	}
+	return slices.ContainsFunc(w.Tasks, func(other state.WatchedTask) bool { return t.presence.inTouch(other.ID) })
+}
+
 // setAside lets others do the work of a process. Where that is not possible, another process takes its place.
 func (t *term) setAside(ctx context.Context, task state.WatchedTask, reason string) {
+	t.attendance.doubt(task.Node)
 	if task.Spared {
 		t.tellLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: reason})
 		return

@@ -63,6 +63,7 @@ type Watched struct {
 // WatchedTask is a process of a training that has joined.
 type WatchedTask struct {
 	ID, Node string
+	Role     weirv1.Role
 	Joined   time.Time
 	// LateSince is zero for one that answers.
 	LateSince time.Time
@@ -103,7 +104,7 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 		if err != nil || !live(task) || !seated(step, id) || task.Preempted || task.CpuClass == "" {
 			continue
 		}
-		t := WatchedTask{ID: task.Id, Node: task.Node, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, Costly: only[task.Id]}
+		t := WatchedTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, Costly: only[task.Id]}
 		if isLate(task) {
 			t.LateSince = task.LateSince.AsTime()
 		} else {
@@ -113,8 +114,7 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 	}
 	for i := range w.Tasks {
 		t := &w.Tasks[i]
-		id, _ := ParseTaskID(t.ID) // it was parsed above
-		t.Spared = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && answering[id.Role] > 1
+		t.Spared = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && answering[t.Role] > 1
 	}
 	return w, true
 }

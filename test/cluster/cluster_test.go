@@ -271,7 +271,7 @@ steps:
     with: {data: "${steps.split.test}", model: "${steps.train.model}"}
 `
 
-// withCopies has two copies wherever its servers are. They may begin on one node: an agent that connects again just then is passed over.
+// withCopies has two copies wherever its servers are.
 var withCopies = strings.Replace(training, "epochs: 3", "epochs: 3\n      copies: 2", 1)
 
 // digits returns the example's data as the input of a workflow.
@@ -345,6 +345,7 @@ func (c *cluster) awaitRoom(client *control.Client, nodes int) {
 		answer, err := client.Control().ListNodes(c.t.Context(), &weirv1.ListNodesRequest{})
 		away := func(n *weirv1.Node) bool { return !n.Connected }
 		if err == nil && len(answer.Nodes) >= nodes && !slices.ContainsFunc(answer.Nodes, away) {
+			time.Sleep(time.Second) // A new cluster makes its agents connect once more, and passes them over meanwhile.
 			return
 		}
 		time.Sleep(10 * time.Millisecond)

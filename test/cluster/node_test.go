@@ -147,6 +147,20 @@ func (l *launcher) cutOff() {
 	}
 }
 
+// fallSilent lets the whole machine hang until the test ends. Its connections stay.
+func (l *launcher) fallSilent() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	hosts := []string{l.node}
+	for _, p := range l.running {
+		hosts = append(hosts, p.name)
+	}
+	for _, host := range hosts {
+		l.cluster.network.Stall(host)
+		l.cluster.t.Cleanup(func() { l.cluster.network.Resume(host) })
+	}
+}
+
 // rejoin ends the isolation of the machine and its processes.
 func (l *launcher) rejoin() {
 	l.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -191,6 +192,24 @@ func TestTasksOfADeadNodeMoveElsewhere(t *testing.T) {
 			t.Errorf("still runs after it was replaced: %v", tasks)
 		}
 	})
+}
+
+// A machine takes all workers and a server with it. The training waits for no lease.
+func TestTrainingDoesNotWaitForADeadNode(t *testing.T) {
+	digest := train(t, nil).Steps[1].Outputs["digest"]
+	for name, die := range map[string]func(*launcher){"its connections end": (*launcher).cutOff, "it falls silent": (*launcher).fallSilent} {
+		t.Run(name, func(t *testing.T) {
+			var died time.Time
+			run := train(t, func(_ *cluster, nodes []*launcher, step *weirv1.Step) {
+				worker := slices.IndexFunc(step.Tasks, func(task *weirv1.Task) bool { return task.Role == weirv1.Role_ROLE_WORKER })
+				died = time.Now()
+				die(nodes[slices.IndexFunc(nodes, func(l *launcher) bool { return l.node == step.Tasks[worker].Node })])
+			})
+			if took := run.Steps[1].EndedAt.AsTime().Sub(died); took > 4*time.Second || run.Steps[1].Outputs["digest"] != digest {
+				t.Errorf("the training ended %v later, with the digest %s, want %s", took, run.Steps[1].Outputs["digest"], digest)
+			}
+		})
+	}
 }
 
 // An agent that is stopped hands its tasks on at once, and gets none of them back.
