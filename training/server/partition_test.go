@@ -1,0 +1,103 @@
+package server
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// What one partition does with single frames. Package sim tries whole schedules.
+
+const (
+	me, other = "A/train/1/ps/0/1", "A/train/1/ps/1/1"
+	values    = 4
+)
+
+// primary returns a partition of two replicas whose only copy is here, under fence 5.
+func primary(t *testing.T, async, strict bool) *Partition {
+	t.Helper()
+	optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := shard.Config{Partitions: 1, End: values, Replicas: 2, Optimizer: optimizer, Async: async}
+	state, err := shard.New(cfg, shard.Initial(cfg, make([]float32, values)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := New(Config{Task: me, Shard: cfg, Now: time.Now}, state)
+	t.Cleanup(p.Close)
+	assign(t, p, 5, strict, me)
+	return p
+}
+
+func assign(t *testing.T, p *Partition, fence uint64, strict bool, listed ...string) {
+	t.Helper()
+	if err := p.Assign(training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed}, strict, new(Out)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// push sends the gradient of the replicas [lo, hi) for training step 0.
+func push(t *testing.T, p *Partition, fence uint64, lo, hi uint32, flags uint16) *Out {
+	t.Helper()
+	out := new(Out)
+	h := wire.Header{Type: training.FramePush, Fence: wire.Fence{Index: fence}, Lo: lo, Hi: hi, Records: hi - lo, Flags: flags}
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: h, Payload: p.Place(true)}
+	clear(f.Payload.Dense)
+	if err := p.Handle(&f, out); err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func TestWhichPushesAreRefused(t *testing.T) {
+	for name, c := range map[string]struct {
+		strict, moved bool
+		fence         uint64
+		refused       bool
+	}{
+		"the fence in force":                               {strict: true, fence: 5},
+		"an older fence, in a gang of an earlier release":  {strict: true, fence: 4, refused: true},
+		"an older fence, while the primary stays the same": {fence: 4},
+		"an older fence, after a move":                     {moved: true, fence: 5, refused: true},
+	} {
+		p := primary(t, false, c.strict)
+		if c.moved {
+			assign(t, p, 6, false, other, me)
+		}
+		out := push(t, p, c.fence, 0, 2, 0)
+		refused := slices.ContainsFunc(out.Answers, func(a Answer) bool { return a.Refused })
+		if refused != c.refused || (p.State().Version() == 0) != c.refused {
+			t.Errorf("%s: refused is %v, and the partition has version %d", name, refused, p.State().Version())
+		}
+	}
+}
+
+func TestOnlyReplica0AsksForCheckpoints(t *testing.T) {
+	for _, async := range []bool{false, true} {
+		for asks := range uint32(2) {
+			p := primary(t, async, false)
+			push(t, p, 5, asks, asks+1, training.FlagFreeze)
+			push(t, p, 5, 1-asks, 2-asks, 0)
+			if frozen := p.Frozen() != nil; frozen != (asks == 0) {
+				t.Errorf("async is %v: replica %d asks for a checkpoint, and there is one: %v", async, asks, frozen)
+			}
+		}
+	}
+}
+
+// The former worker of replica 1 has sent its step late. The new one must learn that, and not send the sum of both for ever.
+func TestSumThatIsPartlyInIsGone(t *testing.T) {
+	p := primary(t, true, false)
+	push(t, p, 5, 1, 2, 0)
+	out := push(t, p, 5, 0, 2, 0)
+	if len(out.Answers) != 1 || out.Answers[0].Header.Type != training.FrameGone || !slices.Equal(p.State().Marks(), []uint64{0, 1}) {
+		t.Errorf("the answers are %+v, and the marks %v", out.Answers, p.State().Marks())
+	}
+}
