@@ -1,0 +1,172 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// queuedStep is what these tests read of a step.
+type queuedStep struct {
+	State       string
+	Reason      string
+	Attempt     int
+	Preemptions int
+	QueuedAt    time.Time `json:"queued_at"`
+	StartedAt   time.Time `json:"started_at"`
+}
+
+func (c *cluster) stepOf(t *testing.T, run uint64, index int) queuedStep {
+	t.Helper()
+	var record struct{ Steps []queuedStep }
+	shown := c.weir(t, "run", "show", strconv.FormatUint(run, 10), "-o", "json")
+	if err := json.Unmarshal([]byte(shown.stdout), &record); err != nil {
+		t.Fatalf("%v\n%+v", err, shown)
+	}
+	return record.Steps[index]
+}
+
+func specFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "spec.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// intrude runs a command that needs all cores but some thousandths, and returns how long it has waited for them.
+func (c *cluster) intrude(t *testing.T, priority string, leftMillis int) time.Duration {
+	t.Helper()
+	var nodes []struct {
+		Capacity struct {
+			CPUMillis int `json:"cpu_millis"`
+		}
+	}
+	listed := c.weir(t, "node", "ls", "-o", "json")
+	if err := json.Unmarshal([]byte(listed.stdout), &nodes); err != nil || len(nodes) != 1 {
+		t.Fatalf("%v\n%+v", err, listed)
+	}
+	record := c.succeed(t, specFile(t, fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: intruder, priority: %s,
+  steps: {work: {operator: command, resources: {cpu: %g}, with: {command: ["true"]}}}}`, priority, float64(nodes[0].Capacity.CPUMillis-leftMillis)/1000)))
+	step := c.stepOf(t, record.Number, 0)
+	return step.StartedAt.Sub(step.QueuedAt)
+}
+
+// ended waits for a run that must succeed.
+func (c *cluster) ended(t *testing.T, run uint64) *runRecord {
+	t.Helper()
+	c.await(t, run, "run succeeded", 1)
+	record := new(runRecord)
+	if err := json.Unmarshal([]byte(c.weir(t, "run", "show", strconv.FormatUint(run, 10), "-o", "json").stdout), record); err != nil {
+		t.Fatal(err)
+	}
+	return record
+}
+
+func ownCluster(t *testing.T) *cluster {
+	t.Helper()
+	c, err := startCluster(sharedCluster(t).binary, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		c.explain(t)
+		if err := c.stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+func TestPreemptedCommandGoesOnFromWhatItSavesOnSIGTERM(t *testing.T) {
+	c := ownCluster(t)
+	record := c.start(t, specFile(t, `apiVersion: weir/v1
+kind: Workflow
+name: patient
+steps:
+  work:
+    operator: command
+    preemptible: true
+    with:
+      command:
+        - sh
+        - -c
+        - |
+          cd "$WEIR_CHECKPOINTS"
+          save() { echo "$1" > .state && mv .state state; }
+          if [ -e state ]; then echo "{\"found\": \"$(cat state)\"}" > "$WEIR_OUTPUTS"; exit; fi
+          trap 'save last; exit' TERM
+          save first
+          while :; do sleep 0.05; done
+`))
+	c.await(t, record.Number, "has saved its state", 1)
+	c.intrude(t, "high", 0)
+	var found string
+	c.ended(t, record.Number).step(t, "work").output(t, "found", &found)
+	if step := c.stepOf(t, record.Number, 0); found != "last" || step.Attempt != 1 || step.Preemptions != 1 {
+		t.Errorf("it found %q: %+v", found, step)
+	}
+	if shown := c.weir(t, "run", "show", strconv.FormatUint(record.Number, 10)).stdout; !strings.Contains(shown, "1 preemption") {
+		t.Errorf("run show does not tell of the preemption:\n%s", shown)
+	}
+}
+
+func describeWaits(waits []time.Duration) string {
+	slices.Sort(waits)
+	load, _ := os.ReadFile("/proc/loadavg") // Other systems do not say.
+	return fmt.Sprintf("median %v, longest %v, of %d; load average %s", waits[len(waits)/2].Round(time.Millisecond),
+		waits[len(waits)-1].Round(time.Millisecond), len(waits), strings.TrimSpace(string(load)))
+}
+
+// TestTrainingGivesItsRoomBack preempts a training, and then the spare workers of another one. It prints how long the other work has waited.
+func TestTrainingGivesItsRoomBack(t *testing.T) {
+	onlyInSoak(t)
+	c := ownCluster(t)
+	text, err := os.ReadFile(trainSpec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := filepath.Abs("../../examples/digits/digits.csv.gz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	long := strings.NewReplacer("../../../examples/digits/digits.csv.gz", data, "${inputs.epochs}", "8000", "replicas: 4", "replicas: 8",
+		"batch: 32", "batch: 16", "checkpoint_every: 50", "checkpoint_every: 1000000").Replace(string(text))
+	want, _ := trained(t, c, c.succeed(t, specFile(t, long)))
+
+	const times = 50
+	var waits []time.Duration
+	record := c.start(t, specFile(t, long))
+	for i := range times {
+		c.await(t, record.Number, "partitions on 2 servers", i+1)
+		waits = append(waits, c.intrude(t, "high", 0))
+	}
+	got, _ := trained(t, c, c.ended(t, record.Number))
+	shown := c.weir(t, "run", "watch", strconv.FormatUint(record.Number, 10)).stdout
+	if step := c.stepOf(t, record.Number, 1); got != want || step.Preemptions != times || step.Attempt != 1 || strings.Contains(shown, "could not commit") {
+		t.Errorf("%+v after %+v, want %+v\n%s", got, step, want, shown)
+	}
+	t.Logf("wait for the room of a whole training: %s", describeWaits(waits))
+
+	waits = nil
+	record = c.start(t, specFile(t, strings.Replace(long, "${inputs.workers}", "2..8", 1)))
+	for i := range 11 {
+		c.await(t, record.Number, "on 8 workers", i+1)
+		waits = append(waits, c.intrude(t, "normal", 400)) // 2 workers and 2 servers stay.
+	}
+	if r := c.weir(t, "run", "scale", strconv.FormatUint(record.Number, 10), "--workers", "1..2"); r.code != 0 {
+		t.Errorf("%+v", r)
+	}
+	got, _ = trained(t, c, c.ended(t, record.Number))
+	if step := c.stepOf(t, record.Number, 1); got != want || step.Preemptions > 0 {
+		t.Errorf("%+v after %+v, want %+v", got, step, want)
+	}
+	t.Logf("wait for the room of six spare workers: %s", describeWaits(waits))
+}
