@@ -404,7 +404,14 @@ type JobSpec struct {
 	// Permissions that its files do not get.
 	Umask *uint32 `protobuf:"varint,35,opt,name=umask,proto3,oneof" json:"umask,omitempty"`
 	// The argument of --export, for the job's own srun.
-	Export        string `protobuf:"bytes,36,opt,name=export,proto3" json:"export,omitempty"`
+	Export string `protobuf:"bytes,36,opt,name=export,proto3" json:"export,omitempty"`
+	// In the place of memory_per_node, and of the CPUs of its tasks.
+	MemoryPerGpu uint64 `protobuf:"varint,37,opt,name=memory_per_gpu,json=memoryPerGpu,proto3" json:"memory_per_gpu,omitempty"`
+	CpusPerGpu   uint32 `protobuf:"varint,38,opt,name=cpus_per_gpu,json=cpusPerGpu,proto3" json:"cpus_per_gpu,omitempty"`
+	// The least CPUs on each node.
+	MinCpus uint32 `protobuf:"varint,39,opt,name=min_cpus,json=minCpus,proto3" json:"min_cpus,omitempty"`
+	// Its tasks share a CPU on each node.
+	Overcommit    bool `protobuf:"varint,40,opt,name=overcommit,proto3" json:"overcommit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -689,6 +696,34 @@ func (x *JobSpec) GetExport() string {
 		return x.Export
 	}
 	return ""
+}
+
+func (x *JobSpec) GetMemoryPerGpu() uint64 {
+	if x != nil {
+		return x.MemoryPerGpu
+	}
+	return 0
+}
+
+func (x *JobSpec) GetCpusPerGpu() uint32 {
+	if x != nil {
+		return x.CpusPerGpu
+	}
+	return 0
+}
+
+func (x *JobSpec) GetMinCpus() uint32 {
+	if x != nil {
+		return x.MinCpus
+	}
+	return 0
+}
+
+func (x *JobSpec) GetOvercommit() bool {
+	if x != nil {
+		return x.Overcommit
+	}
+	return false
 }
 
 // JobSignal is a signal for the processes of a job.
@@ -2843,7 +2878,8 @@ var File_weir_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\t\n" +
+	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x89\n" +
+	"\n" +
 	"\aJobSpec\x12$\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x10.weir.v1.JobKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -2886,7 +2922,14 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\x12environment_digest\x18! \x01(\tR\x11environmentDigest\x12)\n" +
 	"\x10environment_salt\x18\" \x01(\fR\x0fenvironmentSalt\x12\x19\n" +
 	"\x05umask\x18# \x01(\rH\x01R\x05umask\x88\x01\x01\x12\x16\n" +
-	"\x06export\x18$ \x01(\tR\x06exportB\n" +
+	"\x06export\x18$ \x01(\tR\x06export\x12$\n" +
+	"\x0ememory_per_gpu\x18% \x01(\x04R\fmemoryPerGpu\x12 \n" +
+	"\fcpus_per_gpu\x18& \x01(\rR\n" +
+	"cpusPerGpu\x12\x19\n" +
+	"\bmin_cpus\x18' \x01(\rR\aminCpus\x12\x1e\n" +
+	"\n" +
+	"overcommit\x18( \x01(\bR\n" +
+	"overcommitB\n" +
 	"\n" +
 	"\b_requeueB\b\n" +
 	"\x06_umask\"\xd0\x01\n" +

@@ -27,9 +27,10 @@ const (
 type JobLayout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nodes []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Tasks on each node.
+	// On each of them.
 	Tasks         []uint32 `protobuf:"varint,2,rep,packed,name=tasks,proto3" json:"tasks,omitempty"`
-	CpusPerNode   uint32   `protobuf:"varint,3,opt,name=cpus_per_node,json=cpusPerNode,proto3" json:"cpus_per_node,omitempty"`
+	Cpus          []uint32 `protobuf:"varint,3,rep,packed,name=cpus,proto3" json:"cpus,omitempty"`
+	GpusPerNode   uint32   `protobuf:"varint,4,opt,name=gpus_per_node,json=gpusPerNode,proto3" json:"gpus_per_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,9 +79,16 @@ func (x *JobLayout) GetTasks() []uint32 {
 	return nil
 }
 
-func (x *JobLayout) GetCpusPerNode() uint32 {
+func (x *JobLayout) GetCpus() []uint32 {
 	if x != nil {
-		return x.CpusPerNode
+		return x.Cpus
+	}
+	return nil
+}
+
+func (x *JobLayout) GetGpusPerNode() uint32 {
+	if x != nil {
+		return x.GpusPerNode
 	}
 	return 0
 }
@@ -331,7 +339,10 @@ type StepRequest struct {
 	// The first of the job's nodes that it may have.
 	Relative uint32 `protobuf:"varint,11,opt,name=relative,proto3" json:"relative,omitempty"`
 	// Its state, exit and usage.
-	End           *JobStep `protobuf:"bytes,12,opt,name=end,proto3" json:"end,omitempty"`
+	End *JobStep `protobuf:"bytes,12,opt,name=end,proto3" json:"end,omitempty"`
+	// GPUs that it has for itself. Without any it sees all of the job.
+	GpusPerNode   uint32 `protobuf:"varint,13,opt,name=gpus_per_node,json=gpusPerNode,proto3" json:"gpus_per_node,omitempty"`
+	GpusPerTask   uint32 `protobuf:"varint,14,opt,name=gpus_per_task,json=gpusPerTask,proto3" json:"gpus_per_task,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +461,20 @@ func (x *StepRequest) GetEnd() *JobStep {
 	return nil
 }
 
+func (x *StepRequest) GetGpusPerNode() uint32 {
+	if x != nil {
+		return x.GpusPerNode
+	}
+	return 0
+}
+
+func (x *StepRequest) GetGpusPerTask() uint32 {
+	if x != nil {
+		return x.GpusPerTask
+	}
+	return 0
+}
+
 // StepGrant comes when the step has its CPUs. One without nodes says that it has to wait.
 type StepGrant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -508,7 +533,9 @@ type StepNode struct {
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Address string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Of the tasks there.
-	Ranks         []uint32 `protobuf:"varint,3,rep,packed,name=ranks,proto3" json:"ranks,omitempty"`
+	Ranks []uint32 `protobuf:"varint,3,rep,packed,name=ranks,proto3" json:"ranks,omitempty"`
+	// Positions among the GPUs that the job has there.
+	Gpus          []uint32 `protobuf:"varint,4,rep,packed,name=gpus,proto3" json:"gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -560,6 +587,13 @@ func (x *StepNode) GetAddress() string {
 func (x *StepNode) GetRanks() []uint32 {
 	if x != nil {
 		return x.Ranks
+	}
+	return nil
+}
+
+func (x *StepNode) GetGpus() []uint32 {
+	if x != nil {
+		return x.Gpus
 	}
 	return nil
 }
@@ -1030,11 +1064,12 @@ var File_weir_v1_jobsteps_proto protoreflect.FileDescriptor
 
 const file_weir_v1_jobsteps_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/jobsteps.proto\x12\aweir.v1\x1a\x12weir/v1/jobs.proto\"[\n" +
+	"\x16weir/v1/jobsteps.proto\x12\aweir.v1\x1a\x12weir/v1/jobs.proto\"o\n" +
 	"\tJobLayout\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x14\n" +
-	"\x05tasks\x18\x02 \x03(\rR\x05tasks\x12\"\n" +
-	"\rcpus_per_node\x18\x03 \x01(\rR\vcpusPerNode\"\xf6\x02\n" +
+	"\x05tasks\x18\x02 \x03(\rR\x05tasks\x12\x12\n" +
+	"\x04cpus\x18\x03 \x03(\rR\x04cpus\x12\"\n" +
+	"\rgpus_per_node\x18\x04 \x01(\rR\vgpusPerNode\"\xf6\x02\n" +
 	"\bJobPlace\x12$\n" +
 	"\x04spec\x18\x01 \x01(\v2\x10.weir.v1.JobSpecR\x04spec\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12)\n" +
@@ -1055,7 +1090,7 @@ const file_weir_v1_jobsteps_proto_rawDesc = "" +
 	"\tsuspended\x18\x02 \x01(\bR\tsuspended\x12,\n" +
 	"\asignals\x18\x03 \x03(\v2\x12.weir.v1.JobSignalR\asignals\x12!\n" +
 	"\fremaining_ms\x18\x04 \x01(\x04R\vremainingMs\x12)\n" +
-	"\x06ending\x18\x05 \x01(\x0e2\x11.weir.v1.JobStateR\x06ending\"\xf7\x02\n" +
+	"\x06ending\x18\x05 \x01(\x0e2\x11.weir.v1.JobStateR\x06ending\"\xbf\x03\n" +
 	"\vStepRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\rR\x05nodes\x12\x14\n" +
@@ -1071,14 +1106,17 @@ const file_weir_v1_jobsteps_proto_rawDesc = "" +
 	"\x06cyclic\x18\n" +
 	" \x01(\bR\x06cyclic\x12\x1a\n" +
 	"\brelative\x18\v \x01(\rR\brelative\x12\"\n" +
-	"\x03end\x18\f \x01(\v2\x10.weir.v1.JobStepR\x03end\"L\n" +
+	"\x03end\x18\f \x01(\v2\x10.weir.v1.JobStepR\x03end\x12\"\n" +
+	"\rgpus_per_node\x18\r \x01(\rR\vgpusPerNode\x12\"\n" +
+	"\rgpus_per_task\x18\x0e \x01(\rR\vgpusPerTask\"L\n" +
 	"\tStepGrant\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12'\n" +
-	"\x05nodes\x18\x02 \x03(\v2\x11.weir.v1.StepNodeR\x05nodes\"N\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x11.weir.v1.StepNodeR\x05nodes\"b\n" +
 	"\bStepNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05ranks\x18\x03 \x03(\rR\x05ranks\"\xae\x01\n" +
+	"\x05ranks\x18\x03 \x03(\rR\x05ranks\x12\x12\n" +
+	"\x04gpus\x18\x04 \x03(\rR\x04gpus\"\xae\x01\n" +
 	"\n" +
 	"TasksInput\x12)\n" +
 	"\x05start\x18\x01 \x01(\v2\x13.weir.v1.TasksStartR\x05start\x12\x12\n" +

@@ -1,0 +1,105 @@
+package batch
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Kinds of dependencies.
+const (
+	After      = "after"
+	AfterOK    = "afterok"
+	AfterNotOK = "afternotok"
+	AfterAny   = "afterany"
+	AfterCorr  = "aftercorr"
+	Singleton  = "singleton"
+)
+
+// MaxDependencies bounds those of a job.
+const MaxDependencies = 10_000
+
+// ParseDependency reads a list such as "afterok:12:13_4,after:9+30,singleton". With "?" in the place of the commas one of them is enough. An
+// id alone stands for afterany.
+func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
+	if text == "" || text == "0" {
+		return nil, false, nil
+	}
+	separator := ","
+	if oneIsEnough = strings.Contains(text, "?"); oneIsEnough {
+		if separator = "?"; strings.Contains(text, ",") {
+			return nil, false, reject(BadDependency, `a dependency has either "," for all of its parts or "?" for any`)
+		}
+	}
+	for part := range strings.SplitSeq(text, separator) {
+		kind, ids, named := strings.Cut(part, ":")
+		switch kind = strings.ToLower(kind); {
+		case kind == Singleton && !named:
+			list = append(list, &weirv1.JobDependency{Kind: Singleton})
+			continue
+		case !named:
+			kind, ids = AfterAny, part
+		case kind != After && kind != AfterOK && kind != AfterNotOK && kind != AfterAny && kind != AfterCorr:
+			return nil, false, reject(BadDependency, "%.40q is no kind of dependency: there are after, afterok, afternotok, afterany, aftercorr and singleton", kind)
+		}
+		for id := range strings.SplitSeq(ids, ":") {
+			d := parseTarget(kind, id)
+			if d == nil {
+				return nil, false, reject(BadDependency, "%.60q is no dependency: write it as afterok:17, afterany:17_3:18 or after:17+30", part)
+			}
+			if list = append(list, d); len(list) > MaxDependencies {
+				return nil, false, reject(BadDependency, "a job can depend on %d others: make them an array", MaxDependencies)
+			}
+		}
+	}
+	return list, oneIsEnough, nil
+}
+
+// parseTarget reads ID[_INDEX][+MINUTES]. It returns nil for anything else.
+func parseTarget(kind, text string) *weirv1.JobDependency {
+	text, delay, delayed := strings.Cut(text, "+")
+	text, task, ofTask := strings.Cut(text, "_")
+	job, err := strconv.ParseUint(text, 10, 63)
+	if err != nil || job == 0 {
+		return nil
+	}
+	d := &weirv1.JobDependency{Kind: kind, Job: job}
+	if ofTask && task != "*" {
+		index, err := strconv.ParseUint(task, 10, 32)
+		if err != nil {
+			return nil
+		}
+		d.Index = proto.Uint32(uint32(index))
+	}
+	if delayed {
+		minutes, err := strconv.ParseUint(delay, 10, 24)
+		if err != nil || kind != After {
+			return nil
+		}
+		d.Minutes = uint32(minutes)
+	}
+	return d
+}
+
+// FormatDependency writes what a job still waits for, as squeue and scontrol show it.
+func FormatDependency(list []*weirv1.JobDependency, oneIsEnough bool) string {
+	parts := make([]string, len(list))
+	for i, d := range list {
+		parts[i] = d.Kind
+		if d.Kind != Singleton {
+			parts[i] += fmt.Sprintf(":%d", d.Job)
+		}
+		if d.Index != nil {
+			parts[i] += fmt.Sprintf("_%d", d.GetIndex())
+		}
+		if d.Minutes > 0 {
+			parts[i] += fmt.Sprintf("+%d", d.Minutes)
+		}
+		parts[i] += map[bool]string{false: "(unfulfilled)", true: "(failed)"}[d.Failed]
+	}
+	return strings.Join(parts, map[bool]string{false: ",", true: "?"}[oneIsEnough])
+}
