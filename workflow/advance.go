@@ -55,6 +55,9 @@ func Advance(run *weirv1.Run, now time.Time) []Action {
 	if RunEnded(run.State) || run.GetLogged().GetAlone() { // A program says how its run goes on.
 		return nil
 	}
+	if run.State == weirv1.RunState_RUN_STATE_PENDING && (Withheld(run) || now.Before(begin(run))) {
+		return nil
+	}
 	o := &outlook{run: run, now: now, states: make([]weirv1.StepState, len(run.Steps))}
 	for i, step := range run.Steps {
 		o.states[i] = step.State
@@ -185,7 +188,7 @@ func (o *outlook) advance(i int) bool {
 			return false // It has just got there.
 		}
 		if end := deadline(step); !end.IsZero() && !o.now.Before(end) {
-			return o.fail(i, fmt.Sprintf("it took longer than its timeout of %s", time.Duration(step.TimeoutMs)*time.Millisecond))
+			return o.fail(i, fmt.Sprintf("it %s of %s", TookTooLong, time.Duration(step.TimeoutMs)*time.Millisecond))
 		}
 		if step.Children != nil {
 			return o.judge(i)
@@ -193,6 +196,9 @@ func (o *outlook) advance(i int) bool {
 	}
 	return false
 }
+
+// TookTooLong stands in the message of every failure by a time limit.
+const TookTooLong = "took longer than its timeout"
 
 // deadline returns when a running step has to end; zero means never.
 func deadline(step *weirv1.Step) time.Time {
@@ -202,8 +208,12 @@ func deadline(step *weirv1.Step) time.Time {
 	return step.StartedAt.AsTime().Add((time.Duration(step.TimeoutMs) - time.Duration(step.WorkedMs)) * time.Millisecond)
 }
 
-// Deadline returns when the first time limit of a run passes: its own, or that of a step; zero if there is none.
+// Deadline returns when the first time limit of a run passes: its own, or that of a step; zero if there is none. For a run that waits for its
+// begin, it is that time.
 func Deadline(run *weirv1.Run) time.Time {
+	if run.State == weirv1.RunState_RUN_STATE_PENDING && !Withheld(run) {
+		return begin(run)
+	}
 	var first time.Time
 	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return !s.OutlivesFailure && !StepEnded(s.State) }) {
 		first = runDeadline(run) // Else it has cancelled all that it can.
@@ -230,7 +240,7 @@ func (o *outlook) late() bool {
 }
 
 func lateReason(run *weirv1.Run) string {
-	return fmt.Sprintf("the run took longer than its timeout of %s", time.Duration(run.TimeoutMs)*time.Millisecond)
+	return fmt.Sprintf("the run %s of %s", TookTooLong, time.Duration(run.TimeoutMs)*time.Millisecond)
 }
 
 // judge ends a step whose runs have all ended, or begins its next round.

@@ -61,7 +61,7 @@ func (m *Machine) Leaving(now time.Time) []*weirv1.RunRecord {
 
 // mayLeave reports whether nothing in the state needs a run any more.
 func (m *Machine) mayLeave(run *weirv1.Run) bool {
-	if !workflow.RunEnded(run.State) || hasLiveTasks(run) {
+	if !IsOver(run) {
 		return false
 	}
 	if parent, _, _ := m.placeOfRun(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
@@ -189,6 +189,7 @@ func (c change) bringBack(returning *weirv1.ReturningRun) error {
 // touch notes that a run has changed.
 func (c change) touch(run *weirv1.Run) {
 	c.revisions[run.Id] = c.index
+	c.unsettle(run)
 	if c.Has(RuleArchive) {
 		run.ChangedIndex = c.index
 	}

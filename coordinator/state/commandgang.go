@@ -58,7 +58,7 @@ func (c change) disperse(step *weirv1.Step, lost TaskID) {
 
 // finish takes the good end of a command's process. The command has succeeded with the last of them.
 func (c change) finish(o owned, outputs map[string]string) error {
-	if o.step.Gang == nil {
+	if o.step.Gang == nil || o.step.Job != nil && o.id.Index == 0 { // A job ends with its script.
 		return c.succeed(o.run, o.step, outputs)
 	}
 	if o.id.Index == 0 {

@@ -82,6 +82,7 @@ type Machine struct {
 	alarms   map[string]time.Time
 	// asking are runs with deploy steps that wait for the leader, see Questions. They are rebuilt, too.
 	asking map[string]bool
+	jobs   *jobIndex
 	lookup *index
 	// changes are those of the last entry.
 	changes Changes
@@ -95,7 +96,7 @@ type Machine struct {
 func New() *Machine {
 	state := &weirv1.ClusterState{Format: 1, Incarnation: 1}
 	return &Machine{
-		state: state, revisions: make(map[string]uint64), lookup: newIndex(state),
+		state: state, revisions: make(map[string]uint64), lookup: newIndex(state), jobs: newJobIndex(),
 		hatching: make(map[string]bool), alarms: make(map[string]time.Time), asking: make(map[string]bool),
 	}
 }
@@ -153,6 +154,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 		}
 	}
 	runID, err := c.execute(entry)
+	err = errors.Join(err, c.settleJobs())
 	if id := entry.GetRequestId(); id != "" && err == nil {
 		c.keepReceipt(&weirv1.Receipt{RequestId: id, RunId: runID})
 	}
@@ -258,6 +260,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	case *weirv1.Entry_Preempt:
 		if c.Has(RulePreempt) {
 			return "", c.preempt(command.Preempt.GetPreemptions())
+		}
+	case *weirv1.Entry_ChangeJobs:
+		if c.Has(RuleJobs) {
+			return "", c.changeJobs(command.ChangeJobs)
 		}
 	case *weirv1.Entry_TrainingFailure:
 		return "", c.failTraining(command.TrainingFailure)

@@ -46,6 +46,9 @@ type waitingGang struct {
 
 // gangsOf returns what the steps of a run lack.
 func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
+	if staysOutOfQueue(run) {
+		return nil
+	}
 	for _, step := range run.Steps {
 		// The processes of a deploy step are those of its deployment.
 		if step.Operator == operatorDeploy || !active(step) {

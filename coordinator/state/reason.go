@@ -25,6 +25,10 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 		return
 	}
 	for _, step := range run.Steps {
+		if _, sentence := withheldReason(run); sentence != "" && !hasLiveTasks(run) && !workflow.StepEnded(step.State) {
+			step.Reason = sentence
+			continue
+		}
 		if !active(step) {
 			continue
 		}

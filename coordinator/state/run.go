@@ -36,6 +36,9 @@ func (c change) submit(run *weirv1.Run) error {
 			}
 		}
 	}
+	if err := c.admitJob(run); err != nil {
+		return err
+	}
 	run.Team = c.teamOf(run)
 	c.state.LastRunNumber++
 	run.Number = c.state.LastRunNumber
@@ -187,7 +190,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if workflow.RunEnded(run.State) {
 		tellRun()
 	}
-	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 {
+	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && run.Job.GetTask() == nil {
 		c.fire(occurrence{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}
 	c.touch(run)

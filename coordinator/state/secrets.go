@@ -20,6 +20,9 @@ const (
 	maxSealed  = 80 << 10
 )
 
+// JobsKey names the secret of the cluster itself from which the keys of jobs follow. No step can name it, and no person can set it.
+const JobsKey = "key of jobs"
+
 func (m *Machine) secretIndex(team, name string) (int, bool) {
 	return slices.BinarySearchFunc(m.state.GetAccess().GetSecrets(), name, func(s *weirv1.Secret, name string) int {
 		return cmp.Or(cmp.Compare(s.Team, team), cmp.Compare(s.Name, name))
@@ -46,7 +49,7 @@ func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
 		return fmt.Errorf("%w: %d secrets take the place of %d", ErrInvalid, len(wanted.Set), len(wanted.Resealed))
 	}
 	for _, s := range wanted.Set {
-		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
+		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !(s.GetName() == JobsKey && c.Has(RuleJobs)) || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
 			return fmt.Errorf("%w: a secret needs a team, a name of letters, digits and _, and a value of at most %d bytes", ErrInvalid, maxSealed)
 		}
 	}

@@ -85,11 +85,12 @@ func (m *Machine) Restore(snapshot io.Reader) error {
 	if state.Format == 0 {
 		return errors.New("state: snapshot has no format: it is damaged")
 	}
-	m.state, m.lookup = state, newIndex(state)
+	m.state, m.lookup, m.jobs = state, newIndex(state), newJobIndex()
 	m.revisions = make(map[string]uint64)
 	m.hatching, m.alarms, m.asking = make(map[string]bool), make(map[string]time.Time), make(map[string]bool)
 	for _, run := range state.Runs {
 		m.expect(run)
+		m.jobs.note(run)
 		m.revisions[run.Id] = state.Index
 	}
 	return nil

@@ -79,6 +79,7 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 		return err
 	}
 	c.save(o, status.Saved)
+	c.takeJobReport(o, status.Job)
 	switch status.State {
 	case weirv1.TaskState_TASK_STATE_RUNNING:
 		return c.observeRunning(o, status.Pid)
@@ -178,6 +179,9 @@ func (c change) loseTask(o owned) error {
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
 	event := lostEvent(o)
 	event.Step = o.step.Name
+	if isJob(o.run) && o.task.Exit.GetWithNode() && !c.unborn(o) {
+		return c.loseJobNode(o, event)
+	}
 	if c.Has(RuleWear) {
 		err := c.bearLoss(o, event)
 		c.disperse(o.step, o.id)

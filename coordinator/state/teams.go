@@ -46,6 +46,10 @@ func Things(entry *weirv1.Entry) (things []Thing) {
 		}
 	case *weirv1.Entry_Cancel:
 		changes(KindRun, command.Cancel)
+	case *weirv1.Entry_ChangeJobs:
+		for _, target := range command.ChangeJobs.GetTargets() {
+			changes(KindRun, target.GetRunId())
+		}
 	case *weirv1.Entry_Retry:
 		changes(KindRun, command.Retry.GetRunId())
 	case *weirv1.Entry_Scale:

@@ -289,7 +289,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	}
 	task := Task{Spec: o.spec()}
 	if o.step != nil {
-		task.Spec.Gang = m.gangPlace(o.step, o.id)
+		task.Spec.Gang, task.Spec.Job = m.gangPlace(o.step, o.id), jobPlace(o)
 	}
 	if o.run != nil && m.Has(RuleTrials) { // Earlier rules do not delete what it writes then.
 		task.Spec.RunNumber, task.Spec.Workflow = o.run.Number, o.run.Workflow
@@ -342,7 +342,8 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	if err != nil {
 		return errors.Is(err, ErrStale)
 	}
-	return !live(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !(savesAnew(o, status.Saved) && m.Has(RuleSaved))
+	return !live(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !reportsAnew(o, status.Job) &&
+		!(savesAnew(o, status.Saved) && m.Has(RuleSaved))
 }
 
 // Running returns the ids of the tasks that have a process on a node, as far as is known.

@@ -39,6 +39,14 @@ func (s Indices) Without(index uint32) Indices {
 	return s
 }
 
+// Len returns how many indices there are.
+func (s Indices) Len() (n int) {
+	for _, b := range s {
+		n += bits.OnesCount8(b)
+	}
+	return n
+}
+
 // All yields the indices in order.
 func (s Indices) All() iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {

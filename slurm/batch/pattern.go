@@ -23,8 +23,8 @@ type Names struct {
 	NodeID, Rank    uint32
 }
 
-// noIndex is what Slurm writes for %a outside of an array.
-const noIndex = 4294967294
+// NoIndex is what Slurm writes for %a outside of an array.
+const NoIndex = 4294967294
 
 // maxWidth bounds the zeros in front of a number.
 const maxWidth = 10
@@ -64,7 +64,7 @@ func (n Names) meaning(letter byte, width int) string {
 		return padded(cmp.Or(n.Array.GetJob(), n.Job))
 	case 'a':
 		if n.Array == nil {
-			return padded(noIndex)
+			return padded(NoIndex)
 		}
 		return padded(uint64(n.Array.Index))
 	case 'J':

@@ -893,16 +893,13 @@ type JobControl struct {
 	// Set in the run that stands for an array.
 	Array *JobArray `protobuf:"bytes,8,opt,name=array,proto3" json:"array,omitempty"`
 	// Set in a run that is a task of one.
-	Task *JobArrayTask `protobuf:"bytes,9,opt,name=task,proto3" json:"task,omitempty"`
-	// How often it has begun.
-	Starts      uint32                 `protobuf:"varint,10,opt,name=starts,proto3" json:"starts,omitempty"`
+	Task        *JobArrayTask          `protobuf:"bytes,9,opt,name=task,proto3" json:"task,omitempty"`
 	SuspendedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=suspended_at,json=suspendedAt,proto3" json:"suspended_at,omitempty"`
 	// Time for which it was suspended before, since its last start.
 	SuspendedMs uint64 `protobuf:"varint,12,opt,name=suspended_ms,json=suspendedMs,proto3" json:"suspended_ms,omitempty"`
 	// The last signals that were sent since its last start.
 	Signals     []*JobSignal `protobuf:"bytes,13,rep,name=signals,proto3" json:"signals,omitempty"`
 	CancelledBy string       `protobuf:"bytes,14,opt,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
-	TimedOut    bool         `protobuf:"varint,15,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	// What its first node has said since its last start.
 	Report *JobReport `protobuf:"bytes,16,opt,name=report,proto3" json:"report,omitempty"`
 	// Name of a run that is no batch job, if not that of its workflow.
@@ -1004,13 +1001,6 @@ func (x *JobControl) GetTask() *JobArrayTask {
 	return nil
 }
 
-func (x *JobControl) GetStarts() uint32 {
-	if x != nil {
-		return x.Starts
-	}
-	return 0
-}
-
 func (x *JobControl) GetSuspendedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.SuspendedAt
@@ -1037,13 +1027,6 @@ func (x *JobControl) GetCancelledBy() string {
 		return x.CancelledBy
 	}
 	return ""
-}
-
-func (x *JobControl) GetTimedOut() bool {
-	if x != nil {
-		return x.TimedOut
-	}
-	return false
 }
 
 func (x *JobControl) GetReport() *JobReport {
@@ -1162,15 +1145,18 @@ func (x *JobDependency) GetMet() bool {
 // bit of the first byte for 0.
 type JobArray struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Tasks without a run so far, and those that were cancelled as such.
+	// Tasks without a run so far, and those that were cancelled before they began.
 	Waiting []byte `protobuf:"bytes,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Dropped []byte `protobuf:"bytes,2,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// Tasks that have ended.
 	Succeeded []byte `protobuf:"bytes,3,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
 	Failed    []byte `protobuf:"bytes,4,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Numbers of the runs that have not ended, by index, and the indices among them that have not begun.
-	Runs   map[uint32]uint64 `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	Queued []uint32          `protobuf:"varint,6,rep,packed,name=queued,proto3" json:"queued,omitempty"`
+	// Tasks with a run that is not over, those among them that have not begun, and among these the ones that stay out of the queue.
+	Going  []byte `protobuf:"bytes,5,opt,name=going,proto3" json:"going,omitempty"`
+	Queued []byte `protobuf:"bytes,6,opt,name=queued,proto3" json:"queued,omitempty"`
+	Parked []byte `protobuf:"bytes,13,opt,name=parked,proto3" json:"parked,omitempty"`
+	// Its dependencies of the kind aftercorr. One that has failed will allow no more tasks than it does now.
+	Corresponding []*JobDependency `protobuf:"bytes,14,rep,name=corresponding,proto3" json:"corresponding,omitempty"`
 	// How many may run at once; 0 means all.
 	Throttle uint32 `protobuf:"varint,7,opt,name=throttle,proto3" json:"throttle,omitempty"`
 	Count    uint32 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"`
@@ -1241,16 +1227,30 @@ func (x *JobArray) GetFailed() []byte {
 	return nil
 }
 
-func (x *JobArray) GetRuns() map[uint32]uint64 {
+func (x *JobArray) GetGoing() []byte {
 	if x != nil {
-		return x.Runs
+		return x.Going
 	}
 	return nil
 }
 
-func (x *JobArray) GetQueued() []uint32 {
+func (x *JobArray) GetQueued() []byte {
 	if x != nil {
 		return x.Queued
+	}
+	return nil
+}
+
+func (x *JobArray) GetParked() []byte {
+	if x != nil {
+		return x.Parked
+	}
+	return nil
+}
+
+func (x *JobArray) GetCorresponding() []*JobDependency {
+	if x != nil {
+		return x.Corresponding
 	}
 	return nil
 }
@@ -1308,7 +1308,9 @@ type JobArrayTask struct {
 	Max    uint32 `protobuf:"varint,5,opt,name=max,proto3" json:"max,omitempty"`
 	Stride uint32 `protobuf:"varint,6,opt,name=stride,proto3" json:"stride,omitempty"`
 	// Somebody has changed it apart from the others.
-	Apart         bool `protobuf:"varint,7,opt,name=apart,proto3" json:"apart,omitempty"`
+	Apart bool `protobuf:"varint,7,opt,name=apart,proto3" json:"apart,omitempty"`
+	// See JobArray.
+	Parked        bool `protobuf:"varint,8,opt,name=parked,proto3" json:"parked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1392,6 +1394,13 @@ func (x *JobArrayTask) GetApart() bool {
 	return false
 }
 
+func (x *JobArrayTask) GetParked() bool {
+	if x != nil {
+		return x.Parked
+	}
+	return false
+}
+
 // JobReport is what the first node of a job says of it.
 type JobReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1402,7 +1411,9 @@ type JobReport struct {
 	// The job steps that have changed last, by number.
 	Steps []*JobStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	// What is not as the submitter may expect, such as a folder that the node lacks.
-	Note          string `protobuf:"bytes,4,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,4,opt,name=note,proto3" json:"note,omitempty"`
+	// Step.preemptions at the start that it is about.
+	Restarts      uint32 `protobuf:"varint,5,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1463,6 +1474,13 @@ func (x *JobReport) GetNote() string {
 		return x.Note
 	}
 	return ""
+}
+
+func (x *JobReport) GetRestarts() uint32 {
+	if x != nil {
+		return x.Restarts
+	}
+	return 0
 }
 
 // JobStep is a call of srun within a job, or its script.
@@ -2951,7 +2969,7 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"dependency\x18\x03 \x01(\tR\n" +
 	"dependency\x12;\n" +
 	"\x1akill_on_invalid_dependency\x18\x04 \x01(\bR\x17killOnInvalidDependency\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xd1\x05\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\x9c\x05\n" +
 	"\n" +
 	"JobControl\x12$\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x10.weir.v1.JobKindR\x04kind\x12\x12\n" +
@@ -2963,14 +2981,11 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\veligible_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"eligibleAt\x12'\n" +
 	"\x05array\x18\b \x01(\v2\x11.weir.v1.JobArrayR\x05array\x12)\n" +
-	"\x04task\x18\t \x01(\v2\x15.weir.v1.JobArrayTaskR\x04task\x12\x16\n" +
-	"\x06starts\x18\n" +
-	" \x01(\rR\x06starts\x12=\n" +
+	"\x04task\x18\t \x01(\v2\x15.weir.v1.JobArrayTaskR\x04task\x12=\n" +
 	"\fsuspended_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\vsuspendedAt\x12!\n" +
 	"\fsuspended_ms\x18\f \x01(\x04R\vsuspendedMs\x12,\n" +
 	"\asignals\x18\r \x03(\v2\x12.weir.v1.JobSignalR\asignals\x12!\n" +
-	"\fcancelled_by\x18\x0e \x01(\tR\vcancelledBy\x12\x1b\n" +
-	"\ttimed_out\x18\x0f \x01(\bR\btimedOut\x12*\n" +
+	"\fcancelled_by\x18\x0e \x01(\tR\vcancelledBy\x12*\n" +
 	"\x06report\x18\x10 \x01(\v2\x12.weir.v1.JobReportR\x06report\x12\x12\n" +
 	"\x04name\x18\x11 \x01(\tR\x04name\"\xbc\x01\n" +
 	"\rJobDependency\x12\x12\n" +
@@ -2981,24 +2996,23 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\x06failed\x18\x05 \x01(\bR\x06failed\x12\x1c\n" +
 	"\tsucceeded\x18\x06 \x01(\fR\tsucceeded\x12\x10\n" +
 	"\x03met\x18\a \x01(\bR\x03metB\b\n" +
-	"\x06_index\"\x81\x03\n" +
+	"\x06_index\"\x83\x03\n" +
 	"\bJobArray\x12\x18\n" +
 	"\awaiting\x18\x01 \x01(\fR\awaiting\x12\x18\n" +
 	"\adropped\x18\x02 \x01(\fR\adropped\x12\x1c\n" +
 	"\tsucceeded\x18\x03 \x01(\fR\tsucceeded\x12\x16\n" +
-	"\x06failed\x18\x04 \x01(\fR\x06failed\x12/\n" +
-	"\x04runs\x18\x05 \x03(\v2\x1b.weir.v1.JobArray.RunsEntryR\x04runs\x12\x16\n" +
-	"\x06queued\x18\x06 \x03(\rR\x06queued\x12\x1a\n" +
+	"\x06failed\x18\x04 \x01(\fR\x06failed\x12\x14\n" +
+	"\x05going\x18\x05 \x01(\fR\x05going\x12\x16\n" +
+	"\x06queued\x18\x06 \x01(\fR\x06queued\x12\x16\n" +
+	"\x06parked\x18\r \x01(\fR\x06parked\x12<\n" +
+	"\rcorresponding\x18\x0e \x03(\v2\x16.weir.v1.JobDependencyR\rcorresponding\x12\x1a\n" +
 	"\bthrottle\x18\a \x01(\rR\bthrottle\x12\x14\n" +
 	"\x05count\x18\b \x01(\rR\x05count\x12\x10\n" +
 	"\x03min\x18\t \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\n" +
 	" \x01(\rR\x03max\x12\x16\n" +
 	"\x06stride\x18\v \x01(\rR\x06stride\x12\x1b\n" +
-	"\texit_code\x18\f \x01(\x05R\bexitCode\x1a7\n" +
-	"\tRunsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9e\x01\n" +
+	"\texit_code\x18\f \x01(\x05R\bexitCode\"\xb6\x01\n" +
 	"\fJobArrayTask\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
@@ -3006,12 +3020,14 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\x03min\x18\x04 \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\x05 \x01(\rR\x03max\x12\x16\n" +
 	"\x06stride\x18\x06 \x01(\rR\x06stride\x12\x14\n" +
-	"\x05apart\x18\a \x01(\bR\x05apart\"y\n" +
+	"\x05apart\x18\a \x01(\bR\x05apart\x12\x16\n" +
+	"\x06parked\x18\b \x01(\bR\x06parked\"\x95\x01\n" +
 	"\tJobReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12&\n" +
 	"\x05steps\x18\x03 \x03(\v2\x10.weir.v1.JobStepR\x05steps\x12\x12\n" +
-	"\x04note\x18\x04 \x01(\tR\x04note\"\xa8\x03\n" +
+	"\x04note\x18\x04 \x01(\tR\x04note\x12\x1a\n" +
+	"\brestarts\x18\x05 \x01(\rR\brestarts\"\xa8\x03\n" +
 	"\aJobStep\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\bR\x05batch\x12\x12\n" +
@@ -3214,7 +3230,7 @@ func file_weir_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_weir_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_weir_v1_jobs_proto_goTypes = []any{
 	(JobKind)(0),                  // 0: weir.v1.JobKind
 	(JobState)(0),                 // 1: weir.v1.JobState
@@ -3244,50 +3260,49 @@ var file_weir_v1_jobs_proto_goTypes = []any{
 	(*JobTarget)(nil),             // 25: weir.v1.JobTarget
 	(*WatchJobRequest)(nil),       // 26: weir.v1.WatchJobRequest
 	(*WatchJobResponse)(nil),      // 27: weir.v1.WatchJobResponse
-	nil,                           // 28: weir.v1.JobArray.RunsEntry
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
 }
 var file_weir_v1_jobs_proto_depIdxs = []int32{
 	0,  // 0: weir.v1.JobSpec.kind:type_name -> weir.v1.JobKind
 	6,  // 1: weir.v1.JobSpec.warning:type_name -> weir.v1.JobSignal
 	2,  // 2: weir.v1.JobSignal.target:type_name -> weir.v1.JobSignal.Target
-	29, // 3: weir.v1.JobTerms.begin:type_name -> google.protobuf.Timestamp
+	28, // 3: weir.v1.JobTerms.begin:type_name -> google.protobuf.Timestamp
 	0,  // 4: weir.v1.JobControl.kind:type_name -> weir.v1.JobKind
-	29, // 5: weir.v1.JobControl.begin:type_name -> google.protobuf.Timestamp
+	28, // 5: weir.v1.JobControl.begin:type_name -> google.protobuf.Timestamp
 	9,  // 6: weir.v1.JobControl.dependencies:type_name -> weir.v1.JobDependency
-	29, // 7: weir.v1.JobControl.eligible_at:type_name -> google.protobuf.Timestamp
+	28, // 7: weir.v1.JobControl.eligible_at:type_name -> google.protobuf.Timestamp
 	10, // 8: weir.v1.JobControl.array:type_name -> weir.v1.JobArray
 	11, // 9: weir.v1.JobControl.task:type_name -> weir.v1.JobArrayTask
-	29, // 10: weir.v1.JobControl.suspended_at:type_name -> google.protobuf.Timestamp
+	28, // 10: weir.v1.JobControl.suspended_at:type_name -> google.protobuf.Timestamp
 	6,  // 11: weir.v1.JobControl.signals:type_name -> weir.v1.JobSignal
 	12, // 12: weir.v1.JobControl.report:type_name -> weir.v1.JobReport
-	28, // 13: weir.v1.JobArray.runs:type_name -> weir.v1.JobArray.RunsEntry
+	9,  // 13: weir.v1.JobArray.corresponding:type_name -> weir.v1.JobDependency
 	13, // 14: weir.v1.JobReport.steps:type_name -> weir.v1.JobStep
 	1,  // 15: weir.v1.JobStep.state:type_name -> weir.v1.JobState
-	29, // 16: weir.v1.JobStep.started_at:type_name -> google.protobuf.Timestamp
-	29, // 17: weir.v1.JobStep.ended_at:type_name -> google.protobuf.Timestamp
+	28, // 16: weir.v1.JobStep.started_at:type_name -> google.protobuf.Timestamp
+	28, // 17: weir.v1.JobStep.ended_at:type_name -> google.protobuf.Timestamp
 	5,  // 18: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
 	1,  // 19: weir.v1.Job.state:type_name -> weir.v1.JobState
-	29, // 20: weir.v1.Job.submitted_at:type_name -> google.protobuf.Timestamp
-	29, // 21: weir.v1.Job.eligible_at:type_name -> google.protobuf.Timestamp
-	29, // 22: weir.v1.Job.started_at:type_name -> google.protobuf.Timestamp
-	29, // 23: weir.v1.Job.ended_at:type_name -> google.protobuf.Timestamp
-	29, // 24: weir.v1.Job.suspended_at:type_name -> google.protobuf.Timestamp
+	28, // 20: weir.v1.Job.submitted_at:type_name -> google.protobuf.Timestamp
+	28, // 21: weir.v1.Job.eligible_at:type_name -> google.protobuf.Timestamp
+	28, // 22: weir.v1.Job.started_at:type_name -> google.protobuf.Timestamp
+	28, // 23: weir.v1.Job.ended_at:type_name -> google.protobuf.Timestamp
+	28, // 24: weir.v1.Job.suspended_at:type_name -> google.protobuf.Timestamp
 	13, // 25: weir.v1.Job.steps:type_name -> weir.v1.JobStep
-	29, // 26: weir.v1.Job.expected_at:type_name -> google.protobuf.Timestamp
+	28, // 26: weir.v1.Job.expected_at:type_name -> google.protobuf.Timestamp
 	1,  // 27: weir.v1.Job.outcome:type_name -> weir.v1.JobState
 	5,  // 28: weir.v1.SubmitJobRequest.spec:type_name -> weir.v1.JobSpec
 	7,  // 29: weir.v1.SubmitJobRequest.terms:type_name -> weir.v1.JobTerms
 	14, // 30: weir.v1.SubmitJobResponse.job:type_name -> weir.v1.Job
 	15, // 31: weir.v1.ListJobsRequest.jobs:type_name -> weir.v1.JobID
-	29, // 32: weir.v1.ListJobsRequest.ended_since:type_name -> google.protobuf.Timestamp
-	29, // 33: weir.v1.ListJobsRequest.submitted_until:type_name -> google.protobuf.Timestamp
+	28, // 32: weir.v1.ListJobsRequest.ended_since:type_name -> google.protobuf.Timestamp
+	28, // 33: weir.v1.ListJobsRequest.submitted_until:type_name -> google.protobuf.Timestamp
 	14, // 34: weir.v1.ListJobsResponse.jobs:type_name -> weir.v1.Job
 	15, // 35: weir.v1.ChangeJobsRequest.jobs:type_name -> weir.v1.JobID
 	21, // 36: weir.v1.ChangeJobsRequest.change:type_name -> weir.v1.JobChange
 	3,  // 37: weir.v1.JobChange.verb:type_name -> weir.v1.JobChange.Verb
 	6,  // 38: weir.v1.JobChange.signal:type_name -> weir.v1.JobSignal
-	29, // 39: weir.v1.JobChange.begin:type_name -> google.protobuf.Timestamp
+	28, // 39: weir.v1.JobChange.begin:type_name -> google.protobuf.Timestamp
 	23, // 40: weir.v1.ChangeJobsResponse.refusals:type_name -> weir.v1.JobRefusal
 	15, // 41: weir.v1.JobRefusal.job:type_name -> weir.v1.JobID
 	4,  // 42: weir.v1.JobRefusal.cause:type_name -> weir.v1.JobRefusal.Cause
@@ -3317,7 +3332,7 @@ func file_weir_v1_jobs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_jobs_proto_rawDesc), len(file_weir_v1_jobs_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   24,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,221 @@
+package state
+
+import (
+	"crypto/sha256"
+	"encoding/base32"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// An array is a run that never has a process. It keeps a bit for each of its tasks, and makes runs of a few of them ahead of the queue. So a
+// large array costs about as much as the tasks that run.
+
+// An array keeps leastAhead tasks in the queue and one more for each that runs, up to mostAhead: it fills an idle cluster in a few rounds.
+const leastAhead, mostAhead = 8, 256
+
+// ulidDigits are those of the ids of runs.
+var ulidDigits = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
+
+// ArrayTaskID returns the id that the run of a task has, or will have. It begins with the time of the array's id.
+func ArrayTaskID(arrayID string, index uint32) string {
+	const timeDigits, randomBytes = 10, 10
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%d", arrayID, index))
+	return arrayID[:min(len(arrayID), timeDigits)] + ulidDigits.EncodeToString(sum[:randomBytes])
+}
+
+// taskOf returns the run of a task for reading, or nil.
+func (m *Machine) taskOf(array *weirv1.Run, index uint32) *weirv1.Run {
+	if o := m.lookup.runs[ArrayTaskID(array.Id, index)]; o != nil {
+		return o.run
+	}
+	return nil
+}
+
+// isFolded reports whether a task is shown as a part of its array: it has never had a process, and nothing sets it apart.
+func isFolded(run *weirv1.Run) bool {
+	return run.GetJob().GetTask() != nil && !run.Job.Task.Apart && len(run.Steps[0].Tasks) == 0
+}
+
+// reportToArray keeps the bits of a task current.
+func (c change) reportToArray(run *weirv1.Run) error {
+	task := run.Job.Task
+	if task == nil || c.peek(task.Job).GetJob().GetArray() == nil {
+		return nil
+	}
+	over := IsOver(run)
+	queued := !workflow.RunEnded(run.State) && !hasBegun(run)
+	parked := queued && (task.Parked || task.Apart && workflow.Withheld(run))
+	dropped, well := over && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	parent := c.run(c.peek(task.Job).Id)
+	array, changed := parent.Job.Array, false
+	mark := func(set *[]byte, is bool) {
+		switch indices := batch.Indices(*set); {
+		case indices.Has(task.Index) == is:
+		case is:
+			*set, changed = indices.With(task.Index), true
+		default:
+			*set, changed = indices.Without(task.Index), true
+		}
+	}
+	mark(&array.Going, !over)
+	mark(&array.Queued, queued)
+	mark(&array.Parked, parked)
+	mark(&array.Dropped, dropped)
+	mark(&array.Succeeded, over && well)
+	mark(&array.Failed, over && !well && !dropped)
+	if task.Parked = parked; over {
+		array.ExitCode = max(array.ExitCode, ExitCode(jobOf(run, c.now, false)))
+	}
+	if parked && !workflow.Withheld(run) {
+		c.unsettle(parent) // It may have its turn.
+	}
+	if !changed {
+		return nil
+	}
+	return c.update(parent, func() error {
+		if step := parent.Steps[0]; hasBegun(run) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
+			return workflow.StartStep(parent, step.Name, c.now)
+		}
+		return nil
+	})
+}
+
+// feed gives the queue as many tasks of an array as it should have, and ends the array with its last task.
+func (c change) feed(run *weirv1.Run) error {
+	array := run.Job.Array
+	switch {
+	case array == nil:
+		return nil
+	case workflow.RunEnded(run.State):
+		return c.cancelTasks(run)
+	}
+	if run.Job.KillOnInvalidDependency {
+		c.dropTasks(run, slices.DeleteFunc(slices.Collect(batch.Indices(array.Waiting).All()), func(index uint32) bool {
+			return !slices.ContainsFunc(array.Corresponding, func(d *weirv1.JobDependency) bool { return d.Failed && !batch.Indices(d.Succeeded).Has(index) })
+		}))
+	}
+	if len(array.Waiting)+len(array.Going) == 0 {
+		return c.update(run, func() error { return c.endArray(run) })
+	}
+	if workflow.Withheld(run) {
+		return nil
+	}
+	room := c.throttle(run)
+	queued := batch.Indices(array.Queued).Len()
+	room = min(room, min(leastAhead+batch.Indices(array.Going).Len()-queued, mostAhead)-(queued-batch.Indices(array.Parked).Len()))
+	var next []uint32
+	for index := range batch.Indices(array.Waiting).All() {
+		if len(next) >= room {
+			break
+		}
+		if !slices.ContainsFunc(array.Corresponding, func(d *weirv1.JobDependency) bool { return !batch.Indices(d.Succeeded).Has(index) }) {
+			next = append(next, index)
+		}
+	}
+	var err error
+	for _, index := range next {
+		err = errors.Join(err, c.spawn(run, index))
+	}
+	return err
+}
+
+// throttle parks queued tasks beyond the limit of an array, and lets parked ones back within it. It returns how many more may be queued.
+func (c change) throttle(run *weirv1.Run) (room int) {
+	array := run.Job.Array
+	if room = batch.MaxIndex; array.Throttle > 0 {
+		room = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
+	}
+	park := func(index uint32, parked bool) {
+		task := c.run(ArrayTaskID(run.Id, index))
+		if task.Job.Task.Parked = parked; parked {
+			array.Parked, room = batch.Indices(array.Parked).With(index), room+1
+		} else {
+			array.Parked, room = batch.Indices(array.Parked).Without(index), room-1
+		}
+		c.touch(task)
+		c.touch(run)
+	}
+	if room < 0 {
+		for _, index := range slices.Backward(slices.Collect(batch.Indices(array.Queued).All())) {
+			if task := c.taskOf(run, index); room < 0 && task != nil && !task.Job.Task.Parked && !hasLiveTasks(task) {
+				park(index, true)
+			}
+		}
+	}
+	for _, index := range slices.Collect(batch.Indices(array.Parked).All()) {
+		if task := c.taskOf(run, index); room > 0 && task != nil && !workflow.Withheld(task) {
+			park(index, false)
+		}
+	}
+	return room
+}
+
+// spawn makes the run of a task that waits.
+func (c change) spawn(parent *weirv1.Run, index uint32) error {
+	array := parent.Job.Array
+	array.Waiting = batch.Indices(array.Waiting).Without(index)
+	c.touch(parent)
+	task := &weirv1.Run{
+		Id: ArrayTaskID(parent.Id, index), Workflow: parent.Workflow, State: weirv1.RunState_RUN_STATE_PENDING, Edition: parent.Edition,
+		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, parent.Steps[0].Name, index), User: parent.User, Priority: parent.Priority,
+		Steps: []*weirv1.Step{workflow.FreshJobStep(parent.Steps[0])},
+		Job: &weirv1.JobControl{
+			Kind: parent.Job.Kind, Held: parent.Job.Held, Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
+			Task: &weirv1.JobArrayTask{Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride},
+		},
+	}
+	if err := c.submit(task); err != nil {
+		array.Dropped = batch.Indices(array.Dropped).With(index)
+		return err
+	}
+	task.SubmittedAt = proto.CloneOf(parent.SubmittedAt)
+	c.depend(task, parent.Job.Dependencies, parent.Job.AnyDependency) // It has some if a person changes the task early.
+	array.Going, array.Queued = batch.Indices(array.Going).With(index), batch.Indices(array.Queued).With(index)
+	return nil
+}
+
+// dropTasks cancels tasks that have no run.
+func (c change) dropTasks(run *weirv1.Run, indices []uint32) {
+	array := run.Job.Array
+	for _, index := range indices {
+		if batch.Indices(array.Waiting).Has(index) {
+			array.Waiting, array.Dropped = batch.Indices(array.Waiting).Without(index), batch.Indices(array.Dropped).With(index)
+			c.touch(run)
+		}
+	}
+}
+
+// cancelTasks ends all tasks of an array that has been cancelled.
+func (c change) cancelTasks(run *weirv1.Run) (err error) {
+	c.dropTasks(run, slices.Collect(batch.Indices(run.Job.Array.Waiting).All()))
+	for index := range batch.Indices(run.Job.Array.Going).All() {
+		if task := c.taskOf(run, index); task != nil && !workflow.RunEnded(task.State) {
+			c.run(task.Id).Job.CancelledBy = run.Job.CancelledBy
+			err = errors.Join(err, c.cancel(task.Id))
+		}
+	}
+	return err
+}
+
+// endArray ends an array whose tasks are all over.
+func (c change) endArray(run *weirv1.Run) error {
+	array, step := run.Job.Array, run.Steps[0]
+	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()
+	switch {
+	case !active(step) || failed == 0 && dropped > 0:
+		return workflow.Cancel(run, c.now)
+	case failed == 0:
+		return workflow.SucceedStep(run, step.Name, nil, c.now)
+	}
+	return workflow.FailStep(run, step.Name, &weirv1.Failure{
+		Step: step.Name, Attempt: step.Attempt,
+		Message: fmt.Sprintf("%d of %d tasks did not succeed: 'sacct -j %d' lists them", failed+dropped, array.Count, run.Number),
+	}, c.now)
+}

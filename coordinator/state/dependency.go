@@ -1,0 +1,252 @@
+package state
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// A job keeps the dependencies that are not met yet. One that has failed stays for good, so the job waits until a person changes or cancels it.
+
+// jobIndex finds the jobs that wait for a run. It follows from the state, except that it may name some that wait no more.
+type jobIndex struct {
+	// dependents has the numbers of those that wait, by the number of the run that they wait for.
+	dependents map[uint64]map[uint64]bool
+	// namesakes are the numbers of the jobs that are not over, ascending, and names the key of each by its number.
+	namesakes map[jobName][]uint64
+	names     map[uint64]jobName
+
+	// unsettled are the ids of the runs that the entry under way has changed, in order.
+	unsettled   []string
+	isUnsettled map[string]bool
+}
+
+// jobName is what the dependency singleton goes by.
+type jobName struct{ team, user, name string }
+
+func newJobIndex() *jobIndex {
+	return &jobIndex{
+		dependents: make(map[uint64]map[uint64]bool), namesakes: make(map[jobName][]uint64), names: make(map[uint64]jobName),
+		isUnsettled: make(map[string]bool),
+	}
+}
+
+// JobName returns the name of a run as a job.
+func JobName(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
+
+// dependenciesOf returns all that a job waits for.
+func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
+	if workflow.RunEnded(run.GetState()) {
+		return nil
+	}
+	return slices.Concat(run.GetJob().GetDependencies(), run.GetJob().GetArray().GetCorresponding())
+}
+
+// note brings the index up to date with a run. It returns the job that has become the first of a name by that, or 0.
+func (x *jobIndex) note(run *weirv1.Run) (first uint64) {
+	if run.Job == nil {
+		return 0
+	}
+	for _, d := range dependenciesOf(run) {
+		if d.Kind == batch.Singleton || d.Failed {
+			continue
+		}
+		if x.dependents[d.Job] == nil {
+			x.dependents[d.Job] = make(map[uint64]bool)
+		}
+		x.dependents[d.Job][run.Number] = true
+	}
+	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsOver(run)
+	before, counted := x.names[run.Number]
+	if counted && (!counts || before != name) {
+		at, _ := slices.BinarySearch(x.namesakes[before], run.Number)
+		others := slices.Delete(x.namesakes[before], at, at+1)
+		if x.namesakes[before] = others; len(others) == 0 {
+			delete(x.namesakes, before)
+		} else if at == 0 {
+			first = others[0]
+		}
+		delete(x.names, run.Number)
+	}
+	if counts && (!counted || before != name) {
+		at, _ := slices.BinarySearch(x.namesakes[name], run.Number)
+		x.namesakes[name], x.names[run.Number] = slices.Insert(x.namesakes[name], at, run.Number), name
+	}
+	return first
+}
+
+// noteJob keeps the index current, and lets the next job of a name see that it is its turn.
+func (c change) noteJob(run *weirv1.Run) {
+	next := c.peek(c.jobs.note(run))
+	if slices.ContainsFunc(dependenciesOf(next), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton }) {
+		c.unsettle(next)
+	}
+}
+
+// peek returns the run with a number for reading, or nil.
+func (m *Machine) peek(number uint64) *weirv1.Run {
+	if i, found := m.placeOf(number); found && m.seesRun(m.state.Runs[i]) {
+		return m.state.Runs[i]
+	}
+	return nil
+}
+
+// checkDependencies refuses those that name what a team cannot see in the state, unless the leader has judged them, and those by which the
+// job with a number would wait for itself.
+func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, own uint64) error {
+	for _, d := range list {
+		if d == nil {
+			return fmt.Errorf("%w: an empty dependency", ErrInvalid)
+		}
+		target := m.peek(d.Job)
+		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || team != "" && teamName(target.Team) != team) {
+			return fmt.Errorf("%w: job %d", ErrNotFound, d.Job)
+		}
+	}
+	if own != 0 && m.WaitsFor(list, own) {
+		return fmt.Errorf("%w: job %d would wait for itself", ErrInvalid, own)
+	}
+	return nil
+}
+
+// WaitsFor reports whether dependencies lead to a job, directly or through others.
+func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
+	seen := make(map[uint64]bool)
+	for open := slices.Clone(list); len(open) > 0; open = open[1:] {
+		if number := open[0].Job; number == job {
+			return true
+		} else if !seen[number] {
+			seen[number] = true
+			open = append(open, dependenciesOf(m.peek(number))...)
+		}
+	}
+	return false
+}
+
+// depend gives a job other dependencies. In an array, aftercorr concerns single tasks.
+func (c change) depend(run *weirv1.Run, list []*weirv1.JobDependency, oneIsEnough bool) {
+	job := run.Job
+	job.Dependencies, job.AnyDependency = nil, oneIsEnough
+	if job.Array != nil {
+		job.Array.Corresponding = nil
+	}
+	for _, d := range copies(list) {
+		if job.Array != nil && d.Kind == batch.AfterCorr && !oneIsEnough {
+			job.Array.Corresponding = append(job.Array.Corresponding, d)
+		} else {
+			job.Dependencies = append(job.Dependencies, d)
+		}
+	}
+}
+
+// Judge marks a dependency as met or failed if the job that it names has got so far.
+func Judge(d *weirv1.JobDependency, target *weirv1.Run) {
+	if target == nil || d.Met || d.Failed {
+		return
+	}
+	d.Met, d.Failed = verdict(d, target)
+	if d.Kind == batch.AfterCorr {
+		d.Succeeded = slices.Clone(target.Job.GetArray().GetSucceeded())
+	}
+}
+
+func verdict(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
+	over, well := IsOver(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	begun := hasBegun(target) || workflow.RunEnded(target.State)
+	if array := target.Job.GetArray(); array != nil && d.Index != nil {
+		has := func(set batch.Indices) bool { return set.Has(*d.Index) }
+		over, well, begun = !has(array.Waiting) && !has(array.Going), has(array.Succeeded), !has(array.Waiting) && !has(array.Queued)
+	} else if array != nil {
+		begun = len(array.Waiting)+len(array.Queued) == 0
+	}
+	switch d.Kind {
+	case batch.After:
+		return begun, false
+	case batch.AfterOK, batch.AfterCorr:
+		return over && well, over && !well
+	case batch.AfterNotOK:
+		return over && !well, over && well
+	}
+	return over, false
+}
+
+// tellDependents lets those look again for which a run has got far enough.
+func (c change) tellDependents(run *weirv1.Run) {
+	waiting := c.jobs.dependents[run.Number]
+	for _, number := range slices.Sorted(maps.Keys(waiting)) {
+		dependent := c.peek(number)
+		if slices.ContainsFunc(dependenciesOf(dependent), func(d *weirv1.JobDependency) bool {
+			if d.Job != run.Number || d.Failed {
+				return false
+			}
+			met, failed := verdict(d, run)
+			return met || failed || d.Kind == batch.AfterCorr && !bytes.Equal(d.Succeeded, run.Job.GetArray().GetSucceeded())
+		}) {
+			c.unsettle(dependent)
+		}
+	}
+	if IsOver(run) {
+		delete(c.jobs.dependents, run.Number)
+	}
+}
+
+// reconsider drops the dependencies of a job that are met, and lets it begin after the last.
+func (c change) reconsider(run *weirv1.Run) error {
+	job := run.Job
+	if len(dependenciesOf(run)) == 0 {
+		return nil
+	}
+	changed, anyMet := false, false
+	isMet := func(d *weirv1.JobDependency) bool {
+		failed, succeeded := d.Failed, d.Succeeded
+		if d.Kind == batch.Singleton {
+			d.Met = job.Task != nil || c.jobs.namesakes[c.jobs.names[run.Number]][0] == run.Number
+		} else {
+			Judge(d, c.peek(d.Job))
+		}
+		if d.Met && d.Minutes > 0 {
+			job.Begin = laterOf(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))
+		}
+		changed, anyMet = changed || d.Met || d.Failed != failed || !bytes.Equal(d.Succeeded, succeeded), anyMet || d.Met
+		return d.Met
+	}
+	if job.Dependencies = slices.DeleteFunc(job.Dependencies, isMet); job.AnyDependency && anyMet {
+		job.Dependencies = nil
+	}
+	if job.Array != nil {
+		job.Array.Corresponding = slices.DeleteFunc(job.Array.Corresponding, isMet)
+	}
+	if neverSatisfied(job) && job.KillOnInvalidDependency {
+		return c.update(run, func() error {
+			c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "its dependency can never be met"})
+			return workflow.Cancel(run, c.now)
+		})
+	}
+	if !changed {
+		return nil
+	}
+	return c.update(run, func() error { return nil })
+}
+
+// startOf returns when the job began that a dependency names. If that is not known, it is now.
+func (c change) startOf(d *weirv1.JobDependency) time.Time {
+	if target := c.peek(d.Job); target != nil && target.Job.GetArray() == nil {
+		if at := cmp.Or(startedAt(target), target.EndedAt); at != nil {
+			return at.AsTime()
+		}
+	}
+	return c.now
+}
+
+// neverSatisfied reports whether the dependencies of a job can never be met.
+func neverSatisfied(job *weirv1.JobControl) bool {
+	failed := howMany(job.GetDependencies(), (*weirv1.JobDependency).GetFailed)
+	return failed > 0 && (!job.AnyDependency || failed == len(job.Dependencies))
+}

@@ -1,0 +1,254 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// A batch job is a run with one step, which has a process on each of its nodes. What one job means for others follows at the end of each
+// entry: every run that the entry has changed is settled, and so are those that this changes in turn.
+
+// maxJobSteps bounds the job steps that are kept of a job, the newest ones.
+const maxJobSteps = 1000
+
+// isJob reports whether a run is a batch job, an array of them or an allocation. Then it has exactly one step.
+func isJob(run *weirv1.Run) bool {
+	return run.GetJob() != nil && run.Job.Kind != weirv1.JobKind_JOB_KIND_WORKFLOW
+}
+
+// IsOver reports whether a run has ended and nothing of it lives.
+func IsOver(run *weirv1.Run) bool {
+	return workflow.RunEnded(run.State) && !hasLiveTasks(run) && len(run.Job.GetArray().GetGoing()) == 0
+}
+
+// hasBegun reports whether a step of a run has started, and has not been queued again since.
+func hasBegun(run *weirv1.Run) bool {
+	return run.Logged.GetAlone() || slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
+}
+
+// staysOutOfQueue reports whether a run asks for no nodes now. An array never does: its tasks do.
+func staysOutOfQueue(run *weirv1.Run) bool {
+	return run.Job != nil && (workflow.Withheld(run) || run.Job.Array != nil || run.Job.Task.GetParked())
+}
+
+// admitJob checks a run that is submitted as a job.
+func (c change) admitJob(run *weirv1.Run) error {
+	job := run.Job
+	if job == nil {
+		return nil
+	}
+	whole := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
+	if !c.Has(RuleJobs) || isJob(run) && !whole || !isJob(run) && (job.Array != nil || job.Task != nil) {
+		return fmt.Errorf("%w: run %s is no job", ErrInvalid, run.Id)
+	}
+	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {
+		return err
+	}
+	c.depend(run, job.Dependencies, job.AnyDependency)
+	return nil
+}
+
+// unsettle notes that a run has to be settled at the end of the entry.
+func (c change) unsettle(run *weirv1.Run) {
+	if x := c.jobs; c.Has(RuleJobs) && !x.isUnsettled[run.Id] {
+		x.isUnsettled[run.Id] = true
+		x.unsettled = append(x.unsettled, run.Id)
+	}
+}
+
+// settleJobs ends an entry. Settling a run twice changes nothing more than settling it once.
+func (c change) settleJobs() (err error) {
+	x := c.jobs
+	for i := 0; i < len(x.unsettled); i++ {
+		delete(x.isUnsettled, x.unsettled[i])
+		if run := c.run(x.unsettled[i]); run != nil {
+			err = errors.Join(err, c.settle(run))
+		}
+	}
+	x.unsettled = x.unsettled[:0]
+	return err
+}
+
+func (c change) settle(run *weirv1.Run) (err error) {
+	if run.Job != nil {
+		c.noteJob(run)
+		err = errors.Join(c.reconsider(run), c.reportToArray(run), c.feed(run))
+		c.tidy(run)
+	}
+	c.tellDependents(run)
+	return err
+}
+
+// tidy keeps the step of a job in line with the job, and forgets the last start of one that is queued again.
+func (c change) tidy(run *weirv1.Run) {
+	job := run.Job
+	if workflow.RunEnded(run.State) {
+		return
+	}
+	if workflow.Withheld(run) && !hasBegun(run) {
+		job.EligibleAt = nil
+	} else if job.EligibleAt == nil {
+		job.EligibleAt = c.timestamp()
+	}
+	if !isJob(run) {
+		return
+	}
+	step := run.Steps[0]
+	if step.State != weirv1.StepState_STEP_STATE_RUNNING && !holdsRoom(step) {
+		job.Signals, job.SuspendedAt, job.SuspendedMs, step.WorkedMs = nil, nil, 0, 0
+		if step.NotBefore = nil; job.Begin != nil && job.Begin.AsTime().After(c.now) {
+			step.NotBefore = proto.CloneOf(job.Begin)
+		}
+	}
+	if step.TimeoutMs = 0; step.Job.TimeLimitMs > 0 && job.SuspendedAt == nil && job.Array == nil {
+		step.TimeoutMs = step.Job.TimeLimitMs + job.SuspendedMs
+	}
+	c.expect(run)
+}
+
+// mayRequeue reports whether a job may begin again.
+func mayRequeue(run *weirv1.Run) bool {
+	return run.Job.GetKind() == weirv1.JobKind_JOB_KIND_BATCH && (run.Steps[0].Job.Requeue == nil || *run.Steps[0].Job.Requeue)
+}
+
+// loseJobNode queues a job again that has lost a node, or fails it.
+func (c change) loseJobNode(o owned, event *weirv1.Event) error {
+	c.tell(o.run, event)
+	if mayRequeue(o.run) && c.blameless(o) {
+		return c.vacate(o.run, o.step, "it has lost node "+o.task.Node)
+	}
+	return workflow.FailStep(o.run, o.step.Name, &weirv1.Failure{
+		Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
+	}, c.now)
+}
+
+// reportOf returns what the first node of a job has said since its last start, or nil.
+func reportOf(run *weirv1.Run) *weirv1.JobReport {
+	if report := run.Job.GetReport(); report != nil && report.Restarts == run.Steps[0].Preemptions {
+		return report
+	}
+	return nil
+}
+
+// reportsAnew reports whether a task says something of its job that the state does not have.
+func reportsAnew(o owned, report *weirv1.JobReport) bool {
+	return report != nil && isJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
+}
+
+// takeJobReport keeps what the first node of a job says.
+func (c change) takeJobReport(o owned, report *weirv1.JobReport) {
+	if !reportsAnew(o, report) {
+		return
+	}
+	steps := reportOf(o.run).GetSteps()
+	for _, step := range report.Steps {
+		at, found := slices.BinarySearchFunc(steps, step.GetNumber(), func(s *weirv1.JobStep, n uint32) int { return int(s.GetNumber()) - int(n) })
+		if found {
+			steps[at] = step
+		} else {
+			steps = slices.Insert(steps, at, step)
+		}
+	}
+	o.run.Job.Report, report.Steps = report, bounded(steps, maxJobSteps)
+	c.touch(o.run)
+}
+
+// jobPlace tells a process what its job is; nil for other steps. The leader adds the keys.
+func jobPlace(o owned) *weirv1.JobPlace {
+	if o.step.Job == nil {
+		return nil
+	}
+	return &weirv1.JobPlace{
+		Spec: proto.CloneOf(o.step.Job), Id: o.run.Number, Task: proto.CloneOf(o.run.Job.GetTask()), User: o.run.User, Team: teamName(o.run.Team),
+		Priority: PriorityName(o.run.Priority), Restarts: o.step.Preemptions, Layout: layoutOf(o.step), Node: o.id.Index,
+	}
+}
+
+// layoutOf returns what a job has, or had, on its nodes.
+func layoutOf(step *weirv1.Step) *weirv1.JobLayout {
+	nodes, had := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
+	for i, task := range step.Tasks {
+		nodes[i], had[i] = task.Node, task.Resources
+	}
+	return batch.Lay(step.Job, nodes, had)
+}
+
+// JobOrder is what holds for the process of a job. Order is without the time that remains until Deadline, which is zero if the process need
+// not know it.
+type JobOrder struct {
+	Order    *weirv1.JobOrder
+	Deadline time.Time
+}
+
+// JobOrders returns what holds for the jobs on a node, as far as there is anything to say. The orders are read only.
+func (m *Machine) JobOrders(node string) (orders []JobOrder) {
+	runs, _ := m.fresh().on(node)
+	for _, owner := range runs {
+		if !slices.ContainsFunc(owner.run.Steps, func(s *weirv1.Step) bool { return s.Job != nil }) {
+			continue
+		}
+		for _, task := range owner.held[node].tasks {
+			o, err := m.find(task.Id)
+			if err != nil || o.step.Job == nil {
+				continue
+			}
+			order := JobOrder{Order: &weirv1.JobOrder{TaskId: task.Id, Suspended: o.run.Job.GetSuspendedAt() != nil, Signals: slices.Clone(o.run.Job.GetSignals())}}
+			if !o.current() {
+				order.Order.Ending = endingOf(o)
+			} else if o.step.Job.Warning != nil && o.step.TimeoutMs > 0 && o.step.StartedAt != nil {
+				order.Deadline = o.step.StartedAt.AsTime().Add(time.Duration(o.step.TimeoutMs-min(o.step.WorkedMs, o.step.TimeoutMs)) * time.Millisecond)
+			}
+			if order.Order.Suspended || order.Order.Ending != 0 || len(order.Order.Signals) > 0 || !order.Deadline.IsZero() {
+				orders = append(orders, order)
+			}
+		}
+	}
+	return orders
+}
+
+// endingOf returns why the process of a job is not wanted any more.
+func endingOf(o owned) weirv1.JobState {
+	switch {
+	case !workflow.StepEnded(o.step.State):
+		return weirv1.JobState_JOB_STATE_PENDING
+	case o.step.State == weirv1.StepState_STEP_STATE_CANCELLED:
+		return weirv1.JobState_JOB_STATE_CANCELLED
+	case o.step.State == weirv1.StepState_STEP_STATE_FAILED:
+		return failureOf(o.run)
+	}
+	return weirv1.JobState_JOB_STATE_COMPLETED
+}
+
+// JobOwner returns to whom the job belongs that has this process, while the process lives.
+func (m *Machine) JobOwner(taskID string) (owner Owner, lives bool) {
+	o, err := m.find(taskID)
+	if err != nil || o.step.GetJob() == nil || !live(o.task) {
+		return Owner{}, false
+	}
+	return Owner{Team: teamName(o.run.Team), User: o.run.User}, true
+}
+
+// JobDoor returns the first process of a job that runs, and where that starts job steps. Both are empty until it has said so.
+func JobDoor(run *weirv1.Run) (taskID, address string) {
+	if !isJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
+		return "", ""
+	}
+	return run.Steps[0].Tasks[0].Id, reportOf(run).Address
+}
+
+// laterOf returns the later of two times, of which the first may be unset.
+func laterOf(a *timestamppb.Timestamp, b time.Time) *timestamppb.Timestamp {
+	if a != nil && a.AsTime().After(b) {
+		return a
+	}
+	return timestamppb.New(b)
+}

@@ -1,0 +1,271 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// keptSignals is how many signals a job remembers for a node that has not heard of them yet.
+const keptSignals = 16
+
+// Refusal returns why a change does not fit a job as it is, or 0. A change of a whole array concerns those of its tasks that it fits.
+func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
+	verb, job := change.GetVerb(), run.Job
+	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
+	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
+	begun := hasBegun(run) || slices.ContainsFunc(run.Steps, holdsRoom)
+	switch {
+	case requeues && !mayRequeue(run):
+		return weirv1.JobRefusal_CAUSE_DISABLED
+	case workflow.RunEnded(run.State) && requeues:
+		return 0
+	case workflow.RunEnded(run.State):
+		return weirv1.JobRefusal_CAUSE_ENDED
+	case !isJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
+		return weirv1.JobRefusal_CAUSE_DISABLED
+	case job.GetArray() != nil:
+		return 0
+	case !begun && (needsProcess || requeues):
+		return weirv1.JobRefusal_CAUSE_PENDING
+	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !isJob(run)):
+		return weirv1.JobRefusal_CAUSE_NOT_PENDING
+	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
+		return weirv1.JobRefusal_CAUSE_SUSPENDED
+	case verb == weirv1.JobChange_VERB_RESUME && job.SuspendedAt == nil:
+		return weirv1.JobRefusal_CAUSE_NOT_SUSPENDED
+	}
+	return 0
+}
+
+// changeJobs changes the jobs that the change still fits. The leader has told the caller of the others.
+func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
+	if entry.GetChange() == nil {
+		return fmt.Errorf("%w: no change of jobs", ErrInvalid)
+	}
+	for _, target := range entry.Targets {
+		run := c.run(target.GetRunId())
+		if run == nil {
+			return fmt.Errorf("%w: run %s", ErrNotFound, target.GetRunId())
+		}
+		if err := c.checkDependencies(entry.Dependencies, teamName(run.Team), run.Number); err != nil {
+			return err
+		}
+	}
+	for _, target := range entry.Targets {
+		switch run := c.run(target.RunId); {
+		case run.Job.GetArray() == nil:
+			err = errors.Join(err, c.changeJob(run, entry, true))
+		case len(target.Indices) > 0:
+			err = errors.Join(err, c.changeRunless(run, target.Indices, entry))
+		default:
+			err = errors.Join(err, c.changeArray(run, entry))
+		}
+	}
+	return err
+}
+
+// changeArray changes an array and its tasks that have runs. Those that follow take after the array.
+func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err error) {
+	switch entry.Change.Verb {
+	case weirv1.JobChange_VERB_CANCEL:
+		return c.changeJob(run, entry, false)
+	case weirv1.JobChange_VERB_HOLD, weirv1.JobChange_VERB_RELEASE, weirv1.JobChange_VERB_UPDATE:
+		err = c.changeJob(run, entry, false)
+	}
+	for index := range batch.Indices(run.Job.Array.Going).All() {
+		if task := c.run(ArrayTaskID(run.Id, index)); task != nil {
+			err = errors.Join(err, c.changeJob(task, entry, false))
+		}
+	}
+	return err
+}
+
+// changeRunless changes tasks of an array that had no run when the leader looked.
+func (c change) changeRunless(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
+	array, verb := run.Job.Array, entry.Change.Verb
+	for _, index := range indices {
+		switch waits, task := batch.Indices(array.Waiting).Has(index), c.taskOf(run, index); {
+		case task != nil:
+			err = errors.Join(err, c.changeJob(c.run(task.Id), entry, true))
+		case waits && verb == weirv1.JobChange_VERB_CANCEL:
+			run.Job.CancelledBy = entry.User
+			c.dropTasks(run, []uint32{index})
+		case waits && (verb == weirv1.JobChange_VERB_HOLD || verb == weirv1.JobChange_VERB_RELEASE || verb == weirv1.JobChange_VERB_UPDATE):
+			if problem := c.spawn(run, index); problem != nil {
+				return errors.Join(err, problem)
+			}
+			err = errors.Join(err, c.changeJob(c.run(ArrayTaskID(run.Id, index)), entry, true))
+		case verb == weirv1.JobChange_VERB_REQUEUE && batch.Indices(array.Dropped).Has(index) && mayRequeue(run):
+			array.Dropped, array.Waiting = batch.Indices(array.Dropped).Without(index), batch.Indices(array.Waiting).With(index)
+			err = errors.Join(err, c.reopen(run))
+		}
+	}
+	return err
+}
+
+// changeJob changes one job, if the change fits it. alone is set where that is not a part of the change of a whole array.
+func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool) error {
+	change := entry.Change
+	if Refusal(run, change) != 0 {
+		return nil
+	}
+	if run.Job == nil {
+		run.Job = &weirv1.JobControl{Kind: weirv1.JobKind_JOB_KIND_WORKFLOW, EligibleAt: proto.CloneOf(run.SubmittedAt)}
+	}
+	job := run.Job
+	if job.Task != nil && alone && change.Verb != weirv1.JobChange_VERB_CANCEL {
+		job.Task.Apart = true
+	}
+	what := ""
+	switch change.Verb {
+	case weirv1.JobChange_VERB_CANCEL:
+		job.CancelledBy = entry.User
+		return c.cancel(run.Id)
+	case weirv1.JobChange_VERB_REQUEUE, weirv1.JobChange_VERB_REQUEUE_HOLD:
+		job.Held = job.Held || change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
+		return c.requeueJob(run, entry.User)
+	case weirv1.JobChange_VERB_HOLD:
+		job.Held, what = true, "held"
+	case weirv1.JobChange_VERB_RELEASE:
+		job.Held, what = false, "released"
+	case weirv1.JobChange_VERB_SUSPEND:
+		job.SuspendedAt, what = c.timestamp(), "suspended"
+	case weirv1.JobChange_VERB_RESUME:
+		job.SuspendedMs += uint64(max(c.now.Sub(job.SuspendedAt.AsTime()).Milliseconds(), 0))
+		job.SuspendedAt, what = nil, "resumed"
+	case weirv1.JobChange_VERB_SIGNAL:
+		if change.Signal == nil {
+			return fmt.Errorf("%w: no signal", ErrInvalid)
+		}
+		signal := proto.CloneOf(change.Signal)
+		if signal.Number = 1; len(job.Signals) > 0 {
+			signal.Number += job.Signals[len(job.Signals)-1].Number
+		}
+		job.Signals, what = bounded(append(job.Signals, signal), keptSignals), "sent "+signal.Name
+	case weirv1.JobChange_VERB_UPDATE:
+		c.updateJob(run, entry)
+		what = "updated"
+	default:
+		return fmt.Errorf("%w: %v of a job", ErrInvalid, change.Verb)
+	}
+	c.tidy(run) // The time limit that counts now, before it is looked at.
+	return c.update(run, func() error {
+		c.tell(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+what, entry.User)})
+		return nil
+	})
+}
+
+func byUser(sentence, user string) string { return strings.TrimSuffix(sentence+" by "+user, " by ") }
+
+// requeueJob lets a job begin again that runs or has ended.
+func (c change) requeueJob(run *weirv1.Run, user string) error {
+	if !workflow.RunEnded(run.State) {
+		return c.requeue(run, run.Steps[0], byUser("run was requeued", user))
+	}
+	if task := run.Job.Task; task != nil && c.peek(task.Job) != nil {
+		if err := c.reopen(c.run(c.peek(task.Job).Id)); err != nil {
+			return err
+		}
+	}
+	began := len(run.Steps[0].Tasks) > 0
+	err := c.reopen(run)
+	if began {
+		run.Steps[0].Preemptions++
+	}
+	return err
+}
+
+// reopen queues a job again if it has ended.
+func (c change) reopen(run *weirv1.Run) error {
+	if !workflow.RunEnded(run.State) {
+		c.touch(run)
+		return nil
+	}
+	run.Job.CancelledBy, run.Job.EligibleAt, run.Job.Dependencies = "", nil, nil
+	if array := run.Job.Array; array != nil {
+		array.ExitCode, array.Corresponding = 0, nil
+	}
+	return c.update(run, func() error {
+		return workflow.Retry(run, []*weirv1.Step{workflow.FreshJobStep(run.Steps[0])}, run.Steps[0].Name)
+	})
+}
+
+// TimeLimit returns that of a job in milliseconds, 0 for none.
+func TimeLimit(run *weirv1.Run) uint64 {
+	if isJob(run) {
+		return run.Steps[0].Job.TimeLimitMs
+	}
+	return run.TimeoutMs
+}
+
+// LimitAfter returns the time limit that a job has after a change.
+func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
+	limit := TimeLimit(run)
+	if change.TimeLimitMs != nil {
+		limit = *change.TimeLimitMs
+	}
+	if limit == 0 {
+		return 0
+	}
+	return uint64(max(int64(limit)+change.MoreTimeMs, 1))
+}
+
+// updateJob sets what a change has.
+func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
+	job, change := run.Job, entry.Change
+	spec, limit := new(weirv1.JobSpec), LimitAfter(run, change)
+	if isJob(run) {
+		spec = run.Steps[0].Job
+	} else {
+		run.TimeoutMs = limit
+	}
+	spec.TimeLimitMs = limit
+	if change.Name != nil && isJob(run) {
+		spec.Name, run.Workflow = *change.Name, *change.Name
+	} else if change.Name != nil {
+		job.Name = *change.Name
+	}
+	if change.Comment != nil {
+		spec.Comment, run.Note = *change.Comment, *change.Comment
+	}
+	if priority, known := ParsePriority(change.GetPriority()); change.Priority != nil && known {
+		run.Priority = priority
+	}
+	if change.Requeue != nil {
+		spec.Requeue, run.Steps[0].Preemptible = proto.Bool(*change.Requeue), proto.Bool(*change.Requeue)
+	}
+	if change.ArrayThrottle != nil && job.Array != nil {
+		job.Array.Throttle = *change.ArrayThrottle
+	}
+	if change.Dependency != nil {
+		c.depend(run, entry.Dependencies, entry.AnyDependency)
+	}
+	if change.Begin != nil {
+		job.Begin = proto.CloneOf(change.Begin)
+		for _, step := range run.Steps {
+			step.NotBefore = proto.CloneOf(change.Begin)
+		}
+	}
+}
+
+// PriorityName returns "low", "normal" or "high".
+func PriorityName(priority weirv1.Priority) string {
+	if priority == weirv1.Priority_PRIORITY_UNSPECIFIED {
+		priority = weirv1.Priority_PRIORITY_NORMAL
+	}
+	return strings.ToLower(strings.TrimPrefix(priority.String(), "PRIORITY_"))
+}
+
+// ParsePriority is the reverse of PriorityName. No name is no priority.
+func ParsePriority(name string) (priority weirv1.Priority, known bool) {
+	priority = weirv1.Priority(weirv1.Priority_value["PRIORITY_"+strings.ToUpper(name)])
+	return priority, priority != 0 || name == ""
+}

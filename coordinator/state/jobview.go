@@ -1,0 +1,356 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Runs as Slurm's commands show them. What these functions return is the caller's own.
+
+// outOfMemorySignal is what Slurm shows in the place of a signal for a job that had too little memory.
+const outOfMemorySignal = 125
+
+// Numbered returns the run with a number, or nil.
+func (m *Machine) Numbered(number uint64) *weirv1.Run { return brief(m.peek(number)) }
+
+// EachRun calls f with the runs after a number, in order, until it returns false. f must neither change nor keep them.
+func (m *Machine) EachRun(after uint64, f func(*weirv1.Run) bool) {
+	first, _ := m.placeOf(after + 1)
+	for _, run := range m.state.Runs[first:] {
+		if m.seesRun(run) && !f(run) {
+			return
+		}
+	}
+}
+
+// JobsOf returns how a run stands in lists. An array has a line for its tasks that wait and one for those that were cancelled before they
+// began; these tasks have none of their own. The run may be one that has left the state.
+func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*weirv1.Job) {
+	array := run.Job.GetArray()
+	if isFolded(run) || run.Logged.GetAlone() {
+		return nil
+	}
+	if array == nil {
+		job := jobOf(run, now, steps)
+		if task := run.Job.GetTask(); task != nil {
+			job.ArrayThrottle = m.peek(task.Job).GetJob().GetArray().GetThrottle()
+		}
+		return []*weirv1.Job{job}
+	}
+	line := func(indices batch.Indices, state weirv1.JobState) *weirv1.Job {
+		job := describeJob(run)
+		job.ArrayId, job.ArrayIndices, job.ArrayThrottle = run.Number, slices.Collect(indices.All()), array.Throttle
+		job.State, job.Outcome = state, state
+		jobs = append(jobs, job)
+		return job
+	}
+	waiting, next := batch.Indices(slices.Clone(array.Waiting)), ""
+	for index := range batch.Indices(array.Queued).All() {
+		if task := m.taskOf(run, index); isFolded(task) {
+			if waiting = waiting.With(index); next == "" && !task.Job.Task.Parked {
+				next = task.Id
+			}
+		}
+	}
+	if len(waiting) > 0 {
+		job := line(waiting, weirv1.JobState_JOB_STATE_PENDING)
+		job.CancelledBy, job.RunId = "", cmp.Or(next, run.Id) // The queue knows that one.
+		if job.Reason, job.Detail = waitingReason(run, now); next == "" && job.Reason == noReason {
+			job.Reason, job.Detail = arrayReason(array)
+		}
+	}
+	if len(array.Dropped) > 0 {
+		line(array.Dropped, weirv1.JobState_JOB_STATE_CANCELLED).EndedAt = proto.CloneOf(cmp.Or(run.EndedAt, timestamppb.New(now)))
+	}
+	return jobs
+}
+
+// WholeJob returns a run as one job, also if it is an array.
+func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
+	job := jobOf(run, now, false)
+	if array := run.Job.GetArray(); array != nil {
+		job.ArrayId, job.ExitCode = run.Number, array.ExitCode
+	}
+	return job
+}
+
+// ExitCode returns that of a command which has waited for a job.
+func ExitCode(job *weirv1.Job) int32 {
+	if job.GetExitCode() == 0 && job.GetOutcome() != weirv1.JobState_JOB_STATE_COMPLETED {
+		return 1
+	}
+	return job.GetExitCode()
+}
+
+const noReason = "None"
+
+// describeJob returns what holds for a job whatever its state.
+func describeJob(run *weirv1.Run) *weirv1.Job {
+	control := run.Job
+	job := &weirv1.Job{
+		Id: run.Number, RunId: run.Id, User: run.User, Team: teamName(run.Team), Priority: PriorityName(run.Priority), Reason: noReason,
+		Held: control.GetHeld(), SubmittedAt: proto.CloneOf(run.SubmittedAt), CancelledBy: control.GetCancelledBy(),
+		Dependency: batch.FormatDependency(dependenciesOf(run), control.GetAnyDependency()), EligibleAt: proto.CloneOf(control.GetEligibleAt()),
+		Spec: &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_WORKFLOW, Name: JobName(run), TimeLimitMs: run.TimeoutMs, Comment: run.Note},
+	}
+	if control == nil {
+		job.EligibleAt = proto.CloneOf(run.SubmittedAt)
+	} else if job.EligibleAt != nil && control.Begin != nil {
+		job.EligibleAt = laterOf(job.EligibleAt, control.Begin.AsTime())
+	}
+	if !isJob(run) {
+		return job
+	}
+	step := run.Steps[0]
+	job.Spec, job.Restarts = proto.CloneOf(step.Job), step.Preemptions
+	job.Spec.EnvironmentDigest, job.Spec.EnvironmentSalt = "", nil
+	group := step.Groups[0]
+	job.NodeCount, job.Tasks = group.Count, batch.Tasks(step.Job, group.Count)
+	measure(job, step.Job, slices.Repeat([]*weirv1.Resources{group.Resources}, int(group.Count)))
+	names := batch.Names{Job: run.Number, Name: step.Job.Name, User: run.User, Array: control.Task}
+	if control.Array != nil {
+		names.Array = &weirv1.JobArrayTask{Job: run.Number, Index: batch.NoIndex}
+	}
+	if len(step.Tasks) > 0 {
+		names.Node = step.Tasks[0].Node
+	}
+	if control.Kind == weirv1.JobKind_JOB_KIND_BATCH {
+		job.Input, job.Output, job.Error = names.Files(step.Job)
+	}
+	if task := control.Task; task != nil {
+		job.ArrayId, job.ArrayIndices = task.Job, []uint32{task.Index}
+	}
+	return job
+}
+
+// measure sums up what a job has on its nodes.
+func measure(job *weirv1.Job, spec *weirv1.JobSpec, had []*weirv1.Resources) {
+	job.Cpus, job.MemoryBytes, job.Gpus = 0, 0, 0
+	for i, cpus := range batch.Lay(spec, make([]string, len(had)), had).Cpus {
+		job.Cpus, job.MemoryBytes, job.Gpus = job.Cpus+cpus, job.MemoryBytes+had[i].GetMemoryBytes(), job.Gpus+had[i].GetGpus()
+	}
+}
+
+// startedAt returns when a run began to have processes; nil if it waits for them.
+func startedAt(run *weirv1.Run) (first *timestamppb.Timestamp) {
+	for _, step := range run.Steps {
+		at := step.StartedAt
+		if at == nil && len(step.Tasks) > 0 && (holdsRoom(step) && active(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
+			at = step.Tasks[0].PlacedAt
+		}
+		if at != nil && (first == nil || at.AsTime().Before(first.AsTime())) {
+			first = at
+		}
+	}
+	return proto.CloneOf(first)
+}
+
+// jobOf returns a run as a job of its own.
+func jobOf(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
+	job := describeJob(run)
+	job.StartedAt, job.EndedAt, job.Detail = startedAt(run), proto.CloneOf(run.EndedAt), run.Failure.GetMessage()
+	switch job.Outcome = outcomeOf(run); job.Outcome {
+	case weirv1.JobState_JOB_STATE_PENDING:
+		job.Reason, job.Detail = waitingReason(run, now)
+		job.StartedAt = nil
+	case weirv1.JobState_JOB_STATE_SUSPENDED:
+		job.SuspendedAt = proto.CloneOf(run.Job.SuspendedAt)
+	case weirv1.JobState_JOB_STATE_TIMEOUT:
+		job.Reason = "TimeLimit"
+	case weirv1.JobState_JOB_STATE_NODE_FAIL:
+		job.Reason = "NodeDown"
+	case weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
+		job.Reason, job.Signal = "OutOfMemory", outOfMemorySignal
+	case weirv1.JobState_JOB_STATE_FAILED:
+		if job.Reason = "NonZeroExitCode"; run.Failure.GetTask() == nil {
+			job.ExitCode = 1
+		} else if job.ExitCode, job.Signal = slurmExit(run.Failure.Task.Exit); job.ExitCode+job.Signal == 0 {
+			job.ExitCode = 1
+		}
+	}
+	if job.State = job.Outcome; workflow.RunEnded(run.State) && !IsOver(run) || job.Outcome == weirv1.JobState_JOB_STATE_PENDING && hasLiveTasks(run) {
+		job.State = weirv1.JobState_JOB_STATE_COMPLETING
+	}
+	if job.StartedAt != nil {
+		until := cmp.Or(job.SuspendedAt, job.EndedAt, timestamppb.New(now)).AsTime()
+		job.ElapsedMs = uint64(max(until.Sub(job.StartedAt.AsTime()).Milliseconds()-int64(run.Job.GetSuspendedMs()), 0))
+	}
+	if !isJob(run) {
+		addWorkflow(job, run, steps)
+	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
+		addProcesses(job, run, steps)
+	}
+	return job
+}
+
+func outcomeOf(run *weirv1.Run) weirv1.JobState {
+	switch {
+	case run.State == weirv1.RunState_RUN_STATE_SUCCEEDED:
+		return weirv1.JobState_JOB_STATE_COMPLETED
+	case run.State == weirv1.RunState_RUN_STATE_CANCELLED:
+		return weirv1.JobState_JOB_STATE_CANCELLED
+	case run.State == weirv1.RunState_RUN_STATE_FAILED:
+		return failureOf(run)
+	case run.Job.GetSuspendedAt() != nil:
+		return weirv1.JobState_JOB_STATE_SUSPENDED
+	case slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
+		return s.State == weirv1.StepState_STEP_STATE_RUNNING || active(s) && holdsRoom(s)
+	}):
+		return weirv1.JobState_JOB_STATE_RUNNING
+	}
+	return weirv1.JobState_JOB_STATE_PENDING
+}
+
+// failureOf tells the kinds of failures apart.
+func failureOf(run *weirv1.Run) weirv1.JobState {
+	switch task := run.Failure.GetTask(); {
+	case task == nil && strings.Contains(run.Failure.GetMessage(), workflow.TookTooLong):
+		return weirv1.JobState_JOB_STATE_TIMEOUT
+	case task.GetExit().GetOutOfMemory():
+		return weirv1.JobState_JOB_STATE_OUT_OF_MEMORY
+	case task.GetExit().GetWithNode():
+		return weirv1.JobState_JOB_STATE_NODE_FAIL
+	}
+	return weirv1.JobState_JOB_STATE_FAILED
+}
+
+// slurmExit returns the code of an exit or its signal.
+func slurmExit(exit *weirv1.Exit) (code, signal int32) {
+	switch {
+	case exit.GetOutOfMemory():
+		return 0, outOfMemorySignal
+	case exit.GetSignal() != "":
+		return 0, int32(slurm.SignalNumber(exit.Signal))
+	}
+	return exit.GetCode(), 0
+}
+
+// withheldReason says why a run asks for no nodes, in Slurm's word and in a sentence. Both are empty if it does ask.
+func withheldReason(run *weirv1.Run) (word, sentence string) {
+	switch job := run.Job; {
+	case job.GetHeld():
+		return "JobHeldUser", fmt.Sprintf("it is held until 'scontrol release %d'", run.Number)
+	case neverSatisfied(job):
+		return "DependencyNeverSatisfied", fmt.Sprintf("its dependency %s can never be met: cancel it, or let it go by 'scontrol update job=%d dependency='",
+			batch.FormatDependency(job.Dependencies, job.AnyDependency), run.Number)
+	case len(job.GetDependencies()) > 0:
+		return "Dependency", "it waits for " + batch.FormatDependency(job.Dependencies, job.AnyDependency)
+	case job.GetTask().GetParked():
+		return arrayReason(nil)
+	}
+	return "", ""
+}
+
+// waitingReason is withheldReason with the time at which a job may begin. The reasons of the queue are the leader's to add.
+func waitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
+	if word, sentence = withheldReason(run); word != "" {
+		return word, sentence
+	}
+	if begin := run.Job.GetBegin(); begin != nil && begin.AsTime().After(now) {
+		return "BeginTime", "it may begin at " + begin.AsTime().Format(time.RFC3339)
+	}
+	return noReason, ""
+}
+
+// arrayReason says why an array has no task in the queue.
+func arrayReason(array *weirv1.JobArray) (word, sentence string) {
+	switch full := array.GetThrottle() > 0 && batch.Indices(array.Going).Len() >= int(array.Throttle); {
+	case full || len(array.GetCorresponding()) == 0:
+		return "JobArrayTaskLimit", "as many tasks of its array run as may at once"
+	case slices.ContainsFunc(array.Corresponding, (*weirv1.JobDependency).GetFailed):
+		return "DependencyNeverSatisfied", "the tasks that these depend on have not succeeded"
+	}
+	return "Dependency", "each task waits for that of another array"
+}
+
+// addProcesses adds what the processes of a batch job or an allocation say.
+func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
+	step := run.Steps[0]
+	if len(step.Tasks) == 0 {
+		return
+	}
+	had := make([]*weirv1.Resources, len(step.Tasks))
+	for i, task := range step.Tasks {
+		job.Nodes, had[i] = append(job.Nodes, task.Node), task.Resources
+	}
+	measure(job, step.Job, had)
+	first, report := step.Tasks[0], reportOf(run)
+	job.Note = report.GetNote()
+	all := copies(report.GetSteps())
+	if run.Job.Kind == weirv1.JobKind_JOB_KIND_BATCH {
+		script := &weirv1.JobStep{
+			Batch: true, Name: "batch", State: job.Outcome, Nodes: []string{first.Node}, Tasks: 1, Cpus: layoutOf(step).Cpus[0], StartedAt: proto.CloneOf(job.StartedAt),
+			EndedAt: proto.CloneOf(first.EndedAt), CpuSeconds: first.Exit.GetCpuSeconds(), PeakMemoryBytes: first.Exit.GetPeakMemoryBytes(),
+		}
+		script.ExitCode, script.Signal = slurmExit(first.Exit)
+		if job.Outcome == weirv1.JobState_JOB_STATE_TIMEOUT || job.Outcome == weirv1.JobState_JOB_STATE_NODE_FAIL {
+			script.State = weirv1.JobState_JOB_STATE_CANCELLED
+		}
+		all = slices.Insert(all, 0, script)
+	}
+	for _, s := range all {
+		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+s.CpuSeconds, max(job.PeakMemoryBytes, s.PeakMemoryBytes)
+		if s.EndedAt == nil && !live(first) { // Its node could not say so any more.
+			s.State, s.EndedAt = weirv1.JobState_JOB_STATE_CANCELLED, proto.CloneOf(first.EndedAt)
+		}
+	}
+	if steps {
+		job.Steps = all
+	}
+}
+
+// stepStates are those of job steps for those of the steps of a workflow.
+var stepStates = map[weirv1.StepState]weirv1.JobState{
+	weirv1.StepState_STEP_STATE_RUNNING: weirv1.JobState_JOB_STATE_RUNNING, weirv1.StepState_STEP_STATE_SUCCEEDED: weirv1.JobState_JOB_STATE_COMPLETED,
+	weirv1.StepState_STEP_STATE_FAILED: weirv1.JobState_JOB_STATE_FAILED, weirv1.StepState_STEP_STATE_CANCELLED: weirv1.JobState_JOB_STATE_CANCELLED,
+}
+
+// addWorkflow shows the steps of a workflow as job steps. The job has what its steps have now, or ask for; after its end, what the largest had.
+func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
+	for i, step := range run.Steps {
+		shown := &weirv1.JobStep{Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt)}
+		var millis, memory uint64
+		var gpus uint32
+		for _, group := range step.Groups {
+			shown.Tasks, gpus = shown.Tasks+group.Count, gpus+group.Count*group.Resources.GetGpus()
+			millis, memory = millis+uint64(group.Count)*uint64(group.Resources.GetCpuMillis()), memory+uint64(group.Count)*group.Resources.GetMemoryBytes()
+		}
+		shown.Cpus = uint32((millis + 999) / 1000)
+		for _, task := range step.Tasks {
+			shown.Nodes = append(shown.Nodes, task.Node)
+			shown.CpuSeconds, shown.PeakMemoryBytes = shown.CpuSeconds+task.Exit.GetCpuSeconds(), max(shown.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
+		}
+		slices.SortFunc(shown.Nodes, slurm.CompareHosts)
+		shown.Nodes = slices.Compact(shown.Nodes)
+		if step.State == weirv1.StepState_STEP_STATE_FAILED {
+			shown.ExitCode, shown.Signal = job.ExitCode, job.Signal
+		}
+		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+shown.CpuSeconds, max(job.PeakMemoryBytes, shown.PeakMemoryBytes)
+		ended := workflow.RunEnded(run.State)
+		if active(step) {
+			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = job.Tasks+shown.Tasks, job.Cpus+shown.Cpus, job.MemoryBytes+memory, job.Gpus+gpus
+		} else if ended && shown.Cpus > job.Cpus {
+			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = shown.Tasks, shown.Cpus, memory, gpus
+		}
+		if ended || active(step) && holdsRoom(step) {
+			job.Nodes = append(job.Nodes, shown.Nodes...)
+		}
+		if steps && step.StartedAt != nil {
+			job.Steps = append(job.Steps, shown)
+		}
+	}
+	slices.SortFunc(job.Nodes, slurm.CompareHosts)
+	job.Nodes = slices.Compact(job.Nodes)
+	job.NodeCount = uint32(max(len(job.Nodes), 1))
+}
