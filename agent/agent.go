@@ -315,6 +315,7 @@ func (a *Agent) follow(order *weirv1.NodeOrder) {
 			a.begin(spec)
 		}
 	}
+	a.jobs.follow(order, func(id string) bool { return a.tasks[id] != nil })
 	for _, size := range order.GetSizes() {
 		a.resize(size)
 	}
@@ -330,6 +331,7 @@ func (a *Agent) follow(order *weirv1.NodeOrder) {
 		t.end(errNotWished)
 		if t.confirmed {
 			delete(a.tasks, id)
+			a.jobs.forget(id)
 			if a.dispatcher != nil {
 				a.dispatcher.forget(id)
 			}

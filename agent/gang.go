@@ -24,7 +24,7 @@ const (
 // on, and the others find its address in the store: so machines need to know nothing of each other, whoever starts the processes there.
 func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool) (environment []string, err error) {
 	gang := spec.GetGang()
-	if gang == nil {
+	if gang == nil || spec.GetJob() != nil { // The nodes of a job meet by themselves.
 		return nil, nil
 	}
 	key := addressKey(spec.GetTaskId())

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"io"
+	"os"
 	"syscall"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -32,6 +33,13 @@ type Launch struct {
 	User *account.User
 	// SparesOthers lets what such a process has started go on after its end.
 	SparesOthers bool
+	// Stdin is its input; nil for none. With Terminal it is a terminal, and becomes that of a new session.
+	Stdin    *os.File
+	Terminal bool
+	// Within is a process of the same launcher whose bounds this one shares. That one has to outlive it: see Linger.
+	Within Process
+	// Linger is called when the process has ended, before what it has started is killed. It may be nil.
+	Linger func()
 }
 
 // Keeper is a Launcher whose processes outlive the agent if their Launch has an Output. Then Start returns a Lasting one.

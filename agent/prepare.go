@@ -49,12 +49,15 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		if err != nil {
 			return Launch{}, err
 		}
-		if len(spec.GetCommand()) == 0 {
+		if len(spec.GetCommand()) == 0 && spec.GetJob() == nil {
 			return Launch{}, errors.New("the command is empty")
 		}
 		python, err := r.python.in(r.cfg.Directory)
 		if err != nil {
 			return Launch{}, err
+		}
+		if spec.GetJob() != nil {
+			return r.prepareJob(ctx, spec, w, python)
 		}
 		environment := withPackage(r.commandEnvironment(spec, w), python)
 		return Launch{Spec: spec, Arguments: withInterpreter(spec.GetCommand(), r.cfg.Environment), Environment: environment, User: w.user}, nil

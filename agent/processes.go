@@ -60,7 +60,7 @@ func (p Processes) Start(l Launch) (Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	process := &process{command: command, done: make(chan struct{}), groups: p.Groups, parent: l.Parent}
+	process := &process{command: command, done: make(chan struct{}), groups: p.Groups, parent: l.Parent, linger: l.Linger}
 	process.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
 		if err := p.startLasting(process, l); err != nil {
@@ -68,7 +68,9 @@ func (p Processes) Start(l Launch) (Process, error) {
 		}
 		return process, nil
 	}
-	if process.group, err = p.Groups.group(l.Spec); err != nil {
+	if l.Within != nil {
+		process.group, process.guest = groupOf(l.Within), true
+	} else if process.group, err = p.Groups.group(l.Spec); err != nil {
 		return nil, err
 	}
 	started := make(chan error, 1)
@@ -77,6 +79,14 @@ func (p Processes) Start(l Launch) (Process, error) {
 		return nil, err
 	}
 	return process, nil
+}
+
+// groupOf returns the control group of a process that was started here, if it has one.
+func groupOf(p Process) group {
+	if own, ok := p.(*process); ok {
+		return own.group
+	}
+	return nil
 }
 
 func (p Processes) command(l Launch) (*exec.Cmd, error) {
@@ -95,6 +105,12 @@ func (p Processes) command(l Launch) (*exec.Cmd, error) {
 	command.Stdout, command.Stderr = l.Stdout, l.Stderr
 	command.WaitDelay = outputDelay
 	command.SysProcAttr = l.User.Attributes(attributes())
+	if l.Stdin != nil {
+		command.Stdin = l.Stdin
+	}
+	if l.Terminal { // A session begins with a process group of its own.
+		command.SysProcAttr.Setpgid, command.SysProcAttr.Setsid, command.SysProcAttr.Setctty = false, true, true
+	}
 	return command, nil
 }
 
@@ -111,6 +127,8 @@ type process struct {
 	left    chan struct{} // closed to let it go on by itself; nil if it ends with the agent
 	// sparesOthers is set if what it has started may go on after its end.
 	sparesOthers bool
+	guest        bool   // group is that of another process
+	linger       func() // see Launch
 
 	mu     sync.Mutex // guards exited
 	exited bool       // the group's number may belong to somebody else soon
@@ -175,6 +193,9 @@ func (p *process) watch(await func() (ended bool)) {
 	stop := make(chan struct{})
 	go func() { watched <- p.watchMemory(stop) }()
 	ended := await()
+	if p.linger != nil {
+		p.linger()
+	}
 	close(stop)
 	memory := <-watched // looks at the control group, which goes now
 	if !ended {
@@ -195,7 +216,7 @@ func (p *process) start() error {
 		return p.command.Start()
 	}
 	err := p.group.start(p.command)
-	if err != nil {
+	if err != nil && !p.guest {
 		_ = end(p.group) // goes at the latest with those of the agent
 	}
 	return err
@@ -210,7 +231,7 @@ func (p *process) endGroup() {
 	p.exited = true
 	p.mu.Unlock()
 	switch {
-	case p.group == nil:
+	case p.group == nil || p.guest:
 	case p.sparesOthers:
 		vacate(p.group)
 	default:

@@ -35,6 +35,8 @@ type runner struct {
 	records   *telemetry.Tasks
 	copies    *copies // of the files in the store
 	python    pythonPackage
+	tools     slurmTools
+	jobs      jobs
 	users     *users         // that runs get; nil if they are who the agent is
 	parent    *plugin.Parent // that forks programs for workers; nil for none
 	// serving is the folder of what outlives the agent; nil if nothing does.
@@ -75,6 +77,11 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 		return
 	}
 	r.cfg.Faults.At(fault.FolderMade, fault.Whenever)
+	launcher := r.launcher
+	if w.job != nil {
+		launcher, tell, hidden = w.job, w.job.telling(tell), hidden.and(spec, w.job.secrets)
+		defer w.job.close()
+	}
 	hidden.addTo(&launch)
 	defer r.record(&launch)()
 	stdout, stderr := hidden.newOutlet(journal, "stdout"), hidden.newOutlet(journal, "stderr")
@@ -103,7 +110,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 	}
 	var process Process
 	if err == nil {
-		process, err = r.launcher.Start(launch)
+		process, err = launcher.Start(launch)
 	}
 	if err != nil {
 		collected()

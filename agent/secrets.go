@@ -34,6 +34,15 @@ func secretsOf(spec *weirv1.TaskSpec) (s secrets, err error) {
 	return s, err
 }
 
+// and returns the secrets of a task with more values that its log must not have.
+func (s secrets) and(spec *weirv1.TaskSpec, values [][]byte) secrets {
+	for _, secret := range spec.GetSecrets() {
+		values = append(values, secret.GetValue())
+	}
+	s.Redactor = redact.New(values...)
+	return s
+}
+
 // addTo puts the secrets into the environment of a task. Weir's own processes hand them on to the programs that they start.
 func (s secrets) addTo(launch *Launch) {
 	if len(s.names) == 0 {

@@ -37,6 +37,8 @@ type workplace struct {
 	laid map[string]stamp
 	// handed are the paths of what it gets from the store.
 	handed map[object.File]string
+	// job is set for the part of a batch job or an allocation.
+	job *job
 }
 
 // leave gives up everything. Nothing of the command may live any more.

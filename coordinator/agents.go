@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -145,6 +146,8 @@ type orders struct {
 	confirmed []string
 	// told are the tasks of the last order; nil before the first.
 	told map[string]bool
+	// jobs has what the agent was told last of each job, by task.
+	jobs map[string]state.JobOrder
 }
 
 // next returns what the agent has to be told, nil if there is nothing. The channel is closed when it has to be called again. An agent starts a
@@ -158,6 +161,7 @@ func (o *orders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
 		if o.resizes {
 			order.Sizes = o.resized(m.ServingSizes(o.node))
 		}
+		order.Jobs = o.newsOfJobs(m.JobOrders(o.node), time.Now())
 		fresh := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.told[id] })
 		for _, id := range ids {
 			wished[id] = true
@@ -182,7 +186,7 @@ func (o *orders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
 			}
 		}
 	})
-	if o.told != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes) == 0 {
+	if o.told != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs) == 0 {
 		return nil, changed
 	}
 	o.told, o.confirmed = wished, nil
@@ -190,6 +194,9 @@ func (o *orders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
 	for _, spec := range order.Tasks {
 		if spec.Role != weirv1.Role_ROLE_COMMAND {
 			spec.Token = taskToken(o.ring.current(), spec.TaskId)
+		}
+		if spec.Job != nil {
+			o.keyJob(spec.TaskId, spec.Job)
 		}
 	}
 	for _, task := range needing {

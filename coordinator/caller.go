@@ -51,6 +51,8 @@ type identity struct {
 	token string
 	// secret is set for whoever has the secret of the cluster: an admin, and a coordinator of an earlier release.
 	secret bool
+	// job is set for a person whose batch job calls for them, and vouched as in its spec.
+	job, vouched bool
 	// joinToken is set for roleNewcomer.
 	joinToken *weirv1.JoinToken
 }
@@ -70,6 +72,9 @@ func (c *Coordinator) identify(token string, now time.Time) (identity, bool) {
 		if end := strings.LastIndexByte(token, '.'); end >= 0 && equal(taskToken(secret, token[:end])) {
 			return identity{role: roleTask, taskID: token[:end]}, true
 		}
+	}
+	if strings.HasPrefix(token, jobPrefix) {
+		return c.identifyJob(token)
 	}
 	if own, err := trust.ParseToken(token); err == nil {
 		var caller access.Caller
@@ -143,6 +148,8 @@ func (c *Coordinator) authorize(ctx context.Context, method string) (identity, r
 		err = status.Error(codes.FailedPrecondition, "the certificate of this node is too old: it gets the next one within an hour, or when its agent starts anew")
 	case !slices.ContainsFunc(r.roles, who.is):
 		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", who.role, method)
+	case who.job && !slices.Contains(methodsOfJobs, method):
+		err = status.Errorf(codes.PermissionDenied, "a job may not call %s", method)
 	case who.role == rolePerson:
 		if who.caller, err = who.caller.For(teamOf(ctx)); err == nil {
 			err = r.allows(who.caller)

@@ -216,6 +216,11 @@ func isNumber(name string) bool {
 // changeRun commits an entry that changes a run, wherever the run is now: one that has left the state comes back with it. To let a run go
 // on, its relatives are there as well.
 func (t *term) changeRun(ctx context.Context, id string, entry *weirv1.Entry) (state.Result, error) {
+	return t.changeRuns(ctx, []string{id}, entry, entry.GetRetry() != nil)
+}
+
+// changeRuns is changeRun for several.
+func (t *term) changeRuns(ctx context.Context, ids []string, entry *weirv1.Entry, relatives bool) (state.Result, error) {
 	leave, err := t.retrying.enter(ctx)
 	if err != nil {
 		return state.Result{}, err
@@ -223,9 +228,11 @@ func (t *term) changeRun(ctx context.Context, id string, entry *weirv1.Entry) (s
 	defer leave()
 	const tries = 3
 	for try := 1; ; try++ {
-		r := returning{t: t, ctx: ctx, relatives: entry.GetRetry() != nil, seen: make(map[string]bool)}
-		if err := r.visit(id, true, true); err != nil {
-			return state.Result{}, err
+		r := returning{t: t, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
+		for _, id := range ids {
+			if err := r.visit(id, true, true); err != nil {
+				return state.Result{}, err
+			}
 		}
 		entry.Returning = r.runs
 		result, err := t.execute(ctx, entry)

@@ -26,6 +26,9 @@ func (s *controlService) RetryRun(ctx context.Context, request *weirv1.RetryRunR
 	if err != nil {
 		return nil, err
 	}
+	if state.IsJob(run) {
+		return t.retryJob(ctx, run, request)
+	}
 	if parent, err := t.waitingParent(ctx, run); err != nil {
 		return nil, err
 	} else if parent != nil && request.GetStep() == "" {

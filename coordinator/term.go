@@ -50,6 +50,7 @@ type reign struct {
 	loads       *loads
 	history     loadHistory
 	holdings    holdings
+	jobFiles    jobFiles
 	scores      scores
 	verdicts    verdicts
 	logins      *logins

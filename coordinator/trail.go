@@ -126,6 +126,9 @@ func brief(text string) string {
 
 // subjectOf says what a call was about, such as "run 12" or "team vision, member anna".
 func subjectOf(request, response any) string {
+	if subject := jobSubject(request, response); subject != "" {
+		return subject
+	}
 	var parts []string
 	if m, ok := request.(proto.Message); ok {
 		m := m.ProtoReflect()

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -89,6 +91,35 @@ func (a *Archive) Ended(ctx context.Context, from, until time.Time, limit int) (
 			return err
 		})
 	return ids, time.UnixMilli(last + 1), a.found(err)
+}
+
+// Window says which ended runs are wanted.
+type Window struct {
+	// After is the number before the first.
+	After uint64
+	// They have ended at EndedSince or later, and were submitted until SubmittedUntil.
+	EndedSince, SubmittedUntil time.Time
+	// Users are those whose runs are wanted; none means all.
+	Users []string
+}
+
+// Within returns the ids of the first ended runs in a window, by number.
+func (a *Archive) Within(ctx context.Context, w Window, limit int) (ids []string, err error) {
+	query := "SELECT id FROM run WHERE batch > 0 AND +number > ? AND ended >= ? AND submitted <= ?" // The + lets the time choose the index.
+	args := []any{int64(min(w.After, math.MaxInt64)), w.EndedSince.UnixMilli(), w.SubmittedUntil.UnixMilli()}
+	if len(w.Users) > 0 {
+		query += " AND +user IN (NULL" + strings.Repeat(", ?", len(w.Users)) + ")"
+		for _, user := range w.Users {
+			args = append(args, user)
+		}
+	}
+	err = each(a.reader().QueryContext(ctx, query+" ORDER BY +number LIMIT ?", append(args, limit)...))(func(scan func(...any) error) error {
+		var id string
+		err := scan(&id)
+		ids = append(ids, id)
+		return err
+	})
+	return ids, a.found(err)
 }
 
 // Record returns all that is known of an ended run, by its id.

@@ -44,6 +44,7 @@ func (c change) leaveNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 			for _, step := range c.run(o.run.Id).Steps {
 				c.releaseAway(step)
 			}
+			c.unsettle(o.run)
 		}
 	}
 	c.forgetNodes()

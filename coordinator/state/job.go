@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -20,8 +21,8 @@ import (
 // maxJobSteps bounds the job steps that are kept of a job, the newest ones.
 const maxJobSteps = 1000
 
-// isJob reports whether a run is a batch job, an array of them or an allocation. Then it has exactly one step.
-func isJob(run *weirv1.Run) bool {
+// IsJob reports whether a run is a batch job, an array of them or an allocation. Then it has exactly one step.
+func IsJob(run *weirv1.Run) bool {
 	return run.GetJob() != nil && run.Job.Kind != weirv1.JobKind_JOB_KIND_WORKFLOW
 }
 
@@ -47,7 +48,7 @@ func (c change) admitJob(run *weirv1.Run) error {
 		return nil
 	}
 	whole := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
-	if !c.Has(RuleJobs) || isJob(run) && !whole || !isJob(run) && (job.Array != nil || job.Task != nil) {
+	if !c.Has(RuleJobs) || IsJob(run) && !whole || !IsJob(run) && (job.Array != nil || job.Task != nil) {
 		return fmt.Errorf("%w: run %s is no job", ErrInvalid, run.Id)
 	}
 	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {
@@ -99,7 +100,7 @@ func (c change) tidy(run *weirv1.Run) {
 	} else if job.EligibleAt == nil {
 		job.EligibleAt = c.timestamp()
 	}
-	if !isJob(run) {
+	if !IsJob(run) {
 		return
 	}
 	step := run.Steps[0]
@@ -141,7 +142,7 @@ func reportOf(run *weirv1.Run) *weirv1.JobReport {
 
 // reportsAnew reports whether a task says something of its job that the state does not have.
 func reportsAnew(o owned, report *weirv1.JobReport) bool {
-	return report != nil && isJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
+	return report != nil && IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
 }
 
 // takeJobReport keeps what the first node of a job says.
@@ -169,7 +170,7 @@ func jobPlace(o owned) *weirv1.JobPlace {
 	}
 	return &weirv1.JobPlace{
 		Spec: proto.CloneOf(o.step.Job), Id: o.run.Number, Task: proto.CloneOf(o.run.Job.GetTask()), User: o.run.User, Team: teamName(o.run.Team),
-		Priority: PriorityName(o.run.Priority), Restarts: o.step.Preemptions, Layout: layoutOf(o.step), Node: o.id.Index,
+		Priority: workflow.PriorityName(o.run.Priority), Restarts: o.step.Preemptions, Layout: layoutOf(o.step), Node: o.id.Index,
 	}
 }
 
@@ -228,18 +229,23 @@ func endingOf(o owned) weirv1.JobState {
 	return weirv1.JobState_JOB_STATE_COMPLETED
 }
 
-// JobOwner returns to whom the job belongs that has this process, while the process lives.
-func (m *Machine) JobOwner(taskID string) (owner Owner, lives bool) {
+// JobCaller returns as whom the process of a job calls while it lives: as its owner, who is at most a submitter in the team of the job.
+func (m *Machine) JobCaller(taskID string) (caller access.Caller, vouched, ok bool) {
 	o, err := m.find(taskID)
 	if err != nil || o.step.GetJob() == nil || !live(o.task) {
-		return Owner{}, false
+		return caller, false, false
 	}
-	return Owner{Team: teamName(o.run.Team), User: o.run.User}, true
+	team := teamName(o.run.Team)
+	if caller = m.Person(o.run.User); o.step.Job.Vouched {
+		caller.Rights[team] = access.Submitter
+	}
+	caller = caller.Limited(access.Submitter, team)
+	return caller, o.step.Job.Vouched, caller.Sees(team)
 }
 
 // JobDoor returns the first process of a job that runs, and where that starts job steps. Both are empty until it has said so.
 func JobDoor(run *weirv1.Run) (taskID, address string) {
-	if !isJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
+	if !IsJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
 		return "", ""
 	}
 	return run.Steps[0].Tasks[0].Id, reportOf(run).Address

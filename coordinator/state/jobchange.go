@@ -29,13 +29,13 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
-	case !isJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
+	case !IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
 	case job.GetArray() != nil:
 		return 0
 	case !begun && (needsProcess || requeues):
 		return weirv1.JobRefusal_CAUSE_PENDING
-	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !isJob(run)):
+	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !IsJob(run)):
 		return weirv1.JobRefusal_CAUSE_NOT_PENDING
 	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
 		return weirv1.JobRefusal_CAUSE_SUSPENDED
@@ -200,7 +200,7 @@ func (c change) reopen(run *weirv1.Run) error {
 
 // TimeLimit returns that of a job in milliseconds, 0 for none.
 func TimeLimit(run *weirv1.Run) uint64 {
-	if isJob(run) {
+	if IsJob(run) {
 		return run.Steps[0].Job.TimeLimitMs
 	}
 	return run.TimeoutMs
@@ -222,13 +222,13 @@ func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
 func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 	job, change := run.Job, entry.Change
 	spec, limit := new(weirv1.JobSpec), LimitAfter(run, change)
-	if isJob(run) {
+	if IsJob(run) {
 		spec = run.Steps[0].Job
 	} else {
 		run.TimeoutMs = limit
 	}
 	spec.TimeLimitMs = limit
-	if change.Name != nil && isJob(run) {
+	if change.Name != nil && IsJob(run) {
 		spec.Name, run.Workflow = *change.Name, *change.Name
 	} else if change.Name != nil {
 		job.Name = *change.Name
@@ -236,7 +236,7 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 	if change.Comment != nil {
 		spec.Comment, run.Note = *change.Comment, *change.Comment
 	}
-	if priority, known := ParsePriority(change.GetPriority()); change.Priority != nil && known {
+	if priority, err := workflow.ParsePriority(change.GetPriority()); err == nil {
 		run.Priority = priority
 	}
 	if change.Requeue != nil {
@@ -254,18 +254,4 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 			step.NotBefore = proto.CloneOf(change.Begin)
 		}
 	}
-}
-
-// PriorityName returns "low", "normal" or "high".
-func PriorityName(priority weirv1.Priority) string {
-	if priority == weirv1.Priority_PRIORITY_UNSPECIFIED {
-		priority = weirv1.Priority_PRIORITY_NORMAL
-	}
-	return strings.ToLower(strings.TrimPrefix(priority.String(), "PRIORITY_"))
-}
-
-// ParsePriority is the reverse of PriorityName. No name is no priority.
-func ParsePriority(name string) (priority weirv1.Priority, known bool) {
-	priority = weirv1.Priority(weirv1.Priority_value["PRIORITY_"+strings.ToUpper(name)])
-	return priority, priority != 0 || name == ""
 }

@@ -21,8 +21,14 @@ import (
 // outOfMemorySignal is what Slurm shows in the place of a signal for a job that had too little memory.
 const outOfMemorySignal = 125
 
-// Numbered returns the run with a number, or nil.
-func (m *Machine) Numbered(number uint64) *weirv1.Run { return brief(m.peek(number)) }
+// Numbered returns the run with a number, or nil. It is read only.
+func (m *Machine) Numbered(number uint64) *weirv1.Run { return m.peek(number) }
+
+// Identified returns the run with an id, or nil. It is read only.
+func (m *Machine) Identified(id string) *weirv1.Run { return m.run(id) }
+
+// KnownNodes returns all nodes, also those that are away or drained. They are read only.
+func (m *Machine) KnownNodes() []*weirv1.Node { return m.state.Nodes }
 
 // EachRun calls f with the runs after a number, in order, until it returns false. f must neither change nor keep them.
 func (m *Machine) EachRun(after uint64, f func(*weirv1.Run) bool) {
@@ -66,7 +72,7 @@ func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*we
 	if len(waiting) > 0 {
 		job := line(waiting, weirv1.JobState_JOB_STATE_PENDING)
 		job.CancelledBy, job.RunId = "", cmp.Or(next, run.Id) // The queue knows that one.
-		if job.Reason, job.Detail = waitingReason(run, now); next == "" && job.Reason == noReason {
+		if job.Reason, job.Detail = waitingReason(run, now); next == "" && job.Reason == NoReason {
 			job.Reason, job.Detail = arrayReason(array)
 		}
 	}
@@ -93,13 +99,14 @@ func ExitCode(job *weirv1.Job) int32 {
 	return job.GetExitCode()
 }
 
-const noReason = "None"
+// NoReason is that of a job which needs none, or waits in the queue.
+const NoReason = "None"
 
 // describeJob returns what holds for a job whatever its state.
 func describeJob(run *weirv1.Run) *weirv1.Job {
 	control := run.Job
 	job := &weirv1.Job{
-		Id: run.Number, RunId: run.Id, User: run.User, Team: teamName(run.Team), Priority: PriorityName(run.Priority), Reason: noReason,
+		Id: run.Number, RunId: run.Id, User: run.User, Team: teamName(run.Team), Priority: workflow.PriorityName(run.Priority), Reason: NoReason,
 		Held: control.GetHeld(), SubmittedAt: proto.CloneOf(run.SubmittedAt), CancelledBy: control.GetCancelledBy(),
 		Dependency: batch.FormatDependency(dependenciesOf(run), control.GetAnyDependency()), EligibleAt: proto.CloneOf(control.GetEligibleAt()),
 		Spec: &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_WORKFLOW, Name: JobName(run), TimeLimitMs: run.TimeoutMs, Comment: run.Note},
@@ -109,7 +116,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 	} else if job.EligibleAt != nil && control.Begin != nil {
 		job.EligibleAt = laterOf(job.EligibleAt, control.Begin.AsTime())
 	}
-	if !isJob(run) {
+	if !IsJob(run) {
 		return job
 	}
 	step := run.Steps[0]
@@ -186,7 +193,7 @@ func jobOf(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 		until := cmp.Or(job.SuspendedAt, job.EndedAt, timestamppb.New(now)).AsTime()
 		job.ElapsedMs = uint64(max(until.Sub(job.StartedAt.AsTime()).Milliseconds()-int64(run.Job.GetSuspendedMs()), 0))
 	}
-	if !isJob(run) {
+	if !IsJob(run) {
 		addWorkflow(job, run, steps)
 	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
 		addProcesses(job, run, steps)
@@ -260,7 +267,7 @@ func waitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
 	if begin := run.Job.GetBegin(); begin != nil && begin.AsTime().After(now) {
 		return "BeginTime", "it may begin at " + begin.AsTime().Format(time.RFC3339)
 	}
-	return noReason, ""
+	return NoReason, ""
 }
 
 // arrayReason says why an array has no task in the queue.

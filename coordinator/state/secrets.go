@@ -39,7 +39,7 @@ func (m *Machine) Secret(team, name string) *weirv1.Secret {
 
 // Secrets returns all secrets of a team, sealed, by name; those of all teams if the team is empty.
 func (m *Machine) Secrets(team string) []*weirv1.Secret {
-	return selected(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team })
+	return selected(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && s.Name != JobsKey })
 }
 
 // changeSecrets sets and removes secrets: all of them, or none.
@@ -54,7 +54,7 @@ func (c change) changeSecrets(wanted *weirv1.SecretsChange) error {
 		}
 	}
 	for _, s := range wanted.Removed {
-		if _, found := c.secretIndex(s.GetTeam(), s.GetName()); !found {
+		if _, found := c.secretIndex(s.GetTeam(), s.GetName()); !found || s.Name == JobsKey {
 			return fmt.Errorf("%w: there is no secret %s", ErrNotFound, s.GetName())
 		}
 	}

@@ -28,6 +28,14 @@ func (s Indices) With(index uint32) Indices {
 	return s
 }
 
+// WithAll returns the set with more indices. One beyond MaxIndex stands for all of those, which no array has.
+func (s Indices) WithAll(indices []uint32) Indices {
+	for _, index := range indices {
+		s = s.With(min(index, MaxIndex+1))
+	}
+	return s
+}
+
 // Without returns the set without an index.
 func (s Indices) Without(index uint32) Indices {
 	if s.Has(index) {
@@ -76,4 +84,23 @@ func ParseArray(text string) (*weirv1.JobArray, error) {
 		}
 	}
 	return array, nil
+}
+
+// setsOf returns sets that have each task of an array once.
+func setsOf(array *weirv1.JobArray) []Indices {
+	return []Indices{array.GetWaiting(), array.GetGoing(), array.GetSucceeded(), array.GetFailed(), array.GetDropped()}
+}
+
+// HasTask reports whether an array has a task with an index.
+func HasTask(array *weirv1.JobArray, index uint32) bool {
+	return slices.ContainsFunc(setsOf(array), func(set Indices) bool { return set.Has(index) })
+}
+
+// TasksOf returns the indices of all tasks of an array, in order.
+func TasksOf(array *weirv1.JobArray) (indices []uint32) {
+	for _, set := range setsOf(array) {
+		indices = slices.AppendSeq(indices, set.All())
+	}
+	slices.Sort(indices)
+	return indices
 }

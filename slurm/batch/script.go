@@ -32,6 +32,16 @@ func CheckScript(script []byte) error {
 	return nil
 }
 
+// Interpreter returns the program in the first line of a script, and its one argument if it has any, as Linux reads them.
+func Interpreter(script []byte) []string {
+	line, _, _ := bytes.Cut(bytes.TrimPrefix(script, []byte("#!")), []byte("\n"))
+	text := strings.Trim(string(line), " \t")
+	if at := strings.IndexAny(text, " \t"); at >= 0 {
+		return []string{text[:at], strings.TrimLeft(text[at:], " \t")}
+	}
+	return strings.Fields(text)
+}
+
 // Wrap returns the script that runs a line of sh.
 func Wrap(command string) []byte {
 	return []byte("#!/bin/sh\n# This script was created by sbatch --wrap.\n\n" + command + "\n")

@@ -12,9 +12,6 @@ import (
 	"github.com/weir-ml/weir/slurm"
 )
 
-// ClusterName is what jobs are told.
-const ClusterName = "weir"
-
 // Environment is a set of variables.
 type Environment map[string]string
 
@@ -114,7 +111,7 @@ func Variables(job *weirv1.JobPlace, memory uint64) Environment {
 	e.always(len(layout.GetNodes()), "SLURM_JOB_NUM_NODES", "SLURM_NNODES")
 	e.always(Counts(layout.GetCpus()), "SLURM_JOB_CPUS_PER_NODE")
 	e.always(Counts(layout.GetTasks()), "SLURM_TASKS_PER_NODE")
-	e.always(ClusterName, "SLURM_CLUSTER_NAME")
+	e.always(slurm.ClusterName, "SLURM_CLUSTER_NAME")
 	e.always(cmp.Or(spec.GetPartition(), slurm.DefaultPartition), "SLURM_JOB_PARTITION")
 	e.set(spec.GetName(), "SLURM_JOB_NAME")
 	e.set(job.GetTeam(), "SLURM_JOB_ACCOUNT")

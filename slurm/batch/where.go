@@ -12,7 +12,6 @@ import (
 // Labels of nodes that options of jobs refer to.
 const (
 	labelName      = "name"
-	labelPartition = "partition"
 	labelGPU       = "gpu"
 )
 
@@ -24,11 +23,11 @@ func Where(spec *weirv1.JobSpec, known []map[string]string) (where []*weirv1.Whe
 	}
 	if partitions := strings.Split(spec.GetPartition(), ","); spec.GetPartition() != "" && !slices.Contains(partitions, slurm.DefaultPartition) {
 		for _, name := range partitions {
-			if name == "" || !exists(labelPartition, name) {
+			if name == "" || !exists(slurm.PartitionLabel, name) {
 				return nil, reject(BadPartition, "invalid partition specified: %s\n'sinfo' lists the partitions, and 'weir node label NODE partition=%[1]s' makes one", name)
 			}
 		}
-		where = append(where, &weirv1.Where{Label: labelPartition, Values: partitions})
+		where = append(where, &weirv1.Where{Label: slurm.PartitionLabel, Values: partitions})
 	}
 	for i, names := range [][]string{spec.GetRequiredNodes(), spec.GetExcludedNodes()} {
 		if unknown := firstUnknown(names, known); unknown != "" {
@@ -111,7 +110,7 @@ func meaningOf(feature string, known []map[string]string) (label, value string) 
 			}
 		}
 		for name, value := range labels {
-			if value == feature && name != labelName && name != labelPartition {
+			if value == feature && name != labelName && name != slurm.PartitionLabel {
 				having[name] = true
 			}
 		}

@@ -411,7 +411,9 @@ type JobSpec struct {
 	// The least CPUs on each node.
 	MinCpus uint32 `protobuf:"varint,39,opt,name=min_cpus,json=minCpus,proto3" json:"min_cpus,omitempty"`
 	// Its tasks share a CPU on each node.
-	Overcommit    bool `protobuf:"varint,40,opt,name=overcommit,proto3" json:"overcommit,omitempty"`
+	Overcommit bool `protobuf:"varint,40,opt,name=overcommit,proto3" json:"overcommit,omitempty"`
+	// Set by the coordinators: it was submitted with the secret of the cluster, so its user is a label and has no rights of their own.
+	Vouched       bool `protobuf:"varint,41,opt,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -722,6 +724,13 @@ func (x *JobSpec) GetMinCpus() uint32 {
 func (x *JobSpec) GetOvercommit() bool {
 	if x != nil {
 		return x.Overcommit
+	}
+	return false
+}
+
+func (x *JobSpec) GetVouched() bool {
+	if x != nil {
+		return x.Vouched
 	}
 	return false
 }
@@ -2896,7 +2905,7 @@ var File_weir_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x89\n" +
+	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa3\n" +
 	"\n" +
 	"\aJobSpec\x12$\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x10.weir.v1.JobKindR\x04kind\x12\x12\n" +
@@ -2947,7 +2956,8 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\bmin_cpus\x18' \x01(\rR\aminCpus\x12\x1e\n" +
 	"\n" +
 	"overcommit\x18( \x01(\bR\n" +
-	"overcommitB\n" +
+	"overcommit\x12\x18\n" +
+	"\avouched\x18) \x01(\bR\avouchedB\n" +
 	"\n" +
 	"\b_requeueB\b\n" +
 	"\x06_umask\"\xd0\x01\n" +

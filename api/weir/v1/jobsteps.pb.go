@@ -889,7 +889,9 @@ type TasksOutput struct {
 	Stdout []byte                 `protobuf:"bytes,2,opt,name=stdout,proto3" json:"stdout,omitempty"`
 	Stderr []byte                 `protobuf:"bytes,3,opt,name=stderr,proto3" json:"stderr,omitempty"`
 	// Its state, exit and usage.
-	End           *JobStep `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
+	End *JobStep `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
+	// Alone: the tasks have taken the last data, and more may come.
+	Taken         bool `protobuf:"varint,5,opt,name=taken,proto3" json:"taken,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -950,6 +952,13 @@ func (x *TasksOutput) GetEnd() *JobStep {
 		return x.End
 	}
 	return nil
+}
+
+func (x *TasksOutput) GetTaken() bool {
+	if x != nil {
+		return x.Taken
+	}
+	return false
 }
 
 // HoldRequest gives the allocation back.
@@ -1146,12 +1155,13 @@ const file_weir_v1_jobsteps_proto_rawDesc = "" +
 	"\x06_umask\"<\n" +
 	"\fTerminalSize\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
-	"\acolumns\x18\x02 \x01(\rR\acolumns\"u\n" +
+	"\acolumns\x18\x02 \x01(\rR\acolumns\"\x8b\x01\n" +
 	"\vTasksOutput\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x16\n" +
 	"\x06stdout\x18\x02 \x01(\fR\x06stdout\x12\x16\n" +
 	"\x06stderr\x18\x03 \x01(\fR\x06stderr\x12\"\n" +
-	"\x03end\x18\x04 \x01(\v2\x10.weir.v1.JobStepR\x03end\"B\n" +
+	"\x03end\x18\x04 \x01(\v2\x10.weir.v1.JobStepR\x03end\x12\x14\n" +
+	"\x05taken\x18\x05 \x01(\bR\x05taken\"B\n" +
 	"\vHoldRequest\x12\x1b\n" +
 	"\texit_code\x18\x01 \x01(\x05R\bexitCode\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\x05R\x06signal\"Y\n" +

@@ -1,0 +1,429 @@
+package agent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+)
+
+// job is the part of a batch job or an allocation on this node. Its first process is the script, or a shell that holds the room. The tasks
+// of its steps share the bounds of that process. To the runner it is both the launcher and the process, which stands for them all.
+type job struct {
+	weirv1.UnimplementedJobNodeServiceServer
+	r     *runner
+	spec  *weirv1.TaskSpec
+	place *weirv1.JobPlace
+	w     *workplace
+	// tools and python are the folders of Slurm's commands and of Weir's package.
+	tools, python string
+
+	// What follows is set before the first process starts, and then read only.
+
+	// plain has the variables that every command has here, and launched those of the first process.
+	plain, launched batch.Environment
+	// secrets are exported values that stay out of the log.
+	secrets [][]byte
+	// sharesFiles is set if the node has the folder of the submitter.
+	sharesFiles bool
+	server      *grpc.Server
+	serve       func()
+	address     string
+	first       Process
+	// log is the job's own; errors is where the errors of its script go.
+	log    struct{ stdout, stderr io.Writer }
+	errors io.Writer
+	// release ends a first process that only holds the room; nil for a script.
+	release *os.File
+	// finish is called in order when the first process has ended.
+	finish []func()
+
+	serving sync.WaitGroup
+	// ended is closed when the job is told to end, or its first process has.
+	ended   chan struct{}
+	endOnce sync.Once
+
+	mu sync.Mutex // guards what follows
+	// tasks are those of steps that live; tasksGone waits for them.
+	tasks     map[*stepTask]bool
+	tasksGone sync.WaitGroup
+	// closed is set when no more tasks start, and terminating if those that live have been given their grace.
+	closed, terminating bool
+	order               *weirv1.JobOrder
+	signalled           uint32 // number of the last signal that was sent
+	warning             *time.Timer
+	warned              bool
+	// exit takes the place of that of a process which only holds the room.
+	exit   *weirv1.Exit
+	steps  jobSteps
+	report *weirv1.JobReport
+	status *weirv1.TaskStatus
+	tell   func(*weirv1.TaskStatus)
+}
+
+func newJob(r *runner, spec *weirv1.TaskSpec, w *workplace, tools, python string) *job {
+	return &job{
+		r: r, spec: spec, place: spec.Job, w: w, tools: tools, python: python, ended: make(chan struct{}), tasks: make(map[*stepTask]bool),
+		steps: newJobSteps(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
+	}
+}
+
+func (j *job) node() string { return j.place.Layout.Nodes[j.place.Node] }
+
+func (j *job) runsScript() bool {
+	return j.place.Node == 0 && j.place.Spec.GetKind() == weirv1.JobKind_JOB_KIND_BATCH
+}
+
+// notef adds to what the owner is told of the job. It is called before the job starts.
+func (j *job) notef(format string, args ...any) {
+	if j.report.Note != "" {
+		j.report.Note += "; "
+	}
+	j.report.Note += fmt.Sprintf(format, args...)
+}
+
+// names returns what the patterns of files stand for here.
+func (j *job) names() batch.Names {
+	return batch.Names{Job: j.place.Id, Name: j.place.Spec.Name, User: j.place.User, Array: j.place.Task, Node: j.node(), NodeID: j.place.Node}
+}
+
+// Start starts the first process.
+func (j *job) Start(l Launch) (_ Process, err error) {
+	j.launched, j.errors, l.Linger = batch.ParseEnvironment(l.Environment), io.Discard, j.linger
+	j.log.stdout, j.log.stderr = l.Stdout, l.Stderr
+	var inherited []*os.File // The process has its own.
+	if j.runsScript() {
+		inherited, err = j.connect(&l)
+	} else {
+		l.Stdin, j.release, err = os.Pipe()
+		l.Stdout, l.Stderr, inherited = nil, nil, []*os.File{l.Stdin}
+	}
+	if err == nil {
+		j.first, err = j.r.launcher.Start(l)
+	}
+	closeAll(inherited...)
+	if err != nil {
+		fmt.Fprintf(j.errors, "slurmstepd: error: %v\n", err)
+		j.runFinish()
+		return nil, err
+	}
+	j.serving.Go(j.serve)
+	if j.place.Node == 0 && !j.runsScript() {
+		j.awaitHolder()
+	}
+	j.r.jobs.enter(j)
+	return j, nil
+}
+
+// connect gives the script its input, and lets its output go to its files and to the log.
+func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
+	spec := j.place.Spec
+	input, output, errors := j.names().Files(spec)
+	if spec.Directory == "" { // A step of a workflow has its log.
+		input, output, errors = os.DevNull, os.DevNull, os.DevNull
+	}
+	if input != os.DevNull {
+		if l.Stdin, err = j.w.user.Open(input); err != nil {
+			return nil, fmt.Errorf("the job cannot read its input: %w", err)
+		}
+		inherited = append(inherited, l.Stdin)
+	}
+	var ends []*os.File
+	for i, path := range slices.Compact([]string{output, errors}) {
+		to, err := j.outlet(path, []string{spec.Output, spec.Error}[i], []io.Writer{l.Stdout, l.Stderr}[i])
+		if err != nil {
+			return inherited, err
+		}
+		end, wait, err := carry(to)
+		if err != nil {
+			return inherited, err
+		}
+		inherited, ends, j.errors, j.finish = append(inherited, end), append(ends, end), to, slices.Insert(j.finish, 0, wait)
+	}
+	if j.report.Note != "" {
+		fmt.Fprintf(j.log.stderr, "weir: %s\n", j.report.Note)
+	}
+	l.Stdout, l.Stderr = ends[0], ends[len(ends)-1]
+	return inherited, nil
+}
+
+// outlet returns what writes to a file of the script and to the log. A job fails without its file, as in Slurm, unless the reason is that
+// the node or the user is not the submitter's.
+func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
+	if !j.sharesFiles && !filepath.IsAbs(pattern) {
+		if path != os.DevNull {
+			j.notef("in the place of %s, 'weir run logs %d' has its output", filepath.Base(path), j.place.Id)
+		}
+		return log, nil
+	}
+	file, err := j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
+	switch {
+	case err != nil && (!j.sharesFiles || j.w.user != nil && errors.Is(err, fs.ErrPermission)):
+		j.notef("%s cannot write %s (%v), so 'weir run logs %d' has its output", j.who(), path, errors.Unwrap(err), j.place.Id)
+	case err != nil:
+		return nil, fmt.Errorf("the job cannot write its output: %w", err)
+	case file != nil:
+		j.finish = append(j.finish, func() { closeAll(file) })
+		return &tee{file: file, log: log}, nil
+	}
+	return log, nil
+}
+
+func (j *job) runFinish() {
+	for _, f := range j.finish {
+		f()
+	}
+	closeAll(j.release)
+}
+
+// close gives up the port of the job.
+func (j *job) close() {
+	j.r.jobs.leave(j)
+	j.end()
+	// Those who wait for a last word get it. One that reads no more keeps nothing from ending.
+	impatient := time.AfterFunc(time.Second, j.server.Stop)
+	defer impatient.Stop()
+	j.server.GracefulStop()
+	if j.first == nil {
+		j.serve() // It closes the port and returns.
+	}
+	j.serving.Wait()
+}
+
+func (j *job) end() { j.endOnce.Do(func() { close(j.ended) }) }
+
+func (j *job) PID() int { return j.first.PID() }
+
+// Signal reaches all processes of the job on this node. With SIGTERM it begins to end.
+func (j *job) Signal(signal syscall.Signal) {
+	if signal != syscall.SIGTERM {
+		j.first.Signal(signal)
+		j.signalTasks(signal, nil)
+		return
+	}
+	j.mu.Lock()
+	j.closed, j.terminating = true, true
+	ending := j.order.GetEnding()
+	j.mu.Unlock()
+	j.end()
+	if ending != weirv1.JobState_JOB_STATE_COMPLETED {
+		fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatMoment(time.Now()), dueTo[ending])
+	}
+	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGTERM} {
+		j.signalTasks(signal, nil)
+		j.first.Signal(signal)
+	}
+}
+
+// dueTo has Slurm's words for why a job ends.
+var dueTo = map[weirv1.JobState]string{
+	weirv1.JobState_JOB_STATE_TIMEOUT: " DUE TO TIME LIMIT", weirv1.JobState_JOB_STATE_PENDING: " DUE TO JOB REQUEUE",
+	weirv1.JobState_JOB_STATE_NODE_FAIL: " DUE TO NODE FAILURE",
+}
+
+// linger waits for the tasks of steps after the end of the first process. They have their grace if the job was told to end, and none otherwise.
+func (j *job) linger() {
+	j.mu.Lock()
+	j.closed = true
+	terminating := j.terminating
+	j.mu.Unlock()
+	j.end()
+	if !terminating {
+		j.signalTasks(syscall.SIGKILL, nil)
+	}
+	j.tasksGone.Wait()
+}
+
+// Wait returns how the job ended on this node.
+func (j *job) Wait() *weirv1.Exit {
+	exit := j.first.Wait()
+	if exit.GetOutOfMemory() {
+		exit.Message = fmt.Sprintf("it needs more than the %s that it has on a node: raise --mem", slurm.FormatSize(j.spec.GetResources().GetMemoryBytes()))
+		fmt.Fprintf(j.errors, "slurmstepd: error: Detected an oom-kill event in job %d: %s\n", j.place.Id, exit.Message)
+	}
+	j.runFinish()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.warning != nil {
+		j.warning.Stop()
+	}
+	if j.exit != nil && !exit.GetOutOfMemory() {
+		return j.exit
+	}
+	return exit
+}
+
+// telling returns a tell that adds the report of the job to each status.
+func (j *job) telling(tell func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
+	j.tell = tell
+	return func(status *weirv1.TaskStatus) {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.status = status
+		j.tellLocked()
+	}
+}
+
+// tellLocked sends the last status again, with what is known now.
+func (j *job) tellLocked() {
+	if j.status == nil {
+		return
+	}
+	status := proto.CloneOf(j.status)
+	if j.place.Node == 0 {
+		j.report.Number++
+		j.report.Address, j.report.Steps = j.address, j.steps.recent
+		status.Job = proto.CloneOf(j.report)
+	}
+	j.tell(status)
+}
+
+// obey carries out what is new in an order.
+func (j *job) obey(order receivedOrder) {
+	j.mu.Lock()
+	before := j.order
+	j.order = order.JobOrder
+	var signals []*weirv1.JobSignal
+	for _, signal := range order.GetSignals() {
+		if signal.Number > j.signalled {
+			signals, j.signalled = append(signals, signal), signal.Number
+		}
+	}
+	if j.warning != nil {
+		j.warning.Stop()
+	}
+	if spec := j.place.Spec; order.GetRemainingMs() > 0 && spec.Warning != nil && !j.warned {
+		due := order.at.Add(time.Duration(int64(order.RemainingMs)-int64(spec.WarningMs)) * time.Millisecond)
+		j.warning = time.AfterFunc(max(time.Until(due), leastBeforeWarning), j.warn)
+	}
+	j.mu.Unlock()
+	if order.GetSuspended() != before.GetSuspended() {
+		j.Signal(map[bool]syscall.Signal{true: syscall.SIGSTOP, false: syscall.SIGCONT}[order.GetSuspended()])
+	}
+	for _, signal := range signals {
+		j.send(signal)
+	}
+}
+
+// leastBeforeWarning lets a script set its traps if the whole limit is shorter than the warning.
+const leastBeforeWarning = time.Second
+
+func (j *job) warn() {
+	j.mu.Lock()
+	j.warned = true
+	j.mu.Unlock()
+	j.send(j.place.Spec.Warning)
+}
+
+// send gives a signal to those whom it is for.
+func (j *job) send(signal *weirv1.JobSignal) {
+	number := unix.SignalNum(signal.GetName())
+	if number == 0 {
+		return // This system has no such signal.
+	}
+	if signal.Target != weirv1.JobSignal_TARGET_BATCH {
+		j.signalTasks(number, signal.Step)
+	}
+	if !j.runsScript() || signal.Step != nil {
+		return
+	}
+	switch signal.Target {
+	case weirv1.JobSignal_TARGET_ALL:
+		j.first.Signal(number)
+	case weirv1.JobSignal_TARGET_BATCH:
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if !j.closed { // Its number is still its own.
+			_ = unix.Kill(j.first.PID(), number) // fails only if it has ended
+		}
+	}
+}
+
+// signalTasks signals the tasks of one step, or of all.
+func (j *job) signalTasks(signal syscall.Signal, step *uint32) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for task := range j.tasks {
+		if step == nil || task.step == *step {
+			task.signal(signal)
+		}
+	}
+}
+
+// receivedOrder is an order with the time from which its remaining time counts.
+type receivedOrder struct {
+	*weirv1.JobOrder
+	at time.Time
+}
+
+// jobs hands the orders of the leader to the jobs of a node, also to those that have not started yet. The zero value has none.
+type jobs struct {
+	mu      sync.Mutex // guards what follows, and keeps the orders of a job in their sequence
+	orders  map[string]receivedOrder
+	running map[string]*job
+}
+
+// follow takes the orders for the tasks that the agent knows. In a whole list, a job without an order has nothing special.
+func (s *jobs) follow(order *weirv1.NodeOrder, known func(taskID string) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	news := make(map[string]*weirv1.JobOrder)
+	if !order.GetOnlyChanges() {
+		for id := range s.orders {
+			news[id] = nil
+		}
+	}
+	for _, o := range order.GetJobs() {
+		if known(o.GetTaskId()) {
+			news[o.TaskId] = o
+		}
+	}
+	for id, o := range news {
+		if s.orders == nil {
+			s.orders = make(map[string]receivedOrder)
+		}
+		s.orders[id] = receivedOrder{cmp.Or(o, new(weirv1.JobOrder)), time.Now()}
+		if j := s.running[id]; j != nil {
+			j.obey(s.orders[id])
+		}
+	}
+}
+
+func (s *jobs) enter(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running == nil {
+		s.running = make(map[string]*job)
+	}
+	s.running[j.spec.TaskId] = j
+	if order, ok := s.orders[j.spec.TaskId]; ok {
+		j.obey(order)
+	}
+}
+
+func (s *jobs) leave(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.running, j.spec.TaskId)
+}
+
+func (s *jobs) forget(taskID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.orders, taskID)
+}

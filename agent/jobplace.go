@@ -1,0 +1,293 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/vault"
+	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
+)
+
+// What a job finds on a node before it starts: its script, its variables, its folder and Slurm's commands.
+
+// maxVariablesBytes is more than coordinators take.
+const maxVariablesBytes = 4 << 20
+
+// slurmNames are those under which jobs find Weir's program.
+var slurmNames = []string{"sacct", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
+
+// slurmTools is the folder with Slurm's commands, which comes first in the PATH of jobs.
+type slurmTools struct {
+	once   sync.Once
+	folder string
+	// umask is that of the agent.
+	umask uint32
+	err   error
+}
+
+// in returns the folder, below that of the agent's files. The first job that asks makes it.
+func (t *slurmTools) in(directory string, ownUsers bool) (string, error) {
+	t.once.Do(func() {
+		t.folder = filepath.Join(directory, "slurm")
+		t.err = t.lay(ownUsers)
+	})
+	if t.err != nil {
+		return "", fmt.Errorf("lay out Slurm's commands for jobs: %w", t.err)
+	}
+	return t.folder, nil
+}
+
+func (t *slurmTools) lay(ownUsers bool) error {
+	program, err := os.Executable()
+	if err == nil {
+		err = os.Mkdir(t.folder, 0o777) //nolint:gosec // to learn the umask; the mode is set below
+	}
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(t.folder)
+	if err != nil {
+		return err
+	}
+	t.umask, err = uint32(0o777&^info.Mode().Perm()), os.Chmod(t.folder, 0o755) //nolint:gosec // Every job may run them.
+	if ownUsers && !account.IsPublic(program) {
+		public := filepath.Join(t.folder, "weir")
+		err, program = errors.Join(err, duplicateFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // as above
+	}
+	for _, name := range slurmNames {
+		err = errors.Join(err, os.Symlink(program, filepath.Join(t.folder, name)))
+	}
+	return err
+}
+
+// prepareJob says how the first process of a job starts on this node: its script, or one that only holds the room.
+func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workplace, python string) (Launch, error) {
+	place := spec.GetJob()
+	if nodes := len(place.GetLayout().GetNodes()); place.Problem != "" || int(place.Node) >= nodes {
+		return Launch{}, fmt.Errorf("the job cannot begin: %s", cmp.Or(place.Problem, "this node is none of its own"))
+	}
+	tools, err := r.tools.in(r.cfg.Directory, r.users != nil)
+	if err != nil {
+		return Launch{}, err
+	}
+	spec = proto.CloneOf(spec)
+	j := newJob(r, spec, w, tools, python)
+	if spec.Directory, err = j.chooseFolder(); err != nil {
+		return Launch{}, err
+	}
+	perTask := proto.CloneOf(spec) // Its libraries get as many threads as one task has CPUs.
+	perTask.Resources.CpuMillis = 1000 * max(place.Layout.Cpus[place.Node]/max(place.Layout.Tasks[place.Node], 1), 1)
+	j.plain = batch.ParseEnvironment(r.commandEnvironment(perTask, w))
+	j.plain[launch.TicketVariable] = filepath.Join(w.directory, "ticket")
+	exported, arguments := make(batch.Environment), []string{"/bin/sh", "-c", "read line"}
+	if j.runsScript() {
+		if exported, err = j.exported(ctx); err == nil {
+			arguments, err = j.layScript(ctx)
+		}
+		if err != nil {
+			return Launch{}, err
+		}
+		maps.Copy(exported, batch.ScriptVariables(place.Spec))
+		exported["HOSTNAME"] = place.Layout.Nodes[place.Node]
+	}
+	maps.Copy(exported, batch.Variables(place, spec.GetResources().GetMemoryBytes()))
+	if err := j.listen(ctx); err != nil {
+		return Launch{}, err
+	}
+	w.job = j
+	return Launch{Spec: spec, Arguments: j.withUmask(arguments, place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.user}, nil
+}
+
+// canEnter reports why the job cannot work in a folder, or nil.
+func (j *job) canEnter(folder string) error {
+	return j.w.user.Do(func() error {
+		_, err := os.Stat(folder + "/.") // That takes the right to enter it.
+		return errors.Unwrap(err)
+	})
+}
+
+// chooseFolder returns where the job works. A node that does not have the folder in which the job was submitted shares no files with the
+// submitter: then the job gets an empty one. A step of a workflow has its own.
+func (j *job) chooseFolder() (string, error) {
+	spec := j.place.Spec
+	if spec.Directory == "" && j.w.folder != "" {
+		return j.w.folder, nil
+	}
+	err := j.canEnter(cmp.Or(spec.Directory, "/nonexistent"))
+	if err == nil {
+		j.sharesFiles = true
+		return spec.Directory, nil
+	}
+	if j.runsScript() && spec.Directory != "" && spec.SubmitDirectory != "" && j.canEnter(spec.SubmitDirectory) == nil {
+		return "", fmt.Errorf("the job cannot work in %s: %w", spec.Directory, err)
+	}
+	if j.runsScript() && spec.Directory != "" {
+		j.notef("%s cannot enter %s (%v), so the job works in an empty folder that is deleted at its end", j.who(), spec.Directory, err)
+	}
+	folder := filepath.Join(j.w.directory, "scratch")
+	return folder, os.Mkdir(folder, 0o700)
+}
+
+// who names whoever the processes of the job are, for notes.
+func (j *job) who() string {
+	if j.w.user != nil {
+		return "on node " + j.node() + " runs have users of their own, and this one"
+	}
+	return "node " + j.node()
+}
+
+// secretName finds the variables whose values stay out of the log, which all viewers of the team can read.
+var secretName = regexp.MustCompile(`(?i)TOKEN|SECRET|PASSW|PASSPHRASE|CREDENTIAL|(^|_)(API)?KEY($|_)|(^|_)(AUTH|PASS|PAT|JWT)$`)
+
+// shortestSecret is the length below which such a value is taken for a setting, such as TOKENIZERS_PARALLELISM=false.
+const shortestSecret = 8
+
+// secretsIn returns the values of the variables that look like secrets.
+func secretsIn(variables batch.Environment) (values [][]byte) {
+	for name, value := range variables {
+		if len(value) >= shortestSecret && !filepath.IsAbs(value) && secretName.MatchString(strings.ReplaceAll(name, "TOKENIZER", "")) {
+			values = append(values, []byte(value))
+		}
+	}
+	return values
+}
+
+// exported returns the variables that were submitted with the job.
+func (j *job) exported(ctx context.Context) (batch.Environment, error) {
+	digest := j.place.Spec.EnvironmentDigest
+	if digest == "" {
+		return make(batch.Environment), nil
+	}
+	content, err := object.In(j.r.store).Get(ctx, digest, maxVariablesBytes)
+	if err == nil {
+		content, err = vault.Unwrap(j.place.EnvironmentKey, content)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the variables that were submitted with the job: %w", err)
+	}
+	variables := batch.ParseEnvironment(strings.Split(string(content), "\x00"))
+	j.secrets = secretsIn(variables)
+	return variables, nil
+}
+
+// layScript writes the script, and returns the command that runs it. That names the interpreter, as the kernel would: a file that was just
+// written cannot be run while another fork of the agent still has it open.
+func (j *job) layScript(ctx context.Context) (command []string, err error) {
+	script := j.place.Spec.Script
+	if digest := j.place.Spec.ScriptDigest; digest != "" {
+		if script, err = object.In(j.r.store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
+			return nil, fmt.Errorf("read the script: %w", err)
+		}
+	}
+	if command = batch.Interpreter(script); len(command) == 0 {
+		return nil, fmt.Errorf("the first line of the script names no interpreter: %w", fs.ErrNotExist)
+	}
+	path := filepath.Join(j.w.directory, "slurm_script")
+	if err := os.WriteFile(path, script, 0o700); err != nil { //nolint:gosec // It is a program.
+		return nil, fmt.Errorf("lay out the script: %w", err)
+	}
+	return append(append(command, path), j.spec.Command[min(1, len(j.spec.Command)):]...), nil
+}
+
+// withUmask returns a command that runs with the umask of its submitter. A user of the run's own keeps the agent's: else the submitter
+// might not read what the job writes.
+func (j *job) withUmask(command []string, umask *uint32) []string {
+	if umask == nil || *umask == j.r.tools.umask || j.w.user != nil {
+		return command
+	}
+	return append([]string{"/bin/sh", "-c", fmt.Sprintf(`umask %03o && exec "$@"`, *umask&0o777), "sh"}, command...)
+}
+
+// environment returns all variables of a process of the job: the plain ones of the node, those that it was given, and what only the node can say.
+func (j *job) environment(given batch.Environment, folder string) []string {
+	e := maps.Clone(j.plain)
+	for name, value := range given {
+		foreign := (name == "HOME" || name == "TMPDIR") && j.canEnter(value) != nil
+		if !foreign && !strings.HasPrefix(name, "WEIR_") {
+			e[name] = value
+		}
+	}
+	maps.Copy(e, batch.NodeVariables(j.place))
+	path := filepath.SplitList(e["PATH"])
+	if len(path) == 0 || path[0] != j.tools {
+		path = append([]string{j.tools}, path...)
+	}
+	if own := j.plain["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's may name nothing that is here.
+		path = append(path, own)
+	}
+	e["PATH"], e["PWD"], e["TMPDIR"] = strings.Join(path, string(filepath.ListSeparator)), folder, cmp.Or(e["TMPDIR"], "/tmp")
+	if e["USER"] == "" && j.place.User != "" {
+		e["USER"] = j.place.User
+	}
+	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.user.Number()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.user.Number()), os.Getgid()))
+	list := j.w.user.Environment(e.List())
+	if strings.Contains(e[pythonPath], j.python) {
+		return list
+	}
+	return withPackage(list, j.python)
+}
+
+// openOutput opens a file for output with the rights of the job. It returns nil for one that stands for nothing, or for the log.
+func (j *job) openOutput(path string, appends bool, umask *uint32) (file *os.File, err error) {
+	if path == os.DevNull || path == "/dev/stdout" || path == "/dev/stderr" {
+		return nil, nil
+	}
+	// The open of a pipe without a reader would wait for ever.
+	flags, mode := os.O_WRONLY|os.O_CREATE|os.O_APPEND|unix.O_NONBLOCK, fs.FileMode(0o644)
+	if !appends {
+		flags |= os.O_TRUNC
+	}
+	if umask != nil && j.w.user == nil {
+		mode = fs.FileMode(0o666 &^ *umask)
+	}
+	err = j.w.user.Do(func() error {
+		_, absent := os.Lstat(path)
+		if file, err = os.OpenFile(path, flags, mode); err == nil && absent != nil {
+			_ = file.Chmod(mode) // The umask of the agent does not count. Some file systems keep no modes.
+		}
+		return err
+	})
+	return file, err
+}
+
+// lookPath finds a program as a shell of the job would.
+func (j *job) lookPath(name, path, folder string) (found string, err error) {
+	candidates := []string{name}
+	if !strings.Contains(name, "/") {
+		candidates = nil
+		for _, directory := range append(filepath.SplitList(path), ".") {
+			candidates = append(candidates, filepath.Join(directory, name))
+		}
+	}
+	err = j.w.user.Do(func() error {
+		problem := unix.ENOENT
+		for _, found = range candidates {
+			if !filepath.IsAbs(found) {
+				found = filepath.Join(folder, found)
+			}
+			if info, err := os.Stat(found); err == nil && !info.IsDir() && info.Mode()&0o111 != 0 {
+				return nil
+			} else if err == nil && len(candidates) == 1 {
+				problem = unix.EACCES
+			}
+		}
+		return problem
+	})
+	return found, err
+}

@@ -1,0 +1,261 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/portrange"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
+)
+
+// The first node of a job numbers its steps, keeps their CPUs apart and reports them. For srun and salloc it also holds the allocation.
+
+const (
+	// reportedSteps is how many steps a report has, those that have changed last. The leader keeps what it was told before.
+	reportedSteps = 100
+	// holderPatience is how long an allocation waits for the srun or salloc that has asked for it.
+	holderPatience = 30 * time.Second
+	// maxStepName bounds what is reported.
+	maxStepName = 128
+)
+
+// jobSteps is what the first node knows of the steps of its job. job.mu guards it.
+type jobSteps struct {
+	usage *batch.Usage
+	next  uint32
+	// freed is closed when a step has given its CPUs back.
+	freed  chan struct{}
+	recent []*weirv1.JobStep
+	// addresses are those of the job's nodes as far as they are known, by name.
+	addresses map[string]string
+	// held is set once an allocation has its holder.
+	held bool
+}
+
+func newJobSteps(place *weirv1.JobPlace) jobSteps {
+	return jobSteps{usage: batch.NewUsage(place.Spec, place.Layout), freed: make(chan struct{}), addresses: make(map[string]string)}
+}
+
+// listen opens the port of the job on this node, and lays out its ticket. The nodes of a job leave their addresses in the store.
+func (j *job) listen(ctx context.Context) error {
+	listener, err := j.r.cfg.TaskPorts.Listen(j.r.cfg.Host, portrange.ListenTCP)
+	if err != nil {
+		return fmt.Errorf("find a port for the steps of the job: %w", err)
+	}
+	j.address = net.JoinHostPort(j.r.cfg.Host, strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
+	j.steps.addresses[j.node()] = j.address
+	ticket := launch.Ticket{Job: j.place.Id, Key: j.place.Key, Token: j.place.Token, Coordinators: j.r.addresses(), Authority: j.r.authority()}
+	if len(j.place.Layout.Nodes) > 1 {
+		err = j.r.store.PutUnsynced(ctx, j.addressKey(int(j.place.Node)), []byte(j.address))
+	}
+	if err == nil {
+		ticket.Address, err = j.addressOf(ctx, j.place.Layout.Nodes[0])
+	}
+	if err == nil {
+		err = ticket.Write(j.plain[launch.TicketVariable])
+	}
+	if err != nil {
+		_ = listener.Close() // It was never used.
+		return fmt.Errorf("let the nodes of the job find each other: %w", err)
+	}
+	j.server = grpc.NewServer(grpc.Creds(launch.Credentials(j.place.Key)), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(10*time.Second))
+	weirv1.RegisterJobNodeServiceServer(j.server, j)
+	j.serve = func() { _ = j.server.Serve(listener) } // srun says so if nothing answers.
+	return nil
+}
+
+func (j *job) addressKey(node int) string { return addressKey(j.spec.TaskId) + "." + strconv.Itoa(node) }
+
+// addressOf waits until a node of the job has an address.
+func (j *job) addressOf(ctx context.Context, node string) (address string, err error) {
+	j.mu.Lock()
+	address = j.steps.addresses[node]
+	j.mu.Unlock()
+	if address != "" {
+		return address, nil
+	}
+	if address, err = j.r.findAddress(ctx, j.addressKey(slices.Index(j.place.Layout.Nodes, node))); err != nil {
+		return "", err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.steps.addresses[node] = address
+	return address, nil
+}
+
+var (
+	errNotFirst = status.Error(codes.FailedPrecondition, "this is not the first node of the job")
+	errJobEnds  = status.Error(codes.FailedPrecondition, "Job/step already completing or completed")
+)
+
+// OpenStep gives a step its CPUs for as long as the stream lasts.
+func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
+	if j.place.Node != 0 {
+		return errNotFirst
+	}
+	request, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	grant, step, err := j.awaitRoom(stream, request)
+	if err != nil {
+		return err
+	}
+	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_CANCELLED, Signal: int32(slurm.SignalNumber("SIGKILL"))} // unless srun says otherwise
+	defer func() { j.closeStep(grant, step, end) }()
+	for _, node := range grant.Nodes {
+		if node.Address, err = j.addressOf(stream.Context(), node.Name); err != nil {
+			return err
+		}
+	}
+	if err := stream.Send(&weirv1.StepGrant{Number: step.Number, Nodes: grant.Nodes}); err != nil {
+		return err
+	}
+	last, err := stream.Recv()
+	end = cmp.Or(last.GetEnd(), end)
+	return err
+}
+
+// awaitRoom returns when the job has room for a step, which has begun then.
+func (j *job) awaitRoom(stream weirv1.JobNodeService_OpenStepServer, request *weirv1.StepRequest) (*batch.Grant, *weirv1.JobStep, error) {
+	for told := false; ; told = true {
+		grant, step, freed, err := j.tryStep(request)
+		if grant != nil || err != nil {
+			return grant, step, err
+		}
+		if !told {
+			if err := stream.Send(new(weirv1.StepGrant)); err != nil {
+				return nil, nil, err
+			}
+		}
+		select {
+		case <-freed:
+		case <-j.ended:
+		case <-stream.Context().Done():
+			return nil, nil, context.Cause(stream.Context())
+		}
+	}
+}
+
+func (j *job) tryStep(request *weirv1.StepRequest) (grant *batch.Grant, step *weirv1.JobStep, freed <-chan struct{}, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.closed {
+		return nil, nil, nil, errJobEnds
+	}
+	if grant, err = j.steps.usage.Take(request); err != nil {
+		return nil, nil, nil, status.Error(codes.InvalidArgument, err.Error())
+	} else if grant == nil {
+		return nil, nil, j.steps.freed, nil
+	}
+	step = &weirv1.JobStep{
+		Number: j.steps.next, Name: fmt.Sprintf("%.*s", maxStepName, request.GetName()), State: weirv1.JobState_JOB_STATE_RUNNING, Cpus: grant.CPUs,
+		StartedAt: timestamppb.Now(),
+	}
+	for _, node := range grant.Nodes {
+		step.Nodes, step.Tasks = append(step.Nodes, node.Name), step.Tasks+uint32(len(node.Ranks))
+	}
+	j.steps.next++
+	j.reportStep(step)
+	return grant, step, nil, nil
+}
+
+// closeStep takes back what a step had, and reports its end.
+func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.steps.usage.Give(grant)
+	close(j.steps.freed)
+	j.steps.freed = make(chan struct{})
+	step = proto.CloneOf(step)
+	step.State, step.ExitCode, step.Signal, step.EndedAt = end.State, end.ExitCode, end.Signal, timestamppb.Now()
+	step.CpuSeconds, step.PeakMemoryBytes = end.CpuSeconds, end.PeakMemoryBytes
+	j.reportStep(step)
+}
+
+// reportStep tells the leader of a step. The caller holds j.mu.
+func (j *job) reportStep(step *weirv1.JobStep) {
+	recent := append(slices.DeleteFunc(j.steps.recent, func(s *weirv1.JobStep) bool { return s.Number == step.Number }), step)
+	j.steps.recent = slices.Delete(recent, 0, max(len(recent)-reportedSteps, 0))
+	if j.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
+		j.tellLocked()
+	}
+}
+
+// awaitHolder ends an allocation for which no srun or salloc comes.
+func (j *job) awaitHolder() {
+	timer := time.AfterFunc(holderPatience, func() {
+		if j.claim() {
+			j.giveBack(&weirv1.Exit{Code: 1, Message: "the srun or salloc that has asked for it is gone, or cannot reach " + j.address})
+		}
+	})
+	j.finish = append(j.finish, func() { timer.Stop() })
+}
+
+// claim reports whether the caller is the first to hold the allocation.
+func (j *job) claim() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	first := !j.steps.held
+	j.steps.held = true
+	return first
+}
+
+// giveBack ends an allocation.
+func (j *job) giveBack(exit *weirv1.Exit) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !j.closed {
+		j.exit = exit
+		closeAll(j.release)
+	}
+}
+
+// Hold keeps an allocation until its holder gives it back or is gone.
+func (j *job) Hold(stream weirv1.JobNodeService_HoldServer) error {
+	if j.place.Node != 0 || j.runsScript() || !j.claim() {
+		return status.Error(codes.FailedPrecondition, "the job is held by another process")
+	}
+	exit := &weirv1.Exit{Code: 1, Message: "the srun or salloc that has held it is gone"}
+	err := stream.Send(&weirv1.HoldAnswer{Environment: batch.Variables(j.place, j.spec.GetResources().GetMemoryBytes()).List()})
+	if err != nil {
+		j.giveBack(exit)
+		return err
+	}
+	given := make(chan *weirv1.HoldRequest, 1)
+	go func() { // ends with the stream
+		request, _ := stream.Recv() // Without one, the holder is gone.
+		given <- request
+	}()
+	select {
+	case request := <-given:
+		if request != nil {
+			exit = &weirv1.Exit{Code: request.ExitCode}
+		}
+		if signal := request.GetSignal(); signal > 0 {
+			exit = &weirv1.Exit{Code: 128 + signal, Signal: unix.SignalName(unix.Signal(signal))}
+		}
+		j.giveBack(exit)
+		return nil
+	case <-j.ended:
+		j.mu.Lock()
+		ending := cmp.Or(j.order.GetEnding(), weirv1.JobState_JOB_STATE_CANCELLED)
+		j.mu.Unlock()
+		return stream.Send(&weirv1.HoldAnswer{Ending: ending})
+	}
+}

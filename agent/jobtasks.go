@@ -1,0 +1,414 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/creack/pty"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
+)
+
+// stepTask is a process that srun has started.
+type stepTask struct {
+	step, rank uint32
+	process    Process
+	// input takes what srun reads; nil if the task gets none of it. With terminal it is the other side of the task's own.
+	input    *os.File
+	terminal bool
+	// finish is called in order after its end.
+	finish []func()
+	// terminated is set once it has got SIGTERM, which comes both from its node and from srun. job.mu guards it.
+	terminated bool
+}
+
+// signal is called with job.mu.
+func (t *stepTask) signal(signal syscall.Signal) {
+	if signal != syscall.SIGTERM || !t.terminated {
+		t.process.Signal(signal)
+	}
+	t.terminated = t.terminated || signal == syscall.SIGTERM
+}
+
+// stepPart is the part of a step on this node.
+type stepPart struct {
+	*job
+	start *weirv1.TasksStart
+	// at is the position of the node in the step.
+	at     int
+	folder string
+	hidden secrets
+	// files are those of output, by path: tasks may share one.
+	files map[string]*os.File
+	tasks []*stepTask
+
+	sending sync.Mutex // guards stream.Send
+	stream  weirv1.JobNodeService_RunTasksServer
+}
+
+// RunTasks runs the tasks that a step has on this node, and returns after the last.
+func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	start := first.GetStart()
+	at := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
+	if at < 0 || len(start.Command) == 0 || len(start.Step.Nodes[at].Ranks) > batch.MaxTasksPerNode {
+		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
+	}
+	p := &stepPart{job: j, start: start, at: at, folder: start.Directory, files: make(map[string]*os.File), stream: stream}
+	defer func() { closeAll(slices.Collect(maps.Values(p.files))...) }()
+	if err := j.canEnter(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
+		if p.folder = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.place.Node == 0 {
+			p.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[at].Ranks[0], Stderr: fmt.Appendf(nil,
+				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.who(), start.Directory, p.folder)})
+		}
+	}
+	p.hidden = p.hidden.and(j.spec, secretsIn(batch.ParseEnvironment(start.Environment)))
+	var running sync.WaitGroup
+	for local, rank := range start.Step.Nodes[at].Ranks {
+		task, err := p.begin(local, rank)
+		if err != nil {
+			p.refuse(rank, err)
+			continue
+		}
+		p.tasks = append(p.tasks, task)
+		running.Go(func() { p.await(task) })
+	}
+	go p.listen() // ends with the stream
+	running.Wait()
+	return nil
+}
+
+func (p *stepPart) send(output *weirv1.TasksOutput) {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+	_ = p.stream.Send(output) // listen learns that srun is gone.
+}
+
+// refuse tells of a task that could not start. Its code is the number of the error, as in Slurm.
+func (p *stepPart) refuse(rank uint32, err error) {
+	code, message := unix.EPERM, status.Convert(err).Message()
+	if errors.As(err, &code) {
+		text := code.Error()
+		message = strings.Replace(message, text, strings.ToUpper(text[:1])+text[1:], 1)
+	}
+	p.send(&weirv1.TasksOutput{Rank: rank, Stderr: fmt.Appendf(nil, "slurmstepd: error: %s\n", message)})
+	p.send(&weirv1.TasksOutput{Rank: rank, End: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_FAILED, ExitCode: int32(code)}})
+}
+
+// variables returns those of a task.
+func (p *stepPart) variables(local int) batch.Environment {
+	given := batch.ParseEnvironment(p.start.Environment)
+	own := given["SLURM_JOB_ID"] == strconv.FormatUint(p.place.Id, 10) // Then the script may have changed some on purpose.
+	for name, value := range batch.Variables(p.place, p.spec.GetResources().GetMemoryBytes()) {
+		if _, set := given[name]; !set || !own {
+			given[name] = value
+		}
+	}
+	maps.Copy(given, batch.TaskVariables(p.start.Step, p.at, local))
+	if p.start.CpusPerTask > 0 {
+		given["SLURM_CPUS_PER_TASK"] = strconv.Itoa(int(p.start.CpusPerTask))
+	}
+	e := batch.ParseEnvironment(p.environment(given, p.folder))
+	for name, value := range p.launched {
+		if strings.HasPrefix(name, "WEIR_") || slices.ContainsFunc(p.spec.Secrets, func(s *weirv1.TaskSecret) bool { return s.Variable == name }) {
+			e[name] = value
+		}
+	}
+	gpus := p.start.Step.Nodes[p.at].Gpus
+	if each := int(p.start.GpusPerTask); each > 0 && len(gpus) >= (local+1)*each {
+		gpus = gpus[local*each : (local+1)*each]
+	}
+	for _, name := range gpuVariables {
+		if all, managed := p.launched[name]; managed {
+			e[name] = someOf(all, gpus)
+		}
+	}
+	return e
+}
+
+// someOf returns the items of a list at some positions, or all of them without any.
+func someOf(list string, positions []uint32) string {
+	if len(positions) == 0 || list == "" {
+		return list
+	}
+	var some []string
+	for i, item := range strings.Split(list, ",") {
+		if slices.Contains(positions, uint32(i)) {
+			some = append(some, item)
+		}
+	}
+	return strings.Join(some, ",")
+}
+
+// begin starts a task.
+func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
+	variables, name := p.variables(local), string(p.start.Command[0])
+	program, err := p.lookPath(name, variables["PATH"], p.folder)
+	if err != nil {
+		return nil, fmt.Errorf("execve(): %s: %w", name, err)
+	}
+	command := []string{program}
+	for _, argument := range p.start.Command[1:] {
+		command = append(command, string(argument))
+	}
+	spec := &weirv1.TaskSpec{TaskId: p.spec.TaskId, Role: p.spec.Role, Directory: p.folder, Resources: proto.CloneOf(p.spec.Resources)}
+	l := Launch{Spec: spec, Arguments: p.withUmask(command, p.start.Umask), Environment: variables.List(), User: p.w.user, Within: p.first}
+	task = &stepTask{step: p.start.Step.Number, rank: rank, terminal: p.start.Terminal != nil && rank == 0}
+	connect := p.connect
+	if task.terminal {
+		connect = p.connectTerminal
+	}
+	inherited, err := connect(task, &l)
+	if err == nil {
+		err = p.admit(task, l)
+	}
+	if closeAll(inherited...); err != nil {
+		task.end()
+		return nil, err
+	}
+	return task, nil
+}
+
+// admit starts a task, unless the job ends.
+func (p *stepPart) admit(task *stepTask, l Launch) (err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return errJobEnds
+	}
+	if task.process, err = p.r.launcher.Start(l); err != nil {
+		return err
+	}
+	p.job.tasks[task] = true
+	p.tasksGone.Add(1)
+	if p.order.GetSuspended() {
+		task.signal(syscall.SIGSTOP)
+	}
+	return nil
+}
+
+func (t *stepTask) end() {
+	for _, f := range t.finish {
+		f()
+	}
+	closeAll(t.input)
+}
+
+// path returns the file that a pattern means for a task.
+func (p *stepPart) path(pattern string, rank uint32) string {
+	if pattern == "none" {
+		return os.DevNull
+	}
+	names := p.names()
+	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(p.start.Step.Number)), rank, uint32(p.at)
+	return names.Expand(pattern, p.folder)
+}
+
+// connect gives a task its input and its output: files, or the stream.
+func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err error) {
+	switch {
+	case p.start.Input != "":
+		if path := p.path(p.start.Input, task.rank); path != os.DevNull {
+			l.Stdin, err = p.w.user.Open(path)
+		}
+	case p.start.InputRank == nil || *p.start.InputRank == task.rank:
+		l.Stdin, task.input, err = os.Pipe()
+	}
+	if inherited = append(inherited, l.Stdin); err != nil {
+		return inherited, fmt.Errorf("Could not open stdin file: %w", err) //nolint:staticcheck // Slurm's words
+	}
+	for i, pattern := range []string{p.start.Output, p.start.Error} {
+		if i == 1 && pattern == "" && p.start.Output != "" {
+			l.Stderr = l.Stdout
+			break
+		}
+		to, err := p.receiver(task, pattern, i == 1)
+		if err != nil {
+			return inherited, fmt.Errorf("Could not open output file: %w", err) //nolint:staticcheck // Slurm's words
+		}
+		end, wait, err := carry(to)
+		if err != nil {
+			return inherited, err
+		}
+		inherited, task.finish = append(inherited, end), slices.Insert(task.finish, 0, wait)
+		*[]*io.Writer{&l.Stdout, &l.Stderr}[i] = end
+	}
+	return inherited, nil
+}
+
+// receiver returns what takes the output or the errors of a task.
+func (p *stepPart) receiver(task *stepTask, pattern string, isErrors bool) (io.Writer, error) {
+	if pattern == "" {
+		return p.streamed(task, isErrors), nil
+	}
+	path := p.path(pattern, task.rank)
+	file, opened := p.files[path]
+	if !opened {
+		var err error
+		if file, err = p.openOutput(path, p.start.Append, p.start.Umask); err != nil {
+			return nil, err
+		}
+		p.files[path] = file
+	}
+	switch {
+	case file == nil && path != os.DevNull:
+		return p.streamed(task, isErrors), nil
+	case file == nil:
+		return io.Discard, nil
+	case !p.start.Label:
+		return file, nil
+	}
+	lines := launch.NewLines(file, launch.Label(task.rank, p.start.Step))
+	task.finish = append(task.finish, lines.Flush)
+	return lines, nil
+}
+
+// streamed returns what sends to srun. The log of an allocation gets it too; that of a script has it from srun.
+func (p *stepPart) streamed(task *stepTask, isErrors bool) io.Writer {
+	stream := writerFunc(func(data []byte) {
+		output := &weirv1.TasksOutput{Rank: task.rank, Stdout: slices.Clone(data)}
+		if isErrors {
+			output.Stdout, output.Stderr = nil, output.Stdout
+		}
+		p.send(output)
+	})
+	if p.place.Spec.Kind != weirv1.JobKind_JOB_KIND_INTERACTIVE || task.terminal {
+		return stream
+	}
+	lines := launch.NewLines(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isErrors], "")
+	log := p.hidden.Writer(lines)
+	task.finish = append(task.finish, func() { _ = log.Close(); lines.Flush() }) // The log never fails.
+	return io.MultiWriter(stream, log)
+}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
+}
+
+// connectTerminal gives a task a terminal, whose other side is the stream.
+func (p *stepPart) connectTerminal(task *stepTask, l *Launch) (inherited []*os.File, err error) {
+	outer, inner, err := pty.Open()
+	if err != nil {
+		return nil, fmt.Errorf("open a terminal: %w", err)
+	}
+	defer closeAll(outer)
+	// The copy is known to Go's poller, so that reads from it can be ended.
+	copied, err := unix.FcntlInt(outer.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return []*os.File{inner}, err
+	}
+	err = unix.SetNonblock(copied, true)
+	task.input = os.NewFile(uintptr(copied), "terminal")
+	task.resize(p.start.Terminal)
+	l.Stdin, l.Stdout, l.Stderr, l.Terminal = inner, inner, inner, true
+	task.finish = append(task.finish, carryFrom(task.input, p.streamed(task, false)))
+	return []*os.File{inner}, errors.Join(err, p.w.user.Own(inner.Name()))
+}
+
+func (t *stepTask) resize(size *weirv1.TerminalSize) {
+	if raw, err := t.input.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // A terminal that has gone needs no size.
+			_ = unix.IoctlSetWinsize(int(fd), unix.TIOCSWINSZ, &unix.Winsize{Row: uint16(size.GetRows()), Col: uint16(size.GetColumns())})
+		})
+	}
+}
+
+// await tells srun how a task has ended, after all its output.
+func (p *stepPart) await(task *stepTask) {
+	exit := task.process.Wait()
+	p.mu.Lock()
+	delete(p.job.tasks, task)
+	p.mu.Unlock()
+	// The job ends after the last words of its tasks, unless srun takes none.
+	gone := sync.OnceFunc(p.tasksGone.Done)
+	impatient := time.AfterFunc(outputDelay, gone)
+	defer impatient.Stop()
+	defer gone()
+	task.end()
+	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED, CpuSeconds: exit.GetCpuSeconds(), PeakMemoryBytes: exit.GetPeakMemoryBytes()}
+	switch {
+	case exit.GetOutOfMemory():
+		end.State = weirv1.JobState_JOB_STATE_OUT_OF_MEMORY
+	case exit.GetSignal() != "":
+		end.State, end.Signal = weirv1.JobState_JOB_STATE_CANCELLED, int32(slurm.SignalNumber(exit.Signal))
+	case exit.GetCode() != 0:
+		end.State, end.ExitCode = weirv1.JobState_JOB_STATE_FAILED, exit.Code
+	}
+	p.send(&weirv1.TasksOutput{Rank: task.rank, End: end})
+}
+
+// listen passes on what srun sends. Without srun the tasks are killed, unless they are using their grace.
+func (p *stepPart) listen() {
+	for {
+		input, err := p.stream.Recv()
+		signal := unix.SignalNum(input.GetSignal())
+		p.mu.Lock()
+		if err != nil && !p.terminating {
+			signal = syscall.SIGKILL
+		}
+		for _, task := range p.tasks {
+			if signal != 0 && p.job.tasks[task] {
+				task.signal(signal)
+			}
+		}
+		p.mu.Unlock()
+		if err != nil {
+			return
+		}
+		if input.GetSignal() == "" {
+			p.feed(input)
+		}
+	}
+}
+
+// feed gives input to the tasks that take it. srun sends the next piece when it hears that this one is taken, so signals never wait behind it.
+func (p *stepPart) feed(input *weirv1.TasksInput) {
+	if input.Size != nil {
+		for _, task := range p.tasks {
+			if task.terminal {
+				task.resize(input.Size)
+			}
+		}
+		return
+	}
+	go func() { // ends when the tasks have read it, or have ended
+		for _, task := range p.tasks {
+			if task.input == nil {
+				continue
+			}
+			_, _ = task.input.Write(input.Data) // A task need not read.
+			if input.EndOfData && task.terminal {
+				_, _ = task.input.Write([]byte{endOfText}) // as above
+			} else if input.EndOfData {
+				closeAll(task.input)
+			}
+		}
+		p.send(&weirv1.TasksOutput{Taken: true})
+	}()
+}
+
+// endOfText is Ctrl-D.
+const endOfText = 4

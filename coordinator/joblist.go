@@ -1,0 +1,329 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/slurm/batch"
+)
+
+const (
+	// jobsAtOnce is how many runs a page of jobs has at most. No entry is applied while they are read.
+	jobsAtOnce = 2000
+	// maxJobUsers bounds those of a request.
+	maxJobUsers = 1000
+)
+
+// withNumbered calls f with the run of a number, wherever it is, and reports whether there is one. f must neither change nor keep it.
+func (t *term) withNumbered(ctx context.Context, number uint64, f func(*state.Machine, *weirv1.Run)) (found bool, err error) {
+	var head runs.Head
+	t.store.view(func(m *state.Machine) {
+		if run := m.Numbered(number); run != nil {
+			f(m, run)
+			found = true
+		}
+		head = archived(m)
+	})
+	if found || head.Number == 0 || number > math.MaxInt64 {
+		return found, nil
+	}
+	if err := t.upToDate(ctx, head); err != nil {
+		return false, err
+	}
+	id, err := t.runs.ID(ctx, number)
+	if errors.Is(err, runs.ErrNotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	return true, t.withRuns(ctx, []string{id}, f)
+}
+
+// withRuns calls f with those of some runs that exist, wherever they are. f must neither change nor keep them.
+func (t *term) withRuns(ctx context.Context, ids []string, f func(*state.Machine, *weirv1.Run)) error {
+	for some := range slices.Chunk(ids, jobsAtOnce) {
+		var left []string
+		var head runs.Head
+		t.store.view(func(m *state.Machine) {
+			for _, id := range some {
+				if run := m.Identified(id); run != nil {
+					f(m, run)
+				} else {
+					left = append(left, id)
+				}
+			}
+			head = archived(m)
+		})
+		if len(left) == 0 || head.Number == 0 {
+			continue
+		}
+		if err := t.upToDate(ctx, head); err != nil {
+			return err
+		}
+		records, err := t.runs.Records(ctx, left)
+		if err != nil {
+			return err
+		}
+		t.store.view(func(m *state.Machine) {
+			for _, id := range left {
+				if run := records[id].GetRun(); run != nil {
+					f(m, run)
+				}
+			}
+		})
+	}
+	return nil
+}
+
+// jobPage collects the answer to a request for jobs.
+type jobPage struct {
+	*weirv1.ListJobsRequest
+	now time.Time
+	// byRun has the lines of each run, by its number.
+	byRun map[uint64][]*weirv1.Job
+	// complete is the number up to which no run is missing.
+	complete uint64
+}
+
+func (p *jobPage) add(m *state.Machine, run *weirv1.Run) {
+	if _, known := p.byRun[run.Number]; !known && p.allows(run) {
+		p.byRun[run.Number] = m.JobsOf(run, p.now, p.GetSteps())
+	}
+}
+
+func (p *jobPage) allows(run *weirv1.Run) bool {
+	return run.Number > p.GetAfter() && (len(p.GetUsers()) == 0 || slices.Contains(p.Users, run.User)) &&
+		(p.GetSubmittedUntil() == nil || !run.SubmittedAt.AsTime().After(p.SubmittedUntil.AsTime()))
+}
+
+// ListJobs shows runs as jobs.
+func (s *controlService) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) (*weirv1.ListJobsResponse, error) {
+	t := callOf(ctx).term
+	if len(request.GetUsers()) > maxJobUsers {
+		return nil, status.Errorf(codes.InvalidArgument, "a list is of at most %d users", maxJobUsers)
+	}
+	if err := t.read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, err
+	}
+	page := &jobPage{ListJobsRequest: request, now: time.Now(), byRun: make(map[uint64][]*weirv1.Job), complete: math.MaxUint64}
+	collect := t.collectJobs
+	if len(request.GetJobs()) > 0 {
+		collect = t.collectNamedJobs
+	}
+	if err := collect(ctx, page); err != nil {
+		return nil, err
+	}
+	response := new(weirv1.ListJobsResponse)
+	if page.complete != math.MaxUint64 {
+		response.Next = page.complete
+	}
+	bytes := 0
+	for _, number := range slices.Sorted(maps.Keys(page.byRun)) {
+		if number > page.complete {
+			break
+		}
+		if bytes > pageBytes {
+			response.Next = number - 1
+			break
+		}
+		for _, job := range page.byRun[number] {
+			if err := t.withScript(ctx, job.Spec, request.GetScripts()); err != nil {
+				return nil, err
+			}
+			response.Jobs, bytes = append(response.Jobs, job), bytes+proto.Size(job)
+		}
+	}
+	s.addQueue(ctx, response.Jobs)
+	return response, nil
+}
+
+// withScript gives a spec its script, or takes it away.
+func (t *term) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool) (err error) {
+	if !wanted {
+		spec.Script = nil
+	} else if spec.ScriptDigest != "" {
+		if spec.Script, err = object.In(t.blobs).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
+			return fmt.Errorf("read the script of job %s: %w", spec.Name, err)
+		}
+	}
+	return nil
+}
+
+// collectJobs finds the runs that are not over, and those that have ended in the time that is asked for.
+func (t *term) collectJobs(ctx context.Context, page *jobPage) error {
+	since := page.GetEndedSince()
+	var head runs.Head
+	t.store.view(func(m *state.Machine) {
+		head = archived(m)
+		m.EachRun(page.GetAfter(), func(run *weirv1.Run) bool {
+			if !state.IsOver(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
+				page.add(m, run)
+			}
+			if len(page.byRun) == jobsAtOnce {
+				page.complete = run.Number
+			}
+			return len(page.byRun) < jobsAtOnce
+		})
+	})
+	if since == nil {
+		for number, jobs := range page.byRun { // The tasks that an array has dropped have ended.
+			page.byRun[number] = slices.DeleteFunc(jobs, func(job *weirv1.Job) bool { return job.State == weirv1.JobState_JOB_STATE_CANCELLED })
+		}
+	}
+	if since == nil || head.Number == 0 {
+		return nil
+	}
+	if err := t.upToDate(ctx, head); err != nil {
+		return err
+	}
+	window := runs.Window{After: page.GetAfter(), EndedSince: since.AsTime(), SubmittedUntil: page.now, Users: page.GetUsers()}
+	if until := page.GetSubmittedUntil(); until != nil {
+		window.SubmittedUntil = until.AsTime()
+	}
+	ids, err := t.runs.Within(ctx, window, jobsAtOnce)
+	if err != nil {
+		return err
+	}
+	return t.withRuns(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
+		if page.add(m, run); len(ids) == jobsAtOnce && run.Id == ids[len(ids)-1] {
+			page.complete = min(page.complete, run.Number)
+		}
+	})
+}
+
+// collectNamedJobs finds the jobs that a request names, and the tasks of those that are arrays.
+func (t *term) collectNamedJobs(ctx context.Context, page *jobPage) error {
+	wanted := make(map[uint64]batch.Indices) // empty for all tasks
+	for _, id := range page.Jobs {
+		before, named := wanted[id.GetId()]
+		if wanted[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!named || len(before) > 0) {
+			wanted[id.Id] = before.WithAll(id.Indices)
+		}
+	}
+	var tasks []string
+	for number, indices := range wanted {
+		unwanted := func(index uint32) bool { return len(indices) > 0 && !indices.Has(index) }
+		if _, err := t.withNumbered(ctx, number, func(m *state.Machine, run *weirv1.Run) {
+			array := run.Job.GetArray()
+			if array == nil && len(indices) > 0 {
+				return
+			}
+			if page.add(m, run); array == nil {
+				return
+			}
+			page.byRun[number] = slices.DeleteFunc(page.byRun[number], func(job *weirv1.Job) bool {
+				job.ArrayIndices = slices.DeleteFunc(job.ArrayIndices, unwanted)
+				return len(job.ArrayIndices) == 0
+			})
+			for _, set := range []batch.Indices{array.Going, array.Succeeded, array.Failed} {
+				for index := range set.All() {
+					if !unwanted(index) {
+						tasks = append(tasks, state.ArrayTaskID(run.Id, index))
+					}
+				}
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	return t.withRuns(ctx, tasks, page.add)
+}
+
+// waitWords are Slurm's for the causes of the queue.
+var waitWords = map[weirv1.WaitCause]string{
+	weirv1.WaitCause_WAIT_CAUSE_RESERVATION: "Resources", weirv1.WaitCause_WAIT_CAUSE_PREEMPTION: "Resources",
+	weirv1.WaitCause_WAIT_CAUSE_ROOM: "Priority", weirv1.WaitCause_WAIT_CAUSE_TURN: "Priority",
+	weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT: "AssocMaxJobsLimit", weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT: "AssocGrpJobsLimit",
+	weirv1.WaitCause_WAIT_CAUSE_QUOTA: "QOSResourceLimit", weirv1.WaitCause_WAIT_CAUSE_NODES: "ReqNodeNotAvail",
+	weirv1.WaitCause_WAIT_CAUSE_PAUSE: "BeginTime",
+}
+
+// queueDepth is for how many gangs a list of jobs has the words of the queue. Those behind them wait for their turn.
+const queueDepth = 5000
+
+// addQueue says of jobs that wait in the queue why they do, and until when.
+func (s *controlService) addQueue(ctx context.Context, jobs []*weirv1.Job) {
+	queued := make(map[uint64]*weirv1.Job)
+	callOf(ctx).term.store.view(func(m *state.Machine) {
+		for _, job := range jobs {
+			if job.State == weirv1.JobState_JOB_STATE_PENDING && job.Reason == state.NoReason {
+				queued[cmp.Or(m.RunNumber(job.RunId), job.Id)] = job
+			}
+		}
+	})
+	if len(queued) == 0 {
+		return
+	}
+	queue, _ := s.ListQueue(ctx, &weirv1.ListQueueRequest{Limit: queueDepth}) // Without it, the jobs have no reasons.
+	for _, gang := range queue.GetGangs() {
+		if job := queued[gang.Run]; job != nil {
+			job.Reason, job.Detail, job.ExpectedAt, job.Position = cmp.Or(waitWords[gang.Cause], job.Reason), gang.Reason, gang.Expected, gang.Position
+			delete(queued, gang.Run)
+		}
+	}
+	for _, job := range queued {
+		if int(queue.GetMatching()) > len(queue.GetGangs()) {
+			job.Reason = "Priority"
+		}
+	}
+}
+
+// WatchJob sends a job whenever its state changes. Its owner also learns how to reach its nodes.
+func (s *controlService) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control_WatchJobServer) error {
+	ctx := stream.Context()
+	t := callOf(ctx).term
+	if err := t.read(ctx, func(*state.Machine) {}); err != nil {
+		return err
+	}
+	var id string
+	if found, err := t.withNumbered(ctx, request.GetId(), func(_ *state.Machine, run *weirv1.Run) { id = run.Id }); err != nil || !found {
+		return cmp.Or(err, status.Error(codes.NotFound, refusalWords[weirv1.JobRefusal_CAUSE_UNKNOWN_JOB]))
+	}
+	for told := new(weirv1.WatchJobResponse); ; {
+		var now *weirv1.WatchJobResponse
+		over, task := false, ""
+		changed := t.store.watch(aboutRun(id), func(*state.Machine) {})
+		if err := t.withRuns(ctx, []string{id}, func(_ *state.Machine, run *weirv1.Run) {
+			now, over = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsOver(run)
+			if who := callOf(ctx); (who.secret || who.user == run.User) && who.caller.MayChange(run.Team, run.User) {
+				task, now.Address = state.JobDoor(run)
+			}
+		}); err != nil || now == nil {
+			return cmp.Or(err, fmt.Errorf("%w: job %d", state.ErrNotFound, request.GetId()))
+		}
+		if now.Address != "" {
+			key, err := t.jobsKey()
+			if err != nil {
+				return err
+			}
+			now.Key = stepKey(key, task)
+		}
+		if now.Job.State != told.Job.GetState() || now.Job.Reason != told.Job.GetReason() || now.Address != told.Address {
+			if err := stream.Send(now); err != nil {
+				return err
+			}
+		}
+		if told = now; over {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,270 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const (
+	// maxJobSpecBytes bounds a job without its script: each of its tasks that runs has a copy in the state.
+	maxJobSpecBytes = 256 << 10
+	// maxEnvironmentBytes is as much as Linux lets a program start with.
+	maxEnvironmentBytes = 2 << 20
+	maxJobNameBytes     = 1024
+	// maxJobTime bounds time limits, so that sums of them fit a Duration.
+	maxJobTime = 100 * 365 * 24 * time.Hour
+)
+
+// rejected is the error for a job that the cluster does not take.
+func rejected(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
+
+func rejectedFor(reason, format string, args ...any) error {
+	return rejected(batch.Rejection{Reason: reason, Detail: fmt.Sprintf(format, args...)})
+}
+
+// SubmitJob makes a run of a batch script or an allocation. It takes one entry, and stores nothing if the job is like the one before.
+func (s *controlService) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest) (*weirv1.SubmitJobResponse, error) {
+	t := callOf(ctx).term
+	if err := t.knows(ctx, state.RuleJobs); err != nil {
+		return nil, err
+	}
+	run, err := t.requestedRun(ctx, request.GetRequestId())
+	if run != nil || err != nil {
+		return &weirv1.SubmitJobResponse{Job: wholeJob(run)}, err
+	}
+	response := new(weirv1.SubmitJobResponse)
+	if run, response.Warnings, err = t.jobRun(ctx, request); err != nil {
+		return nil, err
+	}
+	if request.GetTestOnly() {
+		response.Job = t.tryJob(run)
+		return response, nil
+	}
+	if err := t.storeJob(ctx, run.Steps[0].Job, request.GetEnvironment()); err != nil {
+		return nil, err
+	}
+	result, err := t.execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Submit{Submit: run}})
+	if err != nil {
+		return nil, err
+	}
+	t.store.view(func(m *state.Machine) { response.Job = wholeJob(m.Identified(result.RunID)) })
+	if response.Job == nil { // A repeated request, whose run has just left the state.
+		run, err = t.changedRun(result.RunID)
+		response.Job = wholeJob(run)
+	}
+	return response, err
+}
+
+// wholeJob returns a run as one job, without its script; nil for none.
+func wholeJob(run *weirv1.Run) *weirv1.Job {
+	if run == nil {
+		return nil
+	}
+	job := state.WholeJob(run, time.Now())
+	job.Spec.Script = nil
+	return job
+}
+
+// jobRun returns the run that a request asks for.
+func (t *term) jobRun(ctx context.Context, request *weirv1.SubmitJobRequest) (run *weirv1.Run, warnings []string, err error) {
+	spec, who := proto.CloneOf(request.GetSpec()), callOf(ctx)
+	if err := checkJob(spec, request.GetEnvironment()); err != nil {
+		return nil, nil, rejected(err)
+	}
+	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, who.secret || who.vouched
+	known := false
+	if t.store.view(func(m *state.Machine) { known = m.HasTeam(t.team) }); !known && t.team != "" {
+		return nil, nil, rejectedFor(batch.BadAccount, "there is no team %s: 'weir team ls' lists them", t.team)
+	}
+	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: who.user, Note: spec.Comment, RequestId: request.GetRequestId()}
+	if request.GetPriority() != "" {
+		if run.Priority, err = workflow.ParsePriority(request.Priority); err != nil {
+			return nil, nil, rejectedFor(batch.BadQOS, "%v", err)
+		}
+	}
+	if run.Job, err = t.controlOf(ctx, spec.Kind, request.GetTerms()); err != nil {
+		return nil, nil, err
+	}
+	if request.GetArray() != "" {
+		if run.Job.Array, err = batch.ParseArray(request.Array); err != nil || spec.Kind != weirv1.JobKind_JOB_KIND_BATCH {
+			return nil, nil, rejected(cmp.Or(err, error(batch.Rejection{Reason: batch.BadArray})))
+		}
+	}
+	var step *weirv1.Step
+	if t.store.view(func(m *state.Machine) { step, warnings, err = fitJob(spec, m.KnownNodes()) }); err != nil {
+		return nil, nil, rejected(err)
+	}
+	run.Steps = []*weirv1.Step{step}
+	run.Id, err = newRunID()
+	return run, warnings, err
+}
+
+// checkJob refuses a spec that no node could run, or that is too large to be kept.
+func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
+	bytes := 0
+	for _, variable := range environment {
+		bytes += len(variable) + 1
+	}
+	switch kind := spec.GetKind(); {
+	case kind != weirv1.JobKind_JOB_KIND_BATCH && kind != weirv1.JobKind_JOB_KIND_INTERACTIVE:
+		return errors.New("a job is of the kind BATCH or INTERACTIVE")
+	case spec.Name == "" || len(spec.Name) > maxJobNameBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("a job has a name of 1 to %d bytes", maxJobNameBytes)}
+	case proto.Size(spec)-len(spec.Script) > maxJobSpecBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the options and arguments of a job have at most %d bytes", maxJobSpecBytes)}
+	case bytes > maxEnvironmentBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the variables have more than %d bytes: hand on fewer by --export", maxEnvironmentBytes)}
+	case max(spec.TimeLimitMs, spec.WarningMs) > uint64(maxJobTime.Milliseconds()):
+		return errors.New("a time limit is at most 100 years")
+	case spec.Directory != "" && !path.IsAbs(spec.Directory):
+		return fmt.Errorf("the folder %s is no absolute path", spec.Directory)
+	case spec.Warning != nil && slurm.SignalNumber(spec.Warning.Name) == 0:
+		return fmt.Errorf("%q is no signal such as SIGUSR1", spec.Warning.Name)
+	case kind == weirv1.JobKind_JOB_KIND_INTERACTIVE:
+		spec.Script = nil
+		return nil
+	}
+	if err := state.CheckLabels(nil, spec.Comment); err != nil {
+		return fmt.Errorf("--comment: %w", err)
+	}
+	return batch.CheckScript(spec.Script)
+}
+
+// fitJob returns the step that runs a job on some of these nodes.
+func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warnings []string, err error) {
+	labels := []map[string]string{}
+	if spec.Partition != "" || spec.Constraint != "" || len(spec.RequiredNodes)+len(spec.ExcludedNodes) > 0 {
+		for _, node := range nodes {
+			labels = append(labels, schedule.Labels(node))
+		}
+	}
+	where, err := batch.Where(spec, labels)
+	if err != nil {
+		return nil, nil, err
+	}
+	var capacities []*weirv1.Resources
+	up := 0
+	for _, node := range nodes {
+		if schedule.Meets(node, where) && schedule.Meets(node, notOnlyServing) {
+			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
+			if node.Connected && node.DrainedAt == nil {
+				up++
+			}
+		}
+	}
+	if len(capacities) == 0 && len(where) > 0 {
+		return nil, nil, batch.Rejection{Reason: batch.NotAvailable, Detail: "no node has the labels " + schedule.DescribeWhere(where)}
+	}
+	shape, err := batch.Fit(spec, capacities)
+	if err != nil {
+		return nil, nil, err
+	}
+	if up < int(shape.Nodes) {
+		warnings = append(warnings, "the job waits for nodes that are down or drained")
+	}
+	return workflow.JobStep(spec, shape, where), warnings, nil
+}
+
+var notOnlyServing = []*weirv1.Where{{Label: "only", Values: []string{"serving"}, Not: true}}
+
+// tryJob returns a job as it would be, on the nodes that have room for it now.
+func (t *term) tryJob(run *weirv1.Run) (job *weirv1.Job) {
+	step := run.Steps[0]
+	t.store.view(func(m *state.Machine) {
+		run.Number, run.Team = m.LastRunNumber()+1, t.team
+		job = wholeJob(run)
+		for _, node := range m.Room() {
+			if len(job.Nodes) < int(job.NodeCount) && schedule.Meets(node.Record, step.Where) && node.Free.Hold(schedule.FromProto(step.Groups[0].Resources)) {
+				job.Nodes = append(job.Nodes, node.Name)
+			}
+		}
+	})
+	if len(job.Nodes) < int(job.NodeCount) {
+		job.Nodes = nil
+	} else if job.ExpectedAt = timestamppb.Now(); run.Job.Begin.AsTime().After(time.Now()) {
+		job.ExpectedAt = run.Job.Begin
+	}
+	return job
+}
+
+// controlOf returns what the state keeps of the terms of a new job.
+func (t *term) controlOf(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
+	if err := t.knows(ctx, state.RuleJobs); err != nil {
+		return nil, err
+	}
+	if len(terms.GetName()) > maxJobNameBytes || terms.GetBegin() != nil && !terms.Begin.IsValid() {
+		return nil, rejectedFor(batch.TooLong, "the name or the begin of the job is out of range")
+	}
+	control := &weirv1.JobControl{Kind: kind, Held: terms.GetHeld(), Begin: terms.GetBegin(), KillOnInvalidDependency: terms.GetKillOnInvalidDependency()}
+	if kind == weirv1.JobKind_JOB_KIND_WORKFLOW {
+		control.Name = terms.GetName()
+	}
+	var err error
+	control.Dependencies, control.AnyDependency, err = t.readDependency(ctx, terms.GetDependency(), t.team)
+	return control, err
+}
+
+// readDependency returns the dependencies of a job of a team. Those on jobs that are over are judged here: these may leave the state before
+// the entry comes.
+func (t *term) readDependency(ctx context.Context, text, team string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
+	if list, oneIsEnough, err = batch.ParseDependency(text); err != nil {
+		return nil, false, rejected(err)
+	}
+	for _, d := range list {
+		if d.Kind == batch.Singleton {
+			continue
+		}
+		problem := fmt.Sprintf("there is no job %d in team %s", d.Job, team)
+		if _, err := t.within(team).withNumbered(ctx, d.Job, func(_ *state.Machine, target *weirv1.Run) {
+			if problem = ""; d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
+				problem = fmt.Sprintf("job %d has no task %d", d.Job, *d.Index)
+			} else if state.IsOver(target) {
+				state.Judge(d, target)
+			}
+		}); err != nil {
+			return nil, false, err
+		}
+		if problem != "" {
+			return nil, false, rejectedFor(batch.BadDependency, "%s", problem)
+		}
+	}
+	return list, oneIsEnough, nil
+}
+
+// jobSubject names for the audit trail the jobs that a call is about; it is empty for other calls.
+func jobSubject(request, response any) string {
+	const named = 20
+	if submitted, ok := response.(*weirv1.SubmitJobResponse); ok && submitted.GetJob() != nil {
+		if request.(*weirv1.SubmitJobRequest).GetTestOnly() {
+			return "test only"
+		}
+		return "run " + strconv.FormatUint(submitted.Job.Id, 10)
+	}
+	change, ok := request.(*weirv1.ChangeJobsRequest)
+	if !ok {
+		return ""
+	}
+	subject := strings.ToLower(strings.TrimPrefix(change.GetChange().GetVerb().String(), "VERB_"))
+	for _, id := range change.Jobs[:min(len(change.Jobs), named)] {
+		subject += ", run " + slurm.JobID{Number: id.GetId(), Indices: id.GetIndices()}.String()
+	}
+	return brief(subject)
+}

@@ -1,0 +1,91 @@
+// Package launch starts the steps of a job on its nodes, as srun does, and holds an allocation, as salloc does. It speaks with the nodes
+// directly and with no coordinator.
+//
+// A job has a key, which its owner and its nodes know. Both sides of a connection derive one certificate from it, and accept no other.
+// Start with Ticket and Open.
+package launch
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"os"
+	"sync"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// TicketVariable names the file in which the processes of a job find its Ticket. Only their user can read it, so a job that prints its
+// variables gives nothing away.
+const TicketVariable = "WEIR_JOB_TICKET"
+
+// Ticket opens a job that runs.
+type Ticket struct {
+	Job uint64 `json:"job"`
+	// Address is that of its first node, host:port.
+	Address string `json:"address"`
+	Key     []byte `json:"key"`
+	// Token lets the job call the coordinators for its owner; it may be empty. Authority is how to know them.
+	Token        string   `json:"token,omitempty"`
+	Coordinators []string `json:"coordinators,omitempty"`
+	Authority    string   `json:"authority,omitempty"`
+}
+
+// Write keeps a ticket in a new file.
+func (t Ticket) Write(path string) error {
+	content, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, content, 0o600)
+}
+
+// ReadTicket is the reverse of Write.
+func ReadTicket(path string) (t Ticket, err error) {
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, &t)
+	}
+	if err != nil {
+		return Ticket{}, fmt.Errorf("read the ticket of the job: %w", err)
+	}
+	return t, nil
+}
+
+// Credentials are those of either side of a connection within the job that has this key. They cost nothing until the first handshake.
+func Credentials(key []byte) credentials.TransportCredentials {
+	own := sync.OnceValues(func() (*tls.Certificate, error) { return certificate(key) })
+	return credentials.NewTLS(&tls.Config{
+		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own() },
+		InsecureSkipVerify:   true, //nolint:gosec // There is no authority: VerifyConnection compares the key.
+		VerifyConnection: func(state tls.ConnectionState) error {
+			c, err := own()
+			if err != nil {
+				return err
+			}
+			if len(state.PeerCertificates) == 0 || !c.PrivateKey.(ed25519.PrivateKey).Public().(ed25519.PublicKey).Equal(state.PeerCertificates[0].PublicKey) {
+				return errors.New("the other side is of another job")
+			}
+			return nil
+		},
+	})
+}
+
+func certificate(key []byte) (*tls.Certificate, error) {
+	if len(key) != ed25519.SeedSize {
+		return nil, fmt.Errorf("the key of a job has %d bytes, this one %d", ed25519.SeedSize, len(key))
+	}
+	private, template := ed25519.NewKeyFromSeed(key), &x509.Certificate{SerialNumber: big.NewInt(1)}
+	encoded, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Certificate{Certificate: [][]byte{encoded}, PrivateKey: private}, nil
+}
