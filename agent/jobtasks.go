@@ -238,7 +238,7 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 		return inherited, fmt.Errorf("Could not open stdin file: %w", err) //nolint:staticcheck // Slurm's words
 	}
 	for i, pattern := range []string{p.start.Output, p.start.Error} {
-		if i == 1 && pattern == "" && p.start.Output != "" {
+		if i == 1 && pattern != "" && pattern == p.start.Output {
 			l.Stderr = l.Stdout
 			break
 		}

@@ -22,6 +22,9 @@ import (
 // cobra's flags nor Weir's exit codes apply to them.
 func slurmCommands() []slurmCommand {
 	return []slurmCommand{
+		sbatchCommand(),
+		srunCommand(),
+		sallocCommand(),
 		squeueCommand(),
 		sinfoCommand(),
 		sacctCommand(),
@@ -74,8 +77,11 @@ func (c *slurmCall) failf(format string, args ...any) error {
 // slurmExit ends a command that has said all with a code.
 func slurmExit(code int) error { return exitError{code, nil} }
 
-// withJobs connects one of these commands to the cluster.
+// withJobs connects one of these commands to the cluster. Within a job it calls as that job's owner.
 func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
+	if ticket, ok := ownTicket(); ok && ticket.Token != "" && os.Getenv("WEIR_TOKEN") == "" {
+		return withTicket(ctx, ticket, f)
+	}
 	return withCluster(ctx, f)
 }
 

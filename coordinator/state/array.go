@@ -71,7 +71,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	mark(&array.Succeeded, over && well)
 	mark(&array.Failed, over && !well && !dropped)
 	if task.Parked = parked; over {
-		array.ExitCode = max(array.ExitCode, ExitCode(jobOf(run, c.now, false)))
+		array.ExitCode = max(array.ExitCode, batch.ExitCode(jobOf(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
 		c.unsettle(parent) // It may have its turn.

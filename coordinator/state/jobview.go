@@ -91,14 +91,6 @@ func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
 	return job
 }
 
-// ExitCode returns that of a command which has waited for a job.
-func ExitCode(job *weirv1.Job) int32 {
-	if job.GetExitCode() == 0 && job.GetOutcome() != weirv1.JobState_JOB_STATE_COMPLETED {
-		return 1
-	}
-	return job.GetExitCode()
-}
-
 // NoReason is that of a job which needs none, or waits in the queue.
 const NoReason = "None"
 

@@ -78,6 +78,14 @@ func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
 	return r, nil
 }
 
+// ExitCode returns that of a command which has waited for a job.
+func ExitCode(job *weirv1.Job) int32 {
+	if job.GetExitCode() == 0 && job.GetOutcome() != weirv1.JobState_JOB_STATE_COMPLETED {
+		return 1
+	}
+	return job.GetExitCode()
+}
+
 func countSet(line slurm.Line, names ...string) (n int) {
 	for _, name := range names {
 		if line.Has(name) {
