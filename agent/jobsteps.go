@@ -79,7 +79,9 @@ func (j *job) listen(ctx context.Context) error {
 	return nil
 }
 
-func (j *job) addressKey(node int) string { return addressKey(j.spec.TaskId) + "." + strconv.Itoa(node) }
+func (j *job) addressKey(node int) string {
+	return addressKey(j.spec.TaskId) + "." + strconv.Itoa(node)
+}
 
 // addressOf waits until a node of the job has an address.
 func (j *job) addressOf(ctx context.Context, node string) (address string, err error) {

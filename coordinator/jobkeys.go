@@ -91,7 +91,9 @@ func stepKey(key, taskID string) []byte {
 
 func environmentKey(key string, salt []byte) []byte { return mac(key, "environment:"+string(salt)) }
 
-func jobToken(key, taskID string) string { return jobPrefix + taskID + "." + derive(key, jobPrefix+taskID) }
+func jobToken(key, taskID string) string {
+	return jobPrefix + taskID + "." + derive(key, jobPrefix+taskID)
+}
 
 // identifyJob returns who calls with the token of a job.
 func (c *Coordinator) identifyJob(token string) (who identity, ok bool) {

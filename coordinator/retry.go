@@ -26,7 +26,7 @@ func (s *controlService) RetryRun(ctx context.Context, request *weirv1.RetryRunR
 	if err != nil {
 		return nil, err
 	}
-	if state.IsJob(run) {
+	if workflow.IsJob(run) {
 		return t.retryJob(ctx, run, request)
 	}
 	if parent, err := t.waitingParent(ctx, run); err != nil {

@@ -327,6 +327,9 @@ func (o *outlook) begin(i int, failed bool) bool {
 			return o.skip(i, explanation+" is false")
 		}
 	}
+	if IsJob(o.run) { // What sbatch has got is text, and refers to nothing.
+		return o.move(i, weirv1.StepState_STEP_STATE_QUEUED, Action{Verb: StepQueued, Config: step.Config})
+	}
 	config, err := resolve(step, o.run.Packs, o.lookup)
 	if errors.As(err, &missing) {
 		return o.skip(i, missing.Error())

@@ -17,6 +17,11 @@ const (
 	jobGrace = 30 * time.Second
 )
 
+// IsJob reports whether a run is a batch job, an array of them or an allocation. Then it has exactly one step.
+func IsJob(run *weirv1.Run) bool {
+	return run.GetJob() != nil && run.Job.Kind != weirv1.JobKind_JOB_KIND_WORKFLOW
+}
+
 // Withheld reports whether a run is held, or waits for other jobs.
 func Withheld(run *weirv1.Run) bool {
 	return run.GetJob().GetHeld() || len(run.GetJob().GetDependencies()) > 0

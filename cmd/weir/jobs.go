@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -100,16 +99,6 @@ func ownUmask() uint32 {
 	umask := syscall.Umask(0o077)
 	syscall.Umask(umask)
 	return uint32(umask)
-}
-
-// forAccount lets calls be made for the team that --account names.
-func forAccount(ctx context.Context, request *batch.Request) context.Context {
-	if !request.Has("account") {
-		return ctx
-	}
-	outgoing, _ := metadata.FromOutgoingContext(ctx) // It is a copy, or empty.
-	outgoing.Delete(control.TeamKey)
-	return control.For(metadata.NewOutgoingContext(ctx, outgoing), request.Value("account"))
 }
 
 // submitJob submits what a request asks for. failure begins the last line of an error, which Slurm's words end.

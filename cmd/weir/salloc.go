@@ -17,6 +17,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/slurm/launch"
 )
@@ -137,7 +138,7 @@ func allocate(ctx context.Context, call *slurmCall, request *batch.Request, fail
 		return ticket, mistaken(call, batch.Mistake{Text: "Invalid --immediate specification", Code: 255})
 	}
 	notef := noting(call, request)
-	err = withJobs(forAccount(ctx, request), func(ctx context.Context, client weirv1.ControlClient) error {
+	err = withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(context.WithoutCancel(ctx), call, client, request, nil, failure)
 		if err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -60,12 +61,12 @@ func sbatch(ctx context.Context, call *slurmCall) error {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
 	}
 	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)
-	return withJobs(forAccount(ctx, request), func(ctx context.Context, client weirv1.ControlClient) error {
+	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
 		job, err := submitJob(ctx, call, client, request, variables, sbatchFailure)
 		if err != nil {
 			return err
 		}
-		return announce(ctx, call, client, request, job.Id)
+		return announceJob(ctx, call, client, request, job.Id)
 	})
 }
 
@@ -89,8 +90,8 @@ func readScript(call *slurmCall) (script []byte, name string, err error) {
 	return script, name, err
 }
 
-// announce prints the id of a new job, and waits for its end if that is asked for.
-func announce(ctx context.Context, call *slurmCall, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
+// announceJob prints the id of a new job, and waits for its end if that is asked for.
+func announceJob(ctx context.Context, call *slurmCall, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
 	if request.Has("parsable") {
 		_, err = fmt.Fprintln(call.stdout, id)
 	} else if !request.Has("quiet") {
@@ -150,17 +151,17 @@ func sbatchWorkflow(ctx context.Context, call *slurmCall) error {
 		call.notef("%s is valid", call.Args[0])
 		return nil
 	}
-	return withJobs(forAccount(ctx, request), func(ctx context.Context, control weirv1.ControlClient) error {
-		if err := submission.Store(ctx, control, tellUpload()); err != nil {
+	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
+		if err := submission.Store(ctx, cluster, tellUpload()); err != nil {
 			return err
 		}
-		response, err := control.SubmitRun(ctx, run)
+		response, err := cluster.SubmitRun(ctx, run)
 		if err != nil {
 			return failedSubmission(err, request, sbatchFailure)
 		}
 		for _, warning := range response.GetWarnings() {
 			call.notef("%s", warning)
 		}
-		return announce(ctx, call, control, request, response.GetRun().GetNumber())
+		return announceJob(ctx, call, cluster, request, response.GetRun().GetNumber())
 	})
 }

@@ -46,7 +46,8 @@ func srun(ctx context.Context, call *slurmCall) error {
 		return mistaken(call, batch.Mistake{Text: "No command given to execute.", Code: exitFailed, Fatal: true})
 	}
 	step, closeFiles, err := stepOf(call, request)
-	if defer closeFiles(); err != nil {
+	defer closeFiles()
+	if err != nil {
 		return mistaken(call, err)
 	}
 	var ticket launch.Ticket

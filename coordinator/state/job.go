@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/slurm"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -20,11 +21,6 @@ import (
 
 // maxJobSteps bounds the job steps that are kept of a job, the newest ones.
 const maxJobSteps = 1000
-
-// IsJob reports whether a run is a batch job, an array of them or an allocation. Then it has exactly one step.
-func IsJob(run *weirv1.Run) bool {
-	return run.GetJob() != nil && run.Job.Kind != weirv1.JobKind_JOB_KIND_WORKFLOW
-}
 
 // IsOver reports whether a run has ended and nothing of it lives.
 func IsOver(run *weirv1.Run) bool {
@@ -48,7 +44,7 @@ func (c change) admitJob(run *weirv1.Run) error {
 		return nil
 	}
 	whole := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
-	if !c.Has(RuleJobs) || IsJob(run) && !whole || !IsJob(run) && (job.Array != nil || job.Task != nil) {
+	if !c.Has(RuleJobs) || workflow.IsJob(run) && !whole || !workflow.IsJob(run) && (job.Array != nil || job.Task != nil) {
 		return fmt.Errorf("%w: run %s is no job", ErrInvalid, run.Id)
 	}
 	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {
@@ -100,7 +96,7 @@ func (c change) tidy(run *weirv1.Run) {
 	} else if job.EligibleAt == nil {
 		job.EligibleAt = c.timestamp()
 	}
-	if !IsJob(run) {
+	if !workflow.IsJob(run) {
 		return
 	}
 	step := run.Steps[0]
@@ -142,7 +138,7 @@ func reportOf(run *weirv1.Run) *weirv1.JobReport {
 
 // reportsAnew reports whether a task says something of its job that the state does not have.
 func reportsAnew(o owned, report *weirv1.JobReport) bool {
-	return report != nil && IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
+	return report != nil && workflow.IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
 }
 
 // takeJobReport keeps what the first node of a job says.
@@ -161,6 +157,26 @@ func (c change) takeJobReport(o owned, report *weirv1.JobReport) {
 	}
 	o.run.Job.Report, report.Steps = report, bounded(steps, maxJobSteps)
 	c.touch(o.run)
+}
+
+// sortJobNodes gives the processes of each job its nodes in the order of their names, as scripts know it from Slurm.
+func (c change) sortJobNodes(plan []*weirv1.Placement) {
+	byStep := make(map[*weirv1.Step][]*weirv1.Placement)
+	for _, p := range plan {
+		if id, err := ParseTaskID(p.TaskId); err == nil && !id.Serves() {
+			if step := findStep(c.run(id.Run), id.Step); step.GetJob() != nil {
+				byStep[step] = append(byStep[step], p)
+			}
+		}
+	}
+	for _, placements := range byStep { // The order of the steps does not matter.
+		slices.SortFunc(placements, func(a, b *weirv1.Placement) int { return slurm.CompareHosts(a.Node, b.Node) })
+		for i, p := range placements {
+			id, _ := ParseTaskID(p.TaskId) // It was read above.
+			id.Index = uint32(i)
+			p.TaskId = id.String()
+		}
+	}
 }
 
 // jobPlace tells a process what its job is; nil for other steps. The leader adds the keys.
@@ -245,7 +261,7 @@ func (m *Machine) JobCaller(taskID string) (caller access.Caller, vouched, ok bo
 
 // JobDoor returns the first process of a job that runs, and where that starts job steps. Both are empty until it has said so.
 func JobDoor(run *weirv1.Run) (taskID, address string) {
-	if !IsJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
+	if !workflow.IsJob(run) || run.Steps[0].State != weirv1.StepState_STEP_STATE_RUNNING || reportOf(run) == nil || len(run.Steps[0].Tasks) == 0 {
 		return "", ""
 	}
 	return run.Steps[0].Tasks[0].Id, reportOf(run).Address

@@ -29,13 +29,13 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
-	case !IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
+	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
 	case job.GetArray() != nil:
 		return 0
 	case !begun && (needsProcess || requeues):
 		return weirv1.JobRefusal_CAUSE_PENDING
-	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !IsJob(run)):
+	case begun && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
 		return weirv1.JobRefusal_CAUSE_NOT_PENDING
 	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
 		return weirv1.JobRefusal_CAUSE_SUSPENDED
@@ -200,7 +200,7 @@ func (c change) reopen(run *weirv1.Run) error {
 
 // TimeLimit returns that of a job in milliseconds, 0 for none.
 func TimeLimit(run *weirv1.Run) uint64 {
-	if IsJob(run) {
+	if workflow.IsJob(run) {
 		return run.Steps[0].Job.TimeLimitMs
 	}
 	return run.TimeoutMs
@@ -222,13 +222,13 @@ func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
 func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 	job, change := run.Job, entry.Change
 	spec, limit := new(weirv1.JobSpec), LimitAfter(run, change)
-	if IsJob(run) {
+	if workflow.IsJob(run) {
 		spec = run.Steps[0].Job
 	} else {
 		run.TimeoutMs = limit
 	}
 	spec.TimeLimitMs = limit
-	if change.Name != nil && IsJob(run) {
+	if change.Name != nil && workflow.IsJob(run) {
 		spec.Name, run.Workflow = *change.Name, *change.Name
 	} else if change.Name != nil {
 		job.Name = *change.Name

@@ -108,7 +108,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 	} else if job.EligibleAt != nil && control.Begin != nil {
 		job.EligibleAt = laterOf(job.EligibleAt, control.Begin.AsTime())
 	}
-	if !IsJob(run) {
+	if !workflow.IsJob(run) {
 		return job
 	}
 	step := run.Steps[0]
@@ -185,7 +185,7 @@ func jobOf(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 		until := cmp.Or(job.SuspendedAt, job.EndedAt, timestamppb.New(now)).AsTime()
 		job.ElapsedMs = uint64(max(until.Sub(job.StartedAt.AsTime()).Milliseconds()-int64(run.Job.GetSuspendedMs()), 0))
 	}
-	if !IsJob(run) {
+	if !workflow.IsJob(run) {
 		addWorkflow(job, run, steps)
 	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
 		addProcesses(job, run, steps)

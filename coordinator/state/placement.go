@@ -186,6 +186,7 @@ func (c change) place(placements []*weirv1.Placement) error {
 			}
 		}
 	}
+	c.sortJobNodes(placements)
 	for _, p := range placements {
 		if (len(deserted) == 0 || c.waits(p.TaskId)) && c.stillTakes(p.TaskId, planned[p.TaskId]) {
 			c.seat(p)

@@ -179,7 +179,7 @@ func (c change) loseTask(o owned) error {
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
 	event := lostEvent(o)
 	event.Step = o.step.Name
-	if IsJob(o.run) && o.task.Exit.GetWithNode() && !c.unborn(o) {
+	if workflow.IsJob(o.run) && o.task.Exit.GetWithNode() && !c.unborn(o) {
 		return c.loseJobNode(o, event)
 	}
 	if c.Has(RuleWear) {

@@ -17,7 +17,9 @@ const MaxIndex = 1_000_000
 type Indices []byte
 
 // Has reports whether an index is in the set.
-func (s Indices) Has(index uint32) bool { return int(index/8) < len(s) && s[index/8]&(1<<(index%8)) != 0 }
+func (s Indices) Has(index uint32) bool {
+	return int(index/8) < len(s) && s[index/8]&(1<<(index%8)) != 0
+}
 
 // With returns the set with one more index.
 func (s Indices) With(index uint32) Indices {

@@ -21,18 +21,18 @@ func (r Rejection) Error() string {
 
 // Reasons of a Rejection.
 const (
-	BadArray       = "Invalid job array specification"
-	BadDependency  = "Job dependency problem"
-	BadFeature     = "Invalid feature specification"
-	BadGres        = "Invalid generic resource (gres) specification"
-	BadNodeCount   = "Node count specification invalid"
-	BadNodeName    = "Invalid node name specified"
-	BadPartition   = "Invalid partition name specified"
-	BadQOS         = "Invalid qos specification"
-	BadAccount     = "Invalid account or account/partition combination specified"
-	NotAvailable   = "Requested node configuration is not available"
-	TooLong        = "Pathname of a file, directory or other parameter too long"
-	TooManyCPUs    = "More processors requested than permitted"
+	BadArray      = "Invalid job array specification"
+	BadDependency = "Job dependency problem"
+	BadFeature    = "Invalid feature specification"
+	BadGres       = "Invalid generic resource (gres) specification"
+	BadNodeCount  = "Node count specification invalid"
+	BadNodeName   = "Invalid node name specified"
+	BadPartition  = "Invalid partition name specified"
+	BadQOS        = "Invalid qos specification"
+	BadAccount    = "Invalid account or account/partition combination specified"
+	NotAvailable  = "Requested node configuration is not available"
+	TooLong       = "Pathname of a file, directory or other parameter too long"
+	TooManyCPUs   = "More processors requested than permitted"
 )
 
 func reject(reason, format string, args ...any) error {

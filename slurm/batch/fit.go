@@ -124,7 +124,9 @@ func nodeRange(spec *weirv1.JobSpec, d devices) (least, most uint32, err error) 
 }
 
 // share returns how many of a total each of some parts has at most.
-func share(total, parts uint32) uint32 { return uint32((uint64(total) + uint64(parts) - 1) / uint64(parts)) }
+func share(total, parts uint32) uint32 {
+	return uint32((uint64(total) + uint64(parts) - 1) / uint64(parts))
+}
 
 // times multiplies, and stops at a limit that no node reaches.
 func times(a, b, limit uint64) uint64 {

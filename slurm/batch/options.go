@@ -62,15 +62,28 @@ var hints = []struct {
 }{
 	{"Weir sends no mail", slurm.Options{{Long: "mail-type", Value: "TYPE"}, {Long: "mail-user", Value: "USER"}}},
 	{"Weir counts CPUs and binds tasks to none", slurm.Options{
-		{Long: "hint", Value: "HINT"}, {Long: "threads-per-core", Value: "N"}, {Long: "ntasks-per-core", Value: "N"},
-		{Long: "ntasks-per-socket", Value: "N"}, {Long: "sockets-per-node", Value: "N"}, {Long: "cores-per-socket", Value: "N"},
-		{Long: "extra-node-info", Short: 'B', Value: "S:C:T"}, {Long: "cpu-bind", Value: "HOW", Aliases: []string{"cpu_bind"}},
-		{Long: "mem-bind", Value: "HOW"}, {Long: "gpu-bind", Value: "HOW"}, {Long: "accel-bind", Value: "HOW"}, {Long: "gres-flags", Value: "FLAGS"},
-		{Long: "core-spec", Short: 'S', Value: "N"}, {Long: "thread-spec", Value: "N"},
+		{Long: "hint", Value: "HINT"},
+		{Long: "threads-per-core", Value: "N"},
+		{Long: "ntasks-per-core", Value: "N"},
+		{Long: "ntasks-per-socket", Value: "N"},
+		{Long: "sockets-per-node", Value: "N"},
+		{Long: "cores-per-socket", Value: "N"},
+		{Long: "extra-node-info", Short: 'B', Value: "S:C:T"},
+		{Long: "cpu-bind", Value: "HOW", Aliases: []string{"cpu_bind"}},
+		{Long: "mem-bind", Value: "HOW"},
+		{Long: "gpu-bind", Value: "HOW"},
+		{Long: "accel-bind", Value: "HOW"},
+		{Long: "gres-flags", Value: "FLAGS"},
+		{Long: "core-spec", Short: 'S', Value: "N"},
+		{Long: "thread-spec", Value: "N"},
 	}},
 	{"nodes keep their settings", slurm.Options{
-		{Long: "cpu-freq", Value: "HOW"}, {Long: "gpu-freq", Value: "HOW"}, {Long: "power", Value: "FLAGS"}, {Long: "network", Value: "TYPE"},
-		{Long: "delay-boot", Value: "MINUTES"}, {Long: "propagate", Value: "LIMITS", Optional: true},
+		{Long: "cpu-freq", Value: "HOW"},
+		{Long: "gpu-freq", Value: "HOW"},
+		{Long: "power", Value: "FLAGS"},
+		{Long: "network", Value: "TYPE"},
+		{Long: "delay-boot", Value: "MINUTES"},
+		{Long: "propagate", Value: "LIMITS", Optional: true},
 	}},
 	{"nodes are chosen by room and labels", slurm.Options{
 		{Long: "switches", Value: "N"}, {Long: "contiguous"}, {Long: "spread-job"}, {Long: "tmp", Value: "SIZE"}, {Long: "prefer", Value: "LIST"},
@@ -99,9 +112,16 @@ var refused = []struct {
 	{"use --time, and scancel what has not started in time", slurm.Options{{Long: "deadline", Value: "TIME"}}},
 	{"the agent of a node decides as which user jobs run", slurm.Options{{Long: "uid", Value: "USER"}, {Long: "gid", Value: "GROUP"}, {Long: "mcs-label", Value: "LABEL"}}},
 	{"do it in the script", slurm.Options{
-		{Long: "container", Value: "PATH"}, {Long: "bb", Value: "SPEC"}, {Long: "bbf", Value: "FILE"}, {Long: "reboot"}, {Long: "multi-prog"},
-		{Long: "bcast", Value: "PATH", Optional: true}, {Long: "prolog", Value: "PROGRAM"}, {Long: "epilog", Value: "PROGRAM"},
-		{Long: "task-prolog", Value: "PROGRAM"}, {Long: "task-epilog", Value: "PROGRAM"},
+		{Long: "container", Value: "PATH"},
+		{Long: "bb", Value: "SPEC"},
+		{Long: "bbf", Value: "FILE"},
+		{Long: "reboot"},
+		{Long: "multi-prog"},
+		{Long: "bcast", Value: "PATH", Optional: true},
+		{Long: "prolog", Value: "PROGRAM"},
+		{Long: "epilog", Value: "PROGRAM"},
+		{Long: "task-prolog", Value: "PROGRAM"},
+		{Long: "task-epilog", Value: "PROGRAM"},
 	}},
 	{"connect to the node by ssh -X", slurm.Options{{Long: "x11", Value: "WHERE", Optional: true}}},
 }
@@ -116,7 +136,8 @@ var (
 		{Long: "requeue", Variable: "REQUEUE", Help: "let more urgent work preempt the job; it is queued again"},
 		{Long: "no-requeue", Variable: "NO_REQUEUE", Help: "never start it again, not even after the loss of a node"},
 		{Long: "kill-on-invalid-dep", Value: "yes|no", Help: "cancel it when its dependency can never be met"},
-		{Long: "ignore-pbs"}, {Long: "wait-all-nodes", Value: "0|1"},
+		{Long: "ignore-pbs"},
+		{Long: "wait-all-nodes", Value: "0|1"},
 	})
 	SrunOptions = optionsOf("SLURM_", map[string]string{
 		"nodes": "SLURM_JOB_NUM_NODES", "ntasks": "SLURM_NTASKS", "ntasks-per-node": "SLURM_NTASKS_PER_NODE", "cpus-per-task": "SRUN_CPUS_PER_TASK",
@@ -133,11 +154,15 @@ var (
 		{Long: "immediate", Short: 'I', Value: "SECONDS", Optional: true, Help: "give up if there is no room within so many seconds"},
 		{Long: "unbuffered", Short: 'u', Help: "pass output on without waiting for the end of a line"},
 		{Long: "quit-on-interrupt", Help: "cancel at the first Ctrl-C"},
-		{Long: "mpi", Value: "TYPE"}, {Long: "exact"}, {Long: "whole"}, {Long: "preserve-env", Short: 'E'},
+		{Long: "mpi", Value: "TYPE"},
+		{Long: "exact"},
+		{Long: "whole"},
+		{Long: "preserve-env", Short: 'E'},
 	})
 	SallocOptions = optionsOf("SALLOC_", nil, shared, slurm.Options{
 		{Long: "immediate", Short: 'I', Value: "SECONDS", Optional: true, Help: "give up if there is no room within so many seconds"},
-		{Long: "no-bell"}, {Long: "wait-all-nodes", Value: "0|1"},
+		{Long: "no-bell"},
+		{Long: "wait-all-nodes", Value: "0|1"},
 	})
 )
 

@@ -19,8 +19,8 @@ type Names struct {
 	// Step is the number of a job step; empty for the script.
 	Step string
 	// Node is the name of the node; while it is empty, %N stays.
-	Node            string
-	NodeID, Rank    uint32
+	Node         string
+	NodeID, Rank uint32
 }
 
 // NoIndex is what Slurm writes for %a outside of an array.

@@ -11,8 +11,8 @@ import (
 
 // Labels of nodes that options of jobs refer to.
 const (
-	labelName      = "name"
-	labelGPU       = "gpu"
+	labelName = "name"
+	labelGPU  = "gpu"
 )
 
 // Where returns the labels that the nodes of a job must have. known has the labels of every node of the cluster: names are checked against
