@@ -16,6 +16,8 @@ type accounts struct {
 	teams   map[string]*team
 	people  map[string]*account
 	members map[[2]string]*member // by team and person
+	// queued are the members that have gangs in the pass under way, in any order.
+	queued []*member
 	// capacity is that of all nodes, serving what lasting holders take of it, and guaranteed the sum of all quotas.
 	capacity, serving, guaranteed amount
 	// accrued is the time up to which past use is known.
@@ -41,8 +43,8 @@ type account struct {
 type team struct {
 	account
 	quota amount
-	// kept is what its holders have that cannot be preempted.
-	kept amount
+	// kept is what its holders have that cannot be preempted, and promised what the others have that started within the quota.
+	kept, promised amount
 	// lately and now are the sums of those of its members.
 	lately, now float64
 
@@ -147,6 +149,8 @@ func (m *member) count(h *holder, sign int) {
 	}
 	if h.Tenure == UntilEnd {
 		m.team.kept.add(h.has, times)
+	} else if h.Tenure == UntilPreempted && h.Guaranteed {
+		m.team.promised.add(h.has, times)
 	}
 }
 
@@ -166,13 +170,16 @@ func (a *accounts) accrue(now time.Time, halfLife time.Duration) {
 		t.lately, t.now, t.ahead = 0, 0, 0
 		t.planned, t.plannedKept, t.blocked = amount{}, amount{}, [numMeasures]bool{}
 	}
+	a.queued = a.queued[:0]
 	for key, m := range a.members {
 		m.lately += faded * (m.now - m.lately)
 		m.now, m.ahead = min(m.used.partOf(a.capacity), 1), 0
 		m.person.planned, m.person.blocked = amount{}, [numMeasures]bool{}
 		m.team.lately += exact(m.lately)
 		m.team.now += exact(m.now)
-		if m.gangs+m.holders == 0 && m.lately < forgotten {
+		if m.gangs > 0 {
+			a.queued = append(a.queued, m)
+		} else if m.holders == 0 && m.lately < forgotten {
 			a.forget(key, m)
 		}
 	}

@@ -117,6 +117,19 @@ func (t *team) covers(needs, more amount) bool {
 	return about
 }
 
+// protects reports whether the quota of a team keeps a holder from being preempted, when the team has so much more. One that started within
+// the quota stays protected when the team borrows room later. Otherwise it would be preempted, be within the quota again, and take the room back.
+func (t *team) protects(h *holder, more amount) bool {
+	if !h.Guaranteed {
+		return t.covers(h.has, more)
+	}
+	first := t.kept // as if the team had nothing else
+	first.add(t.promised, 1)
+	first.add(t.used, -1)
+	first.add(t.spare, 1)
+	return t.covers(h.has, first) || t.covers(h.has, more)
+}
+
 // isGuaranteed reports whether a gang is within the quota of its team, after those before it in this pass.
 func (e *entry) isGuaranteed() bool {
 	if e.member == nil || e.member.team.allowance.Quota == nil {

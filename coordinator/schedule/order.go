@@ -71,7 +71,7 @@ func (p *pass) walk() {
 // overdue returns the gangs that have waited too long, the longest first. Only the front of a line ages: otherwise the backlog of one person
 // would one day stand before everybody else.
 func (p *pass) overdue() (found []*entry) {
-	for _, m := range p.members {
+	for _, m := range p.queued {
 		for priority := low; priority <= high; priority++ {
 			e := m.lines[priority].front
 			if e == nil || e.line != &m.lines[priority] || e.seen == p.passes {
@@ -153,7 +153,7 @@ func (p *pass) round(standing Standing, priority level) {
 
 func (p *pass) turns(standing Standing, priority level) heap[teamTurn] {
 	byTeam := make(map[*team][]turn)
-	for _, m := range p.members {
+	for _, m := range p.queued {
 		if rest := m.lines[priority].entries; len(rest) > 0 && (standing != Guaranteed || m.team.allowance.Quota != nil) {
 			score, _ := p.scores(m)
 			byTeam[m.team] = append(byTeam[m.team], turn{m, rest, score})

@@ -95,7 +95,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	if len(q.shapes) == 0 {
 		return &Plan{now: now}
 	}
-	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, maxWork: quickWork}
+	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, maxWork: quickWork, crowds: make(map[string]map[Seat]int)}
 	p.plan = &Plan{now: now, floor: p.floor}
 	if depth == Full {
 		p.gangsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
@@ -186,6 +186,10 @@ func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 		w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_TURN, class.head
 		return false
 	}
+	// Its own nodes come first: others may be reserved for the next gang.
+	if seats, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); seats != nil {
+		return p.start(e, w, seats, false)
+	}
 	if seats := p.findRoom(e, forGood); seats != nil {
 		return p.start(e, w, seats, false)
 	}
@@ -201,7 +205,7 @@ func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 	if seats := p.makeRoom(e, w); seats != nil {
 		return p.start(e, w, seats, false)
 	}
-	if w.Reservation == nil && p.holds != nil {
+	if w.Reservation == nil && w.bar.cause == 0 && p.holds != nil {
 		w.Reservation = p.obstacle(e.shape)
 		if w.Reservation != nil {
 			w.Cause = weirv1.WaitCause_WAIT_CAUSE_TURN
@@ -243,58 +247,6 @@ func (p *pass) openTo(s *shape) []int32 {
 		p.work += len(c.nodes)
 	}
 	return c.open
-}
-
-func (p *pass) preferenceOf(e *entry) preference {
-	prefer := preference{near: e.Near, crowd: p.crowds[e.kin()]}
-	if prefer.crowd == nil && len(e.Seated) > 0 {
-		prefer.crowd = make(map[Seat]int)
-		for _, seat := range e.Seated {
-			prefer.crowd[seat]++
-		}
-	}
-	return prefer
-}
-
-// start gives a gang its seats. It reports false if whole nodes turn out to be more than its limits allow.
-func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) bool {
-	needs := amount{steps: e.needs[steps]}
-	for _, seat := range seats {
-		needs.add(amountOf(seat.takes), 1)
-	}
-	if e.WholeNodes {
-		if w.bar = p.barred(e, needs); w.bar.cause != 0 {
-			return false
-		}
-	}
-	p.charge(e, needs)
-	places, crowd := largestFirst(e.Places), p.preferenceOf(e).crowd
-	for _, seat := range seats {
-		p.take(seat, borrowsFor(e))
-		node, rest := p.nodes[seat.node].Name, seat.takes.plusTimes(places[0].Resources, -seat.count)
-		for _, place := range places[:seat.count] {
-			placement := &weirv1.Placement{TaskId: place.TaskID, Node: node, Backfilled: backfilled && e.Kind == Start, Overdue: w.Standing == Overdue}
-			if rest != (Resources{}) {
-				placement.Rest, rest = rest.Proto(), Resources{}
-			}
-			p.plan.Placements = append(p.plan.Placements, placement)
-			if spreads(place.Role) && e.line == &p.urgent { // More of its kin may follow.
-				if crowd == nil {
-					crowd = make(map[Seat]int)
-				}
-				crowd[Seat{place.Role, node}]++
-			}
-		}
-		places = places[seat.count:]
-	}
-	if crowd != nil {
-		if p.crowds == nil {
-			p.crowds = make(map[string]map[Seat]int)
-		}
-		p.crowds[e.kin()] = crowd
-	}
-	p.plan.Started = append(p.plan.Started, e.Gang)
-	return true
 }
 
 // dissolve lets a stalled step that finds no room give back what it has. So no two steps wait for each other's room.

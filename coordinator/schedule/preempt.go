@@ -20,7 +20,7 @@ const (
 	whyNot Why = iota
 	// WhyNeeded: the holder is a spare worker.
 	WhyNeeded
-	// WhyBackfilled: it was started on reserved room while the gang waited.
+	// WhyBackfilled: it was started on room that was reserved for the gang.
 	WhyBackfilled
 	// WhyQuota: the gang is within the quota of its team, and the holder is not.
 	WhyQuota
@@ -65,7 +65,7 @@ func (c claim) why(h *holder) Why {
 		return WhyNeeded
 	case h.Tenure != UntilPreempted || h.Key == c.Work():
 		return whyNot
-	case h.Backfilled && c.head && !c.Since.After(h.Started):
+	case len(h.BackfilledFor) > 0 && slices.Contains(h.BackfilledFor, c.Work()):
 		return WhyBackfilled
 	case c.Kind != Start || c.member == nil:
 		return whyNot
@@ -118,7 +118,7 @@ func (p *pass) byPreemption(c claim, victims []victim, prefer preference) (w *wa
 		next := cheapest.pop()
 		p.work += 16
 		if t := next.member.team; next.why == WhyQuota || next.why == WhyPriority {
-			if t.covers(next.has, taken[t]) {
+			if t.protects(next.holder, taken[t]) {
 				spared = append(spared, next.holder)
 				continue
 			}

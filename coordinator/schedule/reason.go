@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -14,7 +15,7 @@ import (
 
 // Reason says in a sentence why a gang of the plan waits.
 func (p *Plan) Reason(w *Waiting) string {
-	shortage := func() string { return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "there is no room for it") }
+	shortage := func() string { return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "the room that is free is reserved for work before it") }
 	switch w.Cause {
 	case weirv1.WaitCause_WAIT_CAUSE_PAUSE:
 		return "it does not start before " + w.NotBefore.UTC().Format(time.DateTime) + " UTC"
@@ -70,17 +71,20 @@ func (p *Plan) Grounds(index int, shares []*weirv1.Share) (grounds []string) {
 	for i := range p.Waiting[:index] {
 		counts[precedence(&p.Waiting[i], w)]++
 	}
+	var before []string
 	for why, count := range counts {
 		if count > 0 {
-			say("Before it: %s %s.", plain.Count(count), precedences[why])
+			before = append(before, plain.Count(count)+" "+precedences[why])
 		}
 	}
 	if index == 0 {
 		say("It is the first in the queue, with the priority %s.", priorityName(w.Priority))
+	} else {
+		say("It has the priority %s. Before it: %s.", priorityName(w.Priority), strings.Join(before, "; "))
 	}
 	for _, s := range shares {
 		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.Person, Unknown)) {
-			say("%s has %.0f %% of the cluster now and had %.1f %% lately, with a weight of %g: a score of %.4f. The lowest score goes first.",
+			say("%s has %.0f %% of the cluster now and had %.1f %% lately. With a weight of %g that is a score of %.4f; the lowest goes first.",
 				cmp.Or(s.Person, "Team "+s.Team), 100*s.Now, 100*s.Lately, s.Allowance.GetWeight(), s.Score)
 		}
 	}
@@ -156,7 +160,7 @@ func (p *Plan) endless(w *Waiting) string {
 			continue
 		}
 		for _, t := range p.floor.held[n] {
-			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !t.Backfilled) {
+			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Work())) {
 				names = append(names, nameFor(w.Team, t.Name, t.Team))
 			}
 		}

@@ -143,7 +143,10 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 	if !best.waits && len(best.victims) == 0 {
 		return best.seats
 	}
-	p.reserve(e, w, best)
+	if needs, allowed := p.allows(e, w, best.seats); allowed {
+		p.charge(e, needs)
+		p.reserve(e, w, best)
+	}
 	return nil
 }
 
@@ -197,7 +200,6 @@ func (p *pass) reserve(e *entry, w *Waiting, way *way) {
 	if kept && !e.firm && e.line != &p.urgent { // Room lies idle for it, which would be in vain if fair share put another gang before it now.
 		e.firm, p.firm = true, append(p.firm, e)
 	}
-	p.charge(e, e.needs)
 	if way.waits {
 		w.Cause, e.shape.class.head = weirv1.WaitCause_WAIT_CAUSE_RESERVATION, r
 		return

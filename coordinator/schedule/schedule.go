@@ -147,8 +147,19 @@ type Holder struct {
 	Worked time.Duration
 	// Ends is when it is gone at the latest; zero if there is no bound.
 	Ends time.Time
-	// Backfilled and Overdue are as its placement said.
-	Backfilled, Overdue bool
+	// BackfilledFor, Overdue and Guaranteed are what any placement of its processes has said.
+	BackfilledFor       []string
+	Overdue, Guaranteed bool
+}
+
+// Note takes in what the placement of one of its processes has said.
+func (h *Holder) Note(backfilledFor []string, overdue, guaranteed bool) {
+	for _, work := range backfilledFor {
+		if !slices.Contains(h.BackfilledFor, work) {
+			h.BackfilledFor = append(h.BackfilledFor, work)
+		}
+	}
+	h.Overdue, h.Guaranteed = h.Overdue || overdue, h.Guaranteed || guaranteed
 }
 
 // Holding is what a holder has of a node.

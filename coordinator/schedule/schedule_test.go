@@ -48,7 +48,7 @@ func TestReasonNamesWhoHasWhatIsMissing(t *testing.T) {
 
 // gang returns count processes of one role that need one core and this much memory each.
 func gang(key string, role weirv1.Role, count int, memory int64) schedule.Gang {
-	g := schedule.Gang{Key: key}
+	g := schedule.Gang{Key: key, Name: key}
 	for i := range count {
 		g.Places = append(g.Places, schedule.Place{
 			TaskID: fmt.Sprintf("%s/%d", key, i), Role: role, Resources: schedule.Resources{CPUMillis: 1000, MemoryBytes: memory},
@@ -155,7 +155,7 @@ func TestMake(t *testing.T) {
 			"a gang is placed whole or not at all",
 			[]schedule.Node{node("a", 8000, 4*gib)},
 			[]schedule.Gang{gang("big", worker, 3, 2*gib), gang("small", worker, 1, 3*gib)},
-			[]string{"small/0 on a", "big: 0 of 3 processes fit; the next needs 2 GiB, 1 GiB free on the largest node"},
+			[]string{"small/0 on a", "big: 0 of 3 processes fit; the next needs 2 GiB, 1 GiB free on the largest node: small has 3 GiB"},
 		},
 		{
 			"the reason names what is missing",

@@ -249,7 +249,7 @@ func holderOf(key string, tenure schedule.Tenure, tasks []*weirv1.Task) schedule
 			i, at[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.Holding{Node: task.Node})
 		}
 		h.Held[i].Resources = h.Held[i].Resources.Plus(schedule.FromProto(task.Resources))
-		h.Backfilled, h.Overdue = h.Backfilled || task.Backfilled, h.Overdue || task.Overdue
+		h.Note(task.BackfilledFor, task.Overdue, task.Guaranteed)
 		if placed := task.PlacedAt.AsTime(); placed.Before(h.Started) {
 			h.Started = placed
 		}

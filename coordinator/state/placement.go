@@ -318,7 +318,7 @@ func (c change) seat(p *weirv1.Placement) {
 		}
 	}
 	if c.Has(RuleQueue) {
-		if task.Backfilled, task.Overdue = p.Backfilled, p.Overdue; p.Rest != nil {
+		if task.BackfilledFor, task.Overdue, task.Guaranteed = p.BackfilledFor, p.Overdue, p.Guaranteed; p.Rest != nil {
 			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}
 	}

@@ -2351,10 +2351,12 @@ type Placement struct {
 	// Id of the task that will run there; it names run, step, attempt, role, index and incarnation.
 	TaskId string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Node   string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// It starts on room that is reserved for another gang, and gives that back. Since format 5, as what follows.
-	Backfilled bool `protobuf:"varint,190,opt,name=backfilled,proto3" json:"backfilled,omitempty"`
+	// It starts on room that is reserved for these steps ("<run>/<step>") or deployments, and gives it back to them. Since format 5, as what follows.
+	BackfilledFor []string `protobuf:"bytes,190,rep,name=backfilled_for,json=backfilledFor,proto3" json:"backfilled_for,omitempty"`
 	// It has waited so long that no priority preempts it.
 	Overdue bool `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// It starts within the quota of its team, which protects it whatever the team borrows later.
+	Guaranteed bool `protobuf:"varint,193,opt,name=guaranteed,proto3" json:"guaranteed,omitempty"`
 	// What the process holds beyond what it asks for: the rest of a node that its step has for itself.
 	Rest          *Resources `protobuf:"bytes,192,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2405,16 +2407,23 @@ func (x *Placement) GetNode() string {
 	return ""
 }
 
-func (x *Placement) GetBackfilled() bool {
+func (x *Placement) GetBackfilledFor() []string {
 	if x != nil {
-		return x.Backfilled
+		return x.BackfilledFor
 	}
-	return false
+	return nil
 }
 
 func (x *Placement) GetOverdue() bool {
 	if x != nil {
 		return x.Overdue
+	}
+	return false
+}
+
+func (x *Placement) GetGuaranteed() bool {
+	if x != nil {
+		return x.Guaranteed
 	}
 	return false
 }
@@ -3759,14 +3768,15 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\bNodeLost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\astopped\x18\x03 \x01(\bR\astopped\"\x9d\x01\n" +
+	"\astopped\x18\x03 \x01(\bR\astopped\"\xc5\x01\n" +
 	"\tPlacement\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1f\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12&\n" +
+	"\x0ebackfilled_for\x18\xbe\x01 \x03(\tR\rbackfilledFor\x12\x19\n" +
+	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x12\x1f\n" +
 	"\n" +
-	"backfilled\x18\xbe\x01 \x01(\bR\n" +
-	"backfilled\x12\x19\n" +
-	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x12'\n" +
+	"guaranteed\x18\xc1\x01 \x01(\bR\n" +
+	"guaranteed\x12'\n" +
 	"\x04rest\x18\xc0\x01 \x01(\v2\x12.weir.v1.ResourcesR\x04rest\"@\n" +
 	"\n" +
 	"Placements\x122\n" +

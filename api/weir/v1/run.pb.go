@@ -669,8 +669,9 @@ type Task struct {
 	// How many processes before it in this place were preempted. The others were lost.
 	Preemptions uint32 `protobuf:"varint,201,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
 	// As its Placement said. Since format 5.
-	Backfilled    bool `protobuf:"varint,190,opt,name=backfilled,proto3" json:"backfilled,omitempty"`
-	Overdue       bool `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	BackfilledFor []string `protobuf:"bytes,190,rep,name=backfilled_for,json=backfilledFor,proto3" json:"backfilled_for,omitempty"`
+	Overdue       bool     `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	Guaranteed    bool     `protobuf:"varint,192,opt,name=guaranteed,proto3" json:"guaranteed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -880,16 +881,23 @@ func (x *Task) GetPreemptions() uint32 {
 	return 0
 }
 
-func (x *Task) GetBackfilled() bool {
+func (x *Task) GetBackfilledFor() []string {
 	if x != nil {
-		return x.Backfilled
+		return x.BackfilledFor
 	}
-	return false
+	return nil
 }
 
 func (x *Task) GetOverdue() bool {
 	if x != nil {
 		return x.Overdue
+	}
+	return false
+}
+
+func (x *Task) GetGuaranteed() bool {
+	if x != nil {
+		return x.Guaranteed
 	}
 	return false
 }
@@ -4933,7 +4941,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\vcpu_seconds\x18\x06 \x01(\x01R\n" +
 	"cpuSeconds\x12*\n" +
 	"\x11peak_memory_bytes\x18\a \x01(\x04R\x0fpeakMemoryBytes\x12\x1b\n" +
-	"\twith_node\x18\b \x01(\bR\bwithNode\"\xe6\a\n" +
+	"\twith_node\x18\b \x01(\bR\bwithNode\"\x8e\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -4962,11 +4970,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"late_since\x18\xaa\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tlateSince\x12\x17\n" +
 	"\x06lapses\x18\xab\x01 \x01(\rR\x06lapses\x12\x1d\n" +
 	"\tpreempted\x18\xc8\x01 \x01(\bR\tpreempted\x12!\n" +
-	"\vpreemptions\x18\xc9\x01 \x01(\rR\vpreemptions\x12\x1f\n" +
+	"\vpreemptions\x18\xc9\x01 \x01(\rR\vpreemptions\x12&\n" +
+	"\x0ebackfilled_for\x18\xbe\x01 \x03(\tR\rbackfilledFor\x12\x19\n" +
+	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x12\x1f\n" +
 	"\n" +
-	"backfilled\x18\xbe\x01 \x01(\bR\n" +
-	"backfilled\x12\x19\n" +
-	"\aoverdue\x18\xbf\x01 \x01(\bR\aoverdue\x1a:\n" +
+	"guaranteed\x18\xc0\x01 \x01(\bR\n" +
+	"guaranteed\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +

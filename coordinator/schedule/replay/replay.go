@@ -210,7 +210,6 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 	i, now := Index(gang.Key), epoch.Add(r.now)
 	h := schedule.Holder{
 		Key: gang.Key, Name: gang.Name, Team: gang.Team, Person: gang.Person, Priority: gang.Priority, Started: now, Saved: now,
-		Backfilled: placements[0].Backfilled, Overdue: placements[0].Overdue,
 	}
 	if gang.Preemptible {
 		h.Tenure = schedule.UntilPreempted
@@ -223,6 +222,7 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 		if _, known := at[p.Node]; !known {
 			at[p.Node], h.Held = len(h.Held), append(h.Held, schedule.Holding{Node: p.Node})
 		}
+		h.Note(p.BackfilledFor, p.Overdue, p.Guaranteed)
 		held := &h.Held[at[p.Node]].Resources
 		*held = held.Plus(r.jobs[i].Groups[Index(p.TaskId)].Each).Plus(schedule.FromProto(p.Rest))
 	}
