@@ -3,7 +3,7 @@ export CGO_ENABLED ?= 0
 TOOL := go tool -modfile=tools/go.mod
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 
-.PHONY: help build package quickstart test test-faults test-python test-kubernetes test-web python soak lint lint-python lint-web bench generate check-generated web check-web
+.PHONY: help build package quickstart test test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -37,6 +37,9 @@ test-kubernetes: ## run pods of Weir with a real API server of Kubernetes; insta
 	[ "$$(id -u)" = 0 ] && command -v ip >/dev/null || { echo "make test-kubernetes: SKIPPED: only root, with iproute2, can give pods addresses"; exit 0; }; \
 	test/kubernetes/install $(TEST_KUBERNETES) && \
 	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 -timeout 10m ./test/kubernetes
+
+test-slurm: ## run the same batch scripts on Weir and on a real Slurm, if one is installed; two minutes
+	WEIR_TEST_SLURM=1 go test -count 1 -timeout 10m -run '^TestSbatchScripts' ./test/e2e
 
 soak: build ## run what takes 90 minutes: race detector, long suites, simulator, fault drills
 	@test/soak

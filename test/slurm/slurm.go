@@ -3,6 +3,7 @@
 package slurm
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -33,9 +35,35 @@ type Cluster struct {
 	daemons []*exec.Cmd
 }
 
+// Config says what a Slurm has.
+type Config struct {
+	// Machines are called m1 and so on.
+	Machines int
+	// CPUs and Mebibytes are what each says that it has; by default MachineCPUs and MachineMebibytes.
+	CPUs, Mebibytes int
+	// GPUs gives m1 two, for which other devices stand in, and a partition "gpu" of its own.
+	GPUs bool
+	// Partition is the name of the one with all machines; by default "main".
+	Partition string
+	// Scheduling is the value of SchedulerParameters, which may be empty.
+	Scheduling string
+	// Settings are further lines of slurm.conf.
+	Settings []string
+}
+
+// Eager is a value of Config.Scheduling that lets jobs begin soon.
+const Eager = "bf_interval=1,sched_interval=1,sched_min_interval=100000"
+
 // Start returns a Slurm with some machines, called m1 and so on, and ends it with the test. Programs of Slurm that the test starts find it.
 func Start(t testing.TB, machines int) *Cluster {
 	t.Helper()
+	return StartWith(t, Config{Machines: machines, Scheduling: Eager})
+}
+
+// StartWith is Start for any Slurm.
+func StartWith(t testing.TB, cfg Config) *Cluster {
+	t.Helper()
+	machines := cfg.Machines
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin") // where Debian keeps the daemons
 	for _, program := range []string{"munged", "slurmctld", "slurmd", "sbatch", "srun"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -49,7 +77,10 @@ func Start(t testing.TB, machines int) *Cluster {
 	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // of no use to anyone after this
 	c := &Cluster{folder: folder}
 	c.write(t, "munge.key", rand.Text()+rand.Text())
-	c.write(t, "slurm.conf", c.configuration(t, machines))
+	c.write(t, "slurm.conf", c.configuration(t, cfg))
+	if cfg.GPUs {
+		c.write(t, "gres.conf", "NodeName=m1 Name=gpu File=/dev/zero,/dev/full Flags=nvidia_gpu_env\n")
+	}
 	t.Setenv("SLURM_CONF", filepath.Join(folder, "slurm.conf"))
 	t.Cleanup(func() { c.stop(t) })
 	c.start(t, "munged", "--foreground", "--force", "--key-file="+filepath.Join(folder, "munge.key"), "--socket="+c.munge(),
@@ -61,7 +92,7 @@ func Start(t testing.TB, machines int) *Cluster {
 	}
 	c.Await(t, "all machines", func() bool {
 		printed, err := exec.Command("sinfo", "--noheader", "--Node", "--states=idle", "--format=%N").Output()
-		return err == nil && len(strings.Fields(string(printed))) == machines
+		return err == nil && len(slices.Compact(strings.Fields(string(printed)))) == machines
 	})
 	return c
 }
@@ -75,9 +106,10 @@ func (c *Cluster) write(t testing.TB, name, content string) {
 	}
 }
 
-// configuration lets jobs begin at once, and end soon.
-func (c *Cluster) configuration(t testing.TB, machines int) string {
+// configuration lets jobs end soon, and begin again soon after a requeue.
+func (c *Cluster) configuration(t testing.TB, cfg Config) string {
 	t.Helper()
+	machines := cfg.Machines
 	me, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +127,7 @@ SlurmctldPort=%[2]d
 SlurmUser=%[3]s
 SlurmdUser=%[3]s
 AuthType=auth/munge
-AuthInfo=socket=%[4]s/munge.socket
+AuthInfo=socket=%[4]s/munge.socket,cred_expire=5
 CredType=cred/munge
 StateSaveLocation=%[4]s/state
 SlurmdSpoolDir=%[4]s/spool-%%n
@@ -109,16 +141,29 @@ SwitchType=switch/none
 MpiDefault=none
 SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU_Memory
-SchedulerParameters=bf_interval=1,sched_interval=1,sched_min_interval=100000
 SlurmdParameters=config_overrides
 ReturnToService=2
 KillWait=5
 `, host, ports[0], me.Username, c.folder)
 	for i := range machines {
-		fmt.Fprintf(&text, "NodeName=m%d NodeHostname=%s NodeAddr=127.0.0.1 Port=%d CPUs=%d RealMemory=%d\n", i+1, host, ports[i+1], MachineCPUs, MachineMebibytes)
+		fmt.Fprintf(&text, "NodeName=m%d NodeHostname=%s NodeAddr=127.0.0.1 Port=%d CPUs=%d RealMemory=%d", i+1, host, ports[i+1],
+			cmp.Or(cfg.CPUs, MachineCPUs), cmp.Or(cfg.Mebibytes, MachineMebibytes))
+		if cfg.GPUs && i == 0 {
+			text.WriteString(" Gres=gpu:2")
+		}
+		text.WriteString("\n")
 	}
-	fmt.Fprintf(&text, "PartitionName=main Nodes=m[1-%d] Default=YES MaxTime=INFINITE State=UP\n", machines)
-	return text.String()
+	fmt.Fprintf(&text, "PartitionName=%s Nodes=m[1-%d] Default=YES MaxTime=INFINITE State=UP\n", cmp.Or(cfg.Partition, "main"), machines)
+	if addresses, _ := net.LookupHost(host); slices.Equal(addresses, []string{"127.0.0.1"}) { // The daemons then listen at the host's name alone.
+		text.WriteString("CommunicationParameters=NoCtldInAddrAny,NoInAddrAny\n")
+	}
+	if cfg.GPUs {
+		text.WriteString("GresTypes=gpu\nPartitionName=gpu Nodes=m1 MaxTime=INFINITE State=UP\n")
+	}
+	if cfg.Scheduling != "" {
+		fmt.Fprintf(&text, "SchedulerParameters=%s\n", cfg.Scheduling)
+	}
+	return text.String() + strings.Join(cfg.Settings, "\n") + "\n"
 }
 
 // freePorts returns ports of loopback on which nobody listens.

@@ -1,0 +1,35 @@
+# What the sessions in this folder use besides Slurm's commands.
+
+# name NAME ID sets the variable NAME, and lets the answer show <NAME> for the id.
+name() { printf -v "$1" %s "$2"; echo "$2 $1" >> .names; }
+
+# submit NAME ARGS... calls sbatch.
+submit() { name "$1" "$(sbatch --parsable "${@:2}")"; }
+
+# await COMMAND... returns when the command succeeds.
+await() {
+  local deadline=$((SECONDS + ${patience:-90}))
+  until "$@"; do
+    ((SECONDS < deadline)) || { echo "waited in vain for: $*"; exit 1; }
+    sleep 0.2
+  done
+}
+export -f await
+
+# is ID FORMAT TEXT succeeds if squeue prints that text for the job.
+is() { [ "$(squeue -h -j "$1" -o "$2")" = "$3" ]; }
+
+# finish ID... waits until the jobs have left the queue.
+finish() { for id; do await is "$id" %i ""; done; }
+
+# show ID KEY... prints what scontrol says of a job under these keys.
+show() { scontrol -o show job "$1" | tr ' ' '\n' | grep -E "^($(IFS='|'; echo "${*:2}"))=" | paste -sd ' '; }
+
+# verdict ID... waits for the jobs, and prints how they have ended.
+verdict() { for id; do finish "$id"; show "$id" JobState ExitCode; done; }
+
+# try COMMAND... prints the exit code too.
+try() { "$@"; echo "exit $?"; }
+
+# timeless drops the time from messages about the end of a job.
+timeless() { sed -E 's/[0-9-]{10}T[0-9:]{8}/<time>/' "$@"; }
