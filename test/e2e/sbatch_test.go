@@ -103,8 +103,8 @@ func startBatchCluster(t *testing.T, cpus int) *cluster {
 	return c
 }
 
-// startAgent adds a node to the cluster until the end of the test.
-func (c *cluster) startAgent(t *testing.T, name string, options ...string) {
+// known returns where the coordinators are, and the secret of the cluster.
+func (c *cluster) known(t *testing.T) (addresses []string, token string) {
 	t.Helper()
 	var known struct {
 		Addresses []string
@@ -117,6 +117,13 @@ func (c *cluster) startAgent(t *testing.T, name string, options ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return known.Addresses, known.Token
+}
+
+// startAgent adds a node to the cluster until the end of the test.
+func (c *cluster) startAgent(t *testing.T, name string, options ...string) {
+	t.Helper()
+	addresses, token := c.known(t)
 	log, err := os.Create(filepath.Join(c.directory, "data", "logs", name+".log"))
 	if err != nil {
 		t.Fatal(err)
@@ -124,11 +131,11 @@ func (c *cluster) startAgent(t *testing.T, name string, options ...string) {
 	defer log.Close() // the agent has its own
 	folder := filepath.Join(c.directory, name)
 	agent := exec.Command(c.binary, append([]string{
-		"agent", "--name", name, "--coordinators", strings.Join(known.Addresses, ","), "--storage", "file://" + filepath.Join(c.directory, "data", "storage"),
+		"agent", "--name", name, "--coordinators", strings.Join(addresses, ","), "--storage", "file://" + filepath.Join(c.directory, "data", "storage"),
 		"--dir", filepath.Join(folder, "tasks"), "--serving", filepath.Join(folder, "serving"), "--start-gateway=false",
 		"--metrics-listen", "", "--serve-port", "0", "--task-ports", "0",
 	}, options...)...)
-	agent.Env, agent.SysProcAttr = append(slices.Clip(c.environment), "WEIR_TOKEN="+known.Token), endWithParent()
+	agent.Env, agent.SysProcAttr = append(slices.Clip(c.environment), "WEIR_TOKEN="+token), endWithParent()
 	agent.Stdout, agent.Stderr = log, log
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)

@@ -104,25 +104,15 @@ func TestDigitsTrainsOnSlurm(t *testing.T) {
 // startEngine starts an agent that hands tasks to Slurm. stop ends it and none of its jobs.
 func (c *cluster) startEngine(t *testing.T) (stop func()) {
 	t.Helper()
-	var known struct {
-		Addresses []string
-		Token     string
-	}
-	content, err := os.ReadFile(filepath.Join(c.directory, "context.json"))
-	if err == nil {
-		err = json.Unmarshal(content, &known)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses, token := c.known(t)
 	log, err := os.OpenFile(filepath.Join(c.directory, "data", "logs", "engine.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close() // the agent has its own
-	agent := exec.Command(c.binary, "agent", "--engine", "slurm", "--name", "hpc", "--coordinators", strings.Join(known.Addresses, ","),
+	agent := exec.Command(c.binary, "agent", "--engine", "slurm", "--name", "hpc", "--coordinators", strings.Join(addresses, ","),
 		"--storage", "file://"+filepath.Join(c.directory, "data", "storage"), "--metrics-listen", "", "--serve-port", "0")
-	agent.Env = append(c.environment, "WEIR_TOKEN="+known.Token)
+	agent.Env = append(c.environment, "WEIR_TOKEN="+token)
 	agent.Stdout, agent.Stderr = log, log
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)
