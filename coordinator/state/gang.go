@@ -66,8 +66,8 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 		Workers: workers, Servers: servers,
 	}
 	message := config.describe(next)
-	if !sameMembers(old.GetServers(), servers) {
-		// The state of at least one partition is gone, or there was none yet: all go back to where they agree.
+	if !sameMembers(old.GetServers(), servers) || len(old.GetCopies()) > 0 {
+		// The state of at least one partition is gone, may lie on another server, or there was none yet: all go back to where they agree.
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 		if old != nil {

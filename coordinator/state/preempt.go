@@ -121,10 +121,13 @@ func yieldTime(step *weirv1.Step) time.Duration {
 
 // makesVersions reports whether a step is a training that can get on: it has a worker and a copy of each partition, and these answer.
 func (m *Machine) makesVersions(step *weirv1.Step) bool {
-	if !trains(step) || !isBegun(step) || len(step.Assignment.Copies) == 0 {
+	if !trains(step) || !isBegun(step) {
 		return false
 	}
 	crew := crewOf(step)
+	if len(step.Assignment.Copies) == 0 && !crew.whole {
+		return false
+	}
 	away := func(task *weirv1.Task) bool { return !m.isReachable(task) }
 	return slices.ContainsFunc(crew.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(crew.servers, away))
 }

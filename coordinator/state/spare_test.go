@@ -71,6 +71,25 @@ func TestSpareStandsInForALostWorker(t *testing.T) {
 	l.wantWaiting(t, "Repair worker/0/2")
 }
 
+// Without copies each partition has a fixed server, which need not be the one that has it now.
+func TestSpareOfAnEarlierReleaseTakesPartitionsBackToTheCheckpoint(t *testing.T) {
+	l := elasticGang(t)
+	l.place(t)
+	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.copies = false
+	l.must(t, taskJoined("A/train/1/worker/3/1", "host:3"))
+	if a := l.step(t).Assignment; len(a.Copies) > 0 || a.Lineage != 2 || a.Restore.GetVersion() != 50 {
+		t.Fatalf("it goes on under %v", a)
+	}
+	l.must(t, preempt("train", "A/train/1/worker/3/1"))
+	l.endPreempted(t)
+	l.wantShares(t, 4, 4, 4)
+	l.must(t, preempt("train", ""))
+	if l.step(t).Yield == nil {
+		t.Error("without that worker it is not asked for a checkpoint")
+	}
+}
+
 func TestSparesLeaveADrainedNodeWithoutSuccessors(t *testing.T) {
 	l := elasticGang(t)
 	l.must(t, nodeJoined("extra"))
