@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -109,10 +110,10 @@ func TestPreemptionsChangeNoBitAndRepeatNoVersion(t *testing.T) {
 	digest := undisturbed(t, spec)
 	onCores(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		run := c.preemptAgain(client, spec, times, func() {})
-		wantDigest(t, run, digest)
+		wantDigest(c.t, run, digest)
 		shown, err := client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
 		if err != nil {
-			t.Fatal(err)
+			c.t.Fatal(err)
 		}
 		l := shown.Run.Steps[1].Ledger
 		if l.GetRepeatedSeconds()+l.GetRecoverySeconds() > 0 || len(l.GetCauses()) == 0 || l.Causes[0].Part != "waiting" || l.Causes[0].Times != times {
@@ -126,7 +127,7 @@ func TestPreemptionOutlivesItsLeader(t *testing.T) {
 	spec := trainingOfCores(6)
 	digest := undisturbed(t, spec)
 	onCores(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
-		wantDigest(t, c.preemptAgain(client, spec, 1, func() { c.stop(c.leader()) }), digest)
+		wantDigest(c.t, c.preemptAgain(client, spec, 1, func() { c.stop(c.leader()) }), digest)
 	})
 }
 
@@ -151,7 +152,7 @@ func TestTrainingsThatLoseANodeDoNotBlockEachOther(t *testing.T) {
 		preemptions := uint32(0)
 		for _, run := range runs {
 			run = c.watch(client, run.Id, nil)
-			wantDigest(t, run, digest)
+			wantDigest(c.t, run, digest)
 			preemptions += run.Steps[1].Preemptions
 		}
 		if preemptions == 0 {
@@ -173,9 +174,9 @@ func TestTrainingGrowsIntoIdleRoomAndGivesItBack(t *testing.T) {
 				other = c.submit(client, intruder("normal", 6), nil)
 			}
 		})
-		wantDigest(t, run, digest)
+		wantDigest(c.t, run, digest)
 		if step := run.Steps[1]; len(sizes) > 0 || step.Preemptions > 0 || step.Assignment.Lineage != 1 {
-			t.Fatalf("it has not had %v workers, or was interrupted\n%s", sizes, describe(run))
+			c.t.Fatalf("it has not had %v workers, or was interrupted\n%s", sizes, describe(run))
 		}
 		work := c.watch(client, other.Id, nil).Steps[0]
 		waited := work.StartedAt.AsTime().Sub(work.QueuedAt.AsTime())
@@ -183,4 +184,47 @@ func TestTrainingGrowsIntoIdleRoomAndGivesItBack(t *testing.T) {
 			t.Errorf("the command waited %v for the room of six spares", waited)
 		}
 	})
+}
+
+// Urgent work of any size arrives and processes die, at any moment: also while the training starts, grows or commits its last checkpoint.
+func TestPreemptionsAmongFaultsChangeNoBit(t *testing.T) {
+	seeds := uint64(2)
+	if os.Getenv("WEIR_SOAK") != "" {
+		seeds = 40
+	}
+	modes := []string{"mode: sync", "model_parallel: {shards: 2}\n      model: {layers: [{type: dense, units: 8}]}"}
+	digests := make([]string, len(modes))
+	for seed := range seeds {
+		mode := seed % uint64(len(modes))
+		spec := strings.Replace(trainingOfCores(8, "workers: 1..4", modes[mode]), "{cpu: 1}\n", "{cpu: 1}\n    restarts: 1000\n", 1)
+		if digests[mode] == "" {
+			digests[mode] = undisturbed(t, spec)
+		}
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			onCores(t, 1, []uint32{3, 3}, func(c *cluster, client *control.Client, nodes []*launcher) {
+				t := c.t
+				random := rand.New(rand.NewPCG(seed, 0))
+				run := c.submit(client, spec, digits(t))
+				for range 16 {
+					time.Sleep(time.Duration(random.IntN(250)) * time.Millisecond)
+					if random.IntN(3) > 0 {
+						c.submit(client, intruder([]string{"high", "normal"}[random.IntN(2)], 1+random.IntN(3)), nil)
+						time.Sleep(time.Duration(random.IntN(40)) * time.Millisecond)
+					}
+					if random.IntN(3) == 0 {
+						victim := fmt.Sprintf("/train/1/%s/%d/", []string{"worker", "ps"}[random.IntN(2)], random.IntN(2))
+						_ = nodes[0].kill(victim) || nodes[1].kill(victim) // Its place may be empty.
+					}
+				}
+				run = c.watch(client, run.Id, nil)
+				if got := run.Steps[1].Outputs["digest"]; got != digests[mode] { // in any try: three kills at one version end one
+					t.Errorf("digest %s, want %s\n%s", got, digests[mode], describe(run))
+				}
+				if took := run.EndedAt.AsTime().Sub(run.SubmittedAt.AsTime()); took > 25*time.Second {
+					t.Errorf("it took %v: a preemption has waited for its deadline\n%s", took, describe(run))
+				}
+				t.Logf("%d preemptions, lineage %d", run.Steps[1].Preemptions, run.Steps[1].Assignment.Lineage)
+			})
+		})
+	}
 }
