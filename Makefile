@@ -93,7 +93,7 @@ test-web: build ## test the console in Chromium, with a cluster
 	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/weir CHROMIUM=$$(command -v $${CHROMIUM:-chromium}) npm test
 
 bench: build ## measure the speed of everything, each part against a reference
-	@for part in kernel data ps checkpoint train startup control serving; do bin/weir bench $$part || exit 1; echo; done
+	@for part in kernel data ps checkpoint train startup control queue serving; do bin/weir bench $$part || exit 1; echo; done
 
 generate: ## write generated code anew
 	$(TOOL) buf generate

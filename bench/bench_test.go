@@ -71,6 +71,7 @@ func TestRowsAreWellFormed(t *testing.T) {
 		"dense":   {Servers, "1MiB", 3},
 		"sparse":  {Servers, "sparse", 3},
 		"pull":    {Servers, "pull", 9},
+		"queue":   {Queue, "", 4},
 		"serving": {Serving, "", 6},
 		"train":   {func(ctx context.Context, o Options) ([]Row, error) { return Train(ctx, o) }, "logistic", 2},
 	} {

@@ -443,6 +443,14 @@ func (c *checker) duration(t Type, n *node, p place) (any, bool) {
 
 // parseDuration also reads days, as in 7d and 1d12h: each has 24 hours.
 func (c *checker) parseDuration(text string) (time.Duration, error) {
+	if strings.Contains(text, "d") {
+		c.since = max(c.since, edition.Trials)
+	}
+	return ParseDuration(text)
+}
+
+// ParseDuration is time.ParseDuration, which also knows days: "1d12h".
+func ParseDuration(text string) (time.Duration, error) {
 	number, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
 		return time.ParseDuration(text)
@@ -451,7 +459,6 @@ func (c *checker) parseDuration(text string) (time.Duration, error) {
 	if err != nil || !(days >= 0 && days < 100_000) {
 		return 0, fmt.Errorf("%q are no days", number)
 	}
-	c.since = max(c.since, edition.Trials)
 	d := time.Duration(days * 24 * float64(time.Hour))
 	if rest == "" {
 		return d, nil

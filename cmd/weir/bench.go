@@ -37,7 +37,7 @@ that their ratio means something on a busy machine too.`,
 		Use: "listener", Short: "Hear what agents say, and do nothing", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return bench.Listen(cmd.Context(), cmd.OutOrStdout()) },
 	}
-	cmd.AddCommand(newBenchKernelCommand(), newBenchDataCommand(), newBenchServersCommand(), newBenchCheckpointCommand(), newBenchTrainCommand(), newBenchStartupCommand(), newBenchControlCommand(), newBenchServingCommand(), newBenchTorchCommand(), task, listener)
+	cmd.AddCommand(newBenchKernelCommand(), newBenchDataCommand(), newBenchServersCommand(), newBenchCheckpointCommand(), newBenchTrainCommand(), newBenchStartupCommand(), newBenchControlCommand(), newBenchQueueCommand(), newBenchServingCommand(), newBenchTorchCommand(), task, listener)
 	return cmd
 }
 
@@ -46,6 +46,14 @@ func newBenchKernelCommand() *cobra.Command {
 		Use: "kernel", Short: "Measure the loops that training is made of, against plain Go", Args: cobra.NoArgs,
 	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
 		return bench.Kernel(ctx, o)
+	})
+}
+
+func newBenchQueueCommand() *cobra.Command {
+	return measuring(&cobra.Command{
+		Use: "queue", Short: "Measure the scheduler with 10,000 nodes and 100,000 waiting gangs", Args: cobra.NoArgs,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Queue(ctx, o)
 	})
 }
 

@@ -127,7 +127,7 @@ Start here:
 	}
 	add("start", newQuickstartCommand(), newDevCommand(), newInitCommand(), newDoctorCommand(), newLoginCommand(), newLogoutCommand(), newWhoamiCommand())
 	add("work", newValidateCommand(), newSubmitCommand(), newRunCommand(), newDrillCommand(), newScheduleCommand(), newDeployCommand(), newPredictCommand(), newDataCommand(), newOperatorCommand(), newSecretCommand())
-	add("look", newConsoleCommand(), newTopCommand(), newBenchCommand(), newCheckpointCommand(), newModelCommand(), newDeploymentCommand(), newNodeCommand(), newStoreCommand(), newAPICommand(), newTokenCommand(), newTeamCommand(), newAdminCommand())
+	add("look", newConsoleCommand(), newTopCommand(), newQueueCommand(), newBenchCommand(), newCheckpointCommand(), newModelCommand(), newDeploymentCommand(), newNodeCommand(), newStoreCommand(), newAPICommand(), newTokenCommand(), newTeamCommand(), newAdminCommand())
 	add("slurm", newSlurmCommands()...)
 	add("process", newCoordinatorCommand(), newAgentCommand(), newTaskCommand("worker"), newTaskCommand("ps"), newTaskCommand("serve"), newGatewayCommand())
 	root.AddCommand(newPlacedCommand())

@@ -54,6 +54,7 @@ func addParameterFlag(cmd *cobra.Command, parameters *[]string) {
 
 func newSubmitCommand() *cobra.Command {
 	var (
+		priority             string
 		parameters, faults   []string
 		tags, settings       []string
 		note, like           string
@@ -109,6 +110,11 @@ and those behind them. Commands that succeeded count as the same also with chang
 				return err
 			}
 			request.Note, request.Fresh = note, fresh
+			if priority != "" {
+				if request.Priority, err = workflow.ParsePriority(priority); err != nil {
+					return usageError("--priority: %v", err)
+				}
+			}
 			for _, text := range faults {
 				f, err := parseFault(text)
 				if err != nil {
@@ -153,6 +159,7 @@ and those behind them. Commands that succeeded count as the same also with chang
 	flags.StringArrayVar(&tags, "tag", nil, "a tag by which the run is found, as name=value; can be repeated")
 	flags.StringArrayVar(&settings, "set", nil, "another value of a setting, as step.name=value, such as train.optimizer.rate=0.2; can be repeated")
 	flags.StringVar(&note, "note", "", "a sentence about the run")
+	flags.StringVar(&priority, "priority", "", "low, normal or high, in the place of the workflow's own")
 	flags.BoolVar(&fresh, "fresh", false, "do all steps anew, also those that an earlier run has done with the same settings and data")
 	flags.StringVar(&like, "like", "", "a run whose results are taken over as far as nothing about them changes")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the steps with all their settings, and run nothing")

@@ -1,0 +1,189 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+)
+
+// Queue measures the scheduler of a cluster with 10,000 nodes and 100,000 waiting gangs: the coordinators' own state and queue, without log and
+// agents. With less than two seconds for a figure the cluster is smaller in proportion.
+func Queue(ctx context.Context, o Options) ([]Row, error) {
+	s, scale := newSuite(o), min(o.Seconds/2, 1)
+	if !slices.ContainsFunc([]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}, s.wants) {
+		return nil, nil
+	}
+	c := newCrowdedCluster(max(int(10_000*scale), 100))
+	if err := c.fill(ctx, 10*len(c.room)); err != nil {
+		return nil, err
+	}
+	const events = 300
+	var quick, full, anew, reading []float64
+	for i := range events {
+		if err := c.change(ctx); err != nil {
+			return nil, err
+		}
+		took, err := c.round(schedule.Quick)
+		if quick = append(quick, took); err == nil && i%(events/repeats) == 0 {
+			took, err = c.round(schedule.Full)
+			full = append(full, took)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	for range repeats {
+		began := processor()
+		c.Waiting(c.now)
+		c.Room()
+		reading = append(reading, 1000*(processor()-began).Seconds())
+		c.feed, c.queue = new(state.Feed), schedule.New()
+		took, err := c.round(schedule.Full)
+		if err != nil {
+			return nil, err
+		}
+		anew = append(anew, took)
+	}
+	slices.Sort(quick)
+	against := fmt.Sprintf("listing the %d waiting gangs and %d nodes once", c.waiting, len(c.room))
+	for i, values := range [][]float64{quick, {quick[len(quick)*99/100]}, full, anew} {
+		if name := [...]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}[i]; s.wants(name) {
+			s.add(figure{name: name, unit: "ms", clock: "processor", against: against}, values, reading)
+		}
+	}
+	return s.rows, nil
+}
+
+// crowdedCluster is a state machine with the leader's queue.
+type crowdedCluster struct {
+	*state.Machine
+	random  *rand.Rand
+	now     time.Time
+	feed    *state.Feed
+	queue   *schedule.Queue
+	room    []schedule.Node
+	running []string // ids of runs
+	waiting int
+	runs    int
+}
+
+const queueTeams, queuePeople = 20, 700
+
+func newCrowdedCluster(numNodes int) *crowdedCluster {
+	c := &crowdedCluster{Machine: state.New(), random: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1e9, 0), feed: new(state.Feed), queue: schedule.New()}
+	for n := range numNodes {
+		capacity := &weirv1.Resources{CpuMillis: 96_000, MemoryBytes: 768 << 30, Gpus: 8}
+		_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: fmt.Sprintf("node%05d", n), Capacity: capacity}}}) // it has a name
+	}
+	settings := &weirv1.QueueSettings{Teams: make(map[string]*weirv1.Allowance), People: map[string]*weirv1.Allowance{
+		schedule.Everybody: {Limit: &weirv1.Amount{Gpus: new(uint64(max(numNodes, 512)))}},
+	}}
+	for team := range queueTeams / 2 { // A quarter of the cluster is guaranteed to half of the teams.
+		settings.Teams[fmt.Sprint("team", team)] = &weirv1.Allowance{Quota: &weirv1.Amount{Gpus: new(uint64(numNodes / 5))}}
+	}
+	_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}) // the state takes any
+	c.room = c.Room()
+	return c
+}
+
+func (c *crowdedCluster) apply(entry *weirv1.Entry) error {
+	entry.Format, entry.Time = state.Format, timestamppb.New(c.now)
+	err := c.Apply(c.Index()+1, entry).Err
+	c.feed.Note(c.Changes())
+	return err
+}
+
+// submit adds a run. Sizes up to 8 GPUs and durations are those of Microsoft's Philly trace (Jeon et al. 2019) as Narayanan et al. 2020 sample
+// it. Added to that: one in fifty takes 2 to 64 whole nodes, and CPU and memory for each GPU vary, which makes some 300 shapes.
+func (c *crowdedCluster) submit() error {
+	r := c.random
+	gpus, processes := [...]uint32{1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 4, 4, 8}[r.IntN(20)], uint32(1)
+	if r.IntN(50) == 0 {
+		gpus, processes = 8, 2<<r.IntN(6)
+	}
+	each := &weirv1.Resources{Gpus: gpus, CpuMillis: gpus * uint32(2+2*r.IntN(6)) * 1000, MemoryBytes: uint64(gpus) * uint64(16+16*r.IntN(5)) << 30}
+	step := &weirv1.Step{
+		Name: "work", Operator: "command", Config: `{"command": ["true"]}`, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
+		Groups: []*weirv1.TaskGroup{{Role: weirv1.Role_ROLE_COMMAND, Count: processes, Resources: each}}, Preemptible: new(r.IntN(2) == 0),
+	}
+	if processes > 1 {
+		step.Gang = new(weirv1.CommandGang)
+	}
+	if exponent := 1.5 + 1.5*r.Float64(); r.IntN(4) > 0 { // Three in four have a time limit.
+		if r.IntN(5) == 0 {
+			exponent = 3 + r.Float64()
+		}
+		step.TimeoutMs = uint64(60_000 * math.Pow(10, exponent))
+	}
+	person := int(queuePeople * r.Float64() * r.Float64()) // Few submit most.
+	c.runs++
+	return c.apply(&weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: &weirv1.Run{
+		Id: fmt.Sprintf("R%09d", c.runs), State: weirv1.RunState_RUN_STATE_PENDING, Steps: []*weirv1.Step{step},
+		User: fmt.Sprint("person", person), Team: fmt.Sprint("team", person%queueTeams),
+		Priority: [...]weirv1.Priority{weirv1.Priority_PRIORITY_LOW, 0, 0, 0, 0, 0, 0, 0, 0, weirv1.Priority_PRIORITY_HIGH}[r.IntN(10)],
+	}}})
+}
+
+// fill submits runs until the nodes are full and so many wait.
+func (c *crowdedCluster) fill(ctx context.Context, waiting int) error {
+	for c.waiting < waiting && ctx.Err() == nil {
+		for range min(waiting-c.waiting+1, 4*len(c.room)) {
+			if err := c.submit(); err != nil {
+				return err
+			}
+		}
+		for before := -1; before != len(c.running); {
+			before = len(c.running)
+			if _, err := c.round(schedule.Full); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// change lets a run end and another one come.
+func (c *crowdedCluster) change(ctx context.Context) error {
+	c.now = c.now.Add(100 * time.Millisecond)
+	i := c.random.IntN(len(c.running))
+	id := c.running[i]
+	c.running = slices.Delete(c.running, i, i+1)
+	if err := c.apply(&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: id}}); err != nil {
+		return err
+	}
+	if err := c.submit(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// round does what the leader does after a change. It returns the milliseconds that reading the state and the pass took.
+func (c *crowdedCluster) round(depth schedule.Depth) (took float64, err error) {
+	began := processor()
+	demand := c.feed.Read(c.Machine, c.now, func(string) bool { return true })
+	if demand.Tell(c.queue); demand.NewNodes {
+		c.queue.SetNodes(demand.Nodes)
+	}
+	plan := c.queue.Pass(c.now, depth)
+	took = 1000 * (processor() - began).Seconds()
+	if !plan.Partial {
+		c.waiting = len(plan.Waiting)
+	}
+	for _, gang := range plan.Started {
+		id, _ := state.ParseTaskID(gang.Places[0].TaskID) // the state has made it
+		c.running = append(c.running, id.Run)
+	}
+	if err := c.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}}); err != nil {
+		return 0, err
+	}
+	return took, c.apply(state.Preemptions(plan))
+}
