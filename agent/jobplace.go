@@ -88,6 +88,9 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 	}
 	spec = proto.CloneOf(spec)
 	j := newJob(r, spec, w, tools, python)
+	for _, note := range place.Spec.Notes {
+		j.notef("%s", note)
+	}
 	if spec.Directory, err = j.chooseFolder(); err != nil {
 		return Launch{}, err
 	}
@@ -105,6 +108,9 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 		}
 		maps.Copy(exported, batch.ScriptVariables(place.Spec))
 		exported["HOSTNAME"] = place.Layout.Nodes[place.Node]
+	}
+	if place.Spec.SubmitDirectory == "" { // Scripts go there first.
+		exported["SLURM_SUBMIT_DIR"] = spec.Directory
 	}
 	maps.Copy(exported, batch.Variables(place, spec.GetResources().GetMemoryBytes()))
 	if err := j.listen(ctx); err != nil {

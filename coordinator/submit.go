@@ -140,6 +140,11 @@ func (t *term) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		Fresh: request.GetFresh() || request.GetAnew(),
 	}
 	compiled.Fill(run)
+	if slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Job != nil }) {
+		if err := t.knows(ctx, state.RuleJobs); err != nil {
+			return nil, err
+		}
+	}
 	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !t.soonHas(ctx, state.RuleQueue) {
 		return nil, errors.New("priority: some coordinators run a release of Weir that does not know this yet: install the newer one there")
 	}

@@ -177,4 +177,6 @@ type CommandConfig struct {
 	Code string `json:"code,omitempty"`
 	// Processes is how many run it together; 0 for one that runs alone.
 	Processes int `json:"processes,omitempty"`
+	// Sbatch is set if the program is a script for Slurm: see Step.job.
+	Sbatch bool `json:"sbatch,omitempty"`
 }

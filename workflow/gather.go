@@ -2,8 +2,8 @@ package workflow
 
 import "strings"
 
-// Gather reads the workflow files that a spec names as operators, and those that these name, as Options.Workflows takes them. read
-// gets paths from the folder of the spec. What it cannot read is left out: Compile says where the spec names it.
+// Gather reads the workflow files that a spec names as operators, those that these name, and the scripts for Slurm, as
+// Options.Workflows takes them. read gets paths from the folder of the spec. What it cannot read is left out: Compile says where the spec names it.
 func Gather(source string, read func(path string) (string, error)) map[string]string {
 	texts := make(map[string]string)
 	gather("", source, texts, read)
@@ -20,6 +20,13 @@ func gather(from, source string, texts map[string]string, read func(path string)
 		if text, err := read(key); err == nil {
 			texts[key] = text
 			gather(key, text, texts, read)
+		}
+	}
+	for _, name := range namedScripts(root.get("steps")) {
+		if key := beside(from, name); len(texts) < maxSteps {
+			if text, err := read(key); err == nil {
+				texts[key] = text
+			}
 		}
 	}
 }

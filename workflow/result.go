@@ -42,6 +42,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 			delete(settings, name)
 		}
 	}
+	if step.Job != nil {
+		settings["sbatch"] = digest(string(step.Job.Script)) // It need not be among the code.
+	}
 	var content any
 	switch {
 	case run.FileList != nil: // There are very many.

@@ -129,6 +129,9 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 		}
 		step.Groups = append(step.Groups, group)
 	}
+	if config["sbatch"] == true && !c.compileScript(step, f) {
+		return nil
+	}
 	return step
 }
 

@@ -167,7 +167,7 @@ func (c change) spawn(parent *weirv1.Run, index uint32) error {
 		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, parent.Steps[0].Name, index), User: parent.User, Priority: parent.Priority,
 		Steps: []*weirv1.Step{workflow.FreshJobStep(parent.Steps[0])},
 		Job: &weirv1.JobControl{
-			Kind: parent.Job.Kind, Held: parent.Job.Held, Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
+			Kind: parent.Job.Kind, Name: parent.Job.Name, Held: parent.Job.Held, Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
 			Task: &weirv1.JobArrayTask{Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride},
 		},
 	}

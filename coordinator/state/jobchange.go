@@ -228,9 +228,7 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 		run.TimeoutMs = limit
 	}
 	spec.TimeLimitMs = limit
-	if change.Name != nil && workflow.IsJob(run) {
-		spec.Name, run.Workflow = *change.Name, *change.Name
-	} else if change.Name != nil {
+	if change.Name != nil { // As in Slurm, the script is still told the name that it was submitted with.
 		job.Name = *change.Name
 	}
 	if change.Comment != nil {

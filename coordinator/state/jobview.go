@@ -113,7 +113,7 @@ func describeJob(run *weirv1.Run) *weirv1.Job {
 	}
 	step := run.Steps[0]
 	job.Spec, job.Restarts = proto.CloneOf(step.Job), step.Preemptions
-	job.Spec.EnvironmentDigest, job.Spec.EnvironmentSalt = "", nil
+	job.Spec.Name, job.Spec.EnvironmentDigest, job.Spec.EnvironmentSalt = JobName(run), "", nil
 	group := step.Groups[0]
 	job.NodeCount, job.Tasks = group.Count, batch.Tasks(step.Job, group.Count)
 	measure(job, step.Job, slices.Repeat([]*weirv1.Resources{group.Resources}, int(group.Count)))

@@ -413,7 +413,9 @@ type JobSpec struct {
 	// Its tasks share a CPU on each node.
 	Overcommit bool `protobuf:"varint,40,opt,name=overcommit,proto3" json:"overcommit,omitempty"`
 	// Set by the coordinators: it was submitted with the secret of the cluster, so its user is a label and has no rights of their own.
-	Vouched       bool `protobuf:"varint,41,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	Vouched bool `protobuf:"varint,41,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	// Of the script of a workflow's step: what its log says of the options that have no effect there.
+	Notes         []string `protobuf:"bytes,42,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +737,13 @@ func (x *JobSpec) GetVouched() bool {
 	return false
 }
 
+func (x *JobSpec) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 // JobSignal is a signal for the processes of a job.
 type JobSignal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -911,7 +920,7 @@ type JobControl struct {
 	CancelledBy string       `protobuf:"bytes,14,opt,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
 	// What its first node has said since its last start.
 	Report *JobReport `protobuf:"bytes,16,opt,name=report,proto3" json:"report,omitempty"`
-	// Name of a run that is no batch job, if not that of its workflow.
+	// Its name as a job, if that is not Run.workflow.
 	Name          string `protobuf:"bytes,17,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2905,7 +2914,7 @@ var File_weir_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa3\n" +
+	"\x12weir/v1/jobs.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb9\n" +
 	"\n" +
 	"\aJobSpec\x12$\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x10.weir.v1.JobKindR\x04kind\x12\x12\n" +
@@ -2957,7 +2966,8 @@ const file_weir_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"overcommit\x18( \x01(\bR\n" +
 	"overcommit\x12\x18\n" +
-	"\avouched\x18) \x01(\bR\avouchedB\n" +
+	"\avouched\x18) \x01(\bR\avouched\x12\x14\n" +
+	"\x05notes\x18* \x03(\tR\x05notesB\n" +
 	"\n" +
 	"\b_requeueB\b\n" +
 	"\x06_umask\"\xd0\x01\n" +

@@ -1,0 +1,145 @@
+package workflow
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+)
+
+// maxStepScriptBytes bounds the script of a step: every run of a loop has a copy in the state.
+const maxStepScriptBytes = 64 << 10
+
+// ofWorkflow are the options of a script that a workflow says in its own way. Without them a step would do something else.
+var ofWorkflow = []struct{ option, instead string }{
+	{"array", "each"}, {"dependency", "after"}, {"hold", "'sbatch --hold' on the workflow"}, {"begin", "start, or 'sbatch --begin' on the workflow"},
+}
+
+// withoutEffect are the options of a script that a step can do without.
+var withoutEffect = []string{"output", "error", "input", "open-mode", "chdir", "export", "account", "qos", "nice", "wait", "parsable", "test-only"}
+
+// scriptOf returns the program of a step that says sbatch, as it is written; nil for other steps.
+func scriptOf(step *node) *node {
+	with := step.get("with")
+	if sbatch, command := with.get("sbatch"), with.get("command"); sbatch != nil && sbatch.value == true && command != nil && len(command.items) > 0 {
+		return command.items[0]
+	}
+	return nil
+}
+
+// namedScripts returns the scripts for Slurm that steps name.
+func namedScripts(steps *node) (names []string) {
+	if steps == nil {
+		return nil
+	}
+	for _, f := range steps.fields {
+		if script := scriptOf(f.value); script != nil && script.form == formText {
+			names = append(names, script.value.(string))
+		}
+		names = append(names, namedScripts(f.value.get("steps"))...)
+	}
+	return names
+}
+
+// compileScript lets a command be a batch job, as the #SBATCH lines of its script say. It returns false after an error that it reported.
+func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
+	program := scriptOf(f.value)
+	if program == nil || program.form != formText || strings.Contains(program.value.(string), "${") {
+		c.report(f.at, "with sbatch, write true and the path of the script as they are: its #SBATCH lines are read before the run starts")
+		return false
+	}
+	if n := f.value.get("with").get("processes"); n != nil {
+		c.report(n.at, "a script for Slurm starts its tasks by srun: say how many by #SBATCH --ntasks, and leave processes out")
+		return false
+	}
+	name := program.value.(string)
+	key := beside(c.path, name)
+	text, ok := c.texts[key]
+	if !ok {
+		c.report(program.at, "there is no script %s beside the workflow", name)
+		return false
+	}
+	c.used[key] = text
+	spec, err := readScript(name, []byte(text))
+	var where []*weirv1.Where
+	var shape batch.Shape
+	if err == nil {
+		where, err = batch.Where(spec, nil)
+	}
+	if err == nil {
+		shape, err = batch.Fit(spec, nil)
+	}
+	if err != nil {
+		c.report(program.at, "%s: %s", name, strings.ReplaceAll(err.Error(), "\n", " "))
+		return false
+	}
+	// What the step says itself wins, as the command line of sbatch does.
+	own, stated := step.Groups[0].Resources, f.value.get("resources")
+	if stated.get("cpu") != nil {
+		shape.Each.CpuMillis = own.CpuMillis
+	}
+	if stated.get("memory") != nil {
+		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = own.MemoryBytes, 0, 0, 0
+	}
+	if stated.get("gpus") != nil {
+		shape.Each.Gpus = own.Gpus
+	}
+	if stated.get("devices") != nil {
+		shape.Each.Devices = own.Devices
+	}
+	if step.TimeoutMs > 0 {
+		spec.TimeLimitMs = step.TimeoutMs
+	}
+	where = slices.DeleteFunc(where, func(w *weirv1.Where) bool { return f.value.get("where").get(w.Label) != nil })
+	grace, preemptible := step.GraceMs, step.Preemptible
+	shapeAsJob(step, spec, shape, append(where, step.Where...))
+	if f.value.get("grace") != nil {
+		step.GraceMs = grace
+	}
+	if preemptible != nil {
+		step.Preemptible = preemptible
+	}
+	return true
+}
+
+// readScript returns what a script asks for as a step.
+func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
+	if len(script) > maxStepScriptBytes {
+		return nil, fmt.Errorf("the script of a step has at most %d bytes: let it call other files of the workflow's folder", maxStepScriptBytes)
+	}
+	if err := batch.CheckScript(script); err != nil {
+		return nil, err
+	}
+	settings, notes, err := batch.Directives(script)
+	if err != nil {
+		return nil, err
+	}
+	request, err := batch.Read(time.Time{}, settings)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range ofWorkflow {
+		if request.Has(o.option) {
+			return nil, fmt.Errorf("a step has no --%s: use %s", o.option, o.instead)
+		}
+	}
+	spec := request.Spec
+	spec.Notes = append(notes, request.Notes...)
+	if ignored := slices.DeleteFunc(slices.Clone(withoutEffect), func(option string) bool { return !request.Has(option) }); len(ignored) > 0 {
+		spec.Notes = append(spec.Notes, "a step has its own folder, log, team and priority, so these options are ignored: --"+strings.Join(ignored, ", --"))
+	}
+	if spec.AllMemory && !spec.Exclusive {
+		return nil, errors.New("a step has no --mem=0: say a size, or --exclusive")
+	}
+	if spec.Name == "" {
+		spec.Name = path.Base(name)
+	}
+	spec.Kind, spec.Script = weirv1.JobKind_JOB_KIND_BATCH, script
+	spec.Directory, spec.Input, spec.Output, spec.Error, spec.Export = "", "", "", "", ""
+	return spec, nil
+}
