@@ -179,9 +179,12 @@ func skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 // refused is the end of a task that could not be started.
 func (r *runner) refused(spec *weirv1.TaskSpec, err error) *weirv1.TaskStatus {
 	r.logger.Warn("task not started", "task", spec.GetTaskId(), "error", err)
+	code := int32(127) // What a shell returns for a program that it cannot run.
+	if spec.GetJob() != nil {
+		code = 1 // as in Slurm
+	}
 	return &weirv1.TaskStatus{TaskId: spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{
-		// What a shell returns for a program that it cannot run.
-		Code:    127,
+		Code:    code,
 		Message: err.Error(),
 		// A missing program or folder is missing at the next try too.
 		Permanent: errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, errNoSecret),

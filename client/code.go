@@ -37,7 +37,10 @@ func findCode(ctx context.Context, base string, submitted *weirv1.SubmitRunReque
 	names := workflow.SeenFolders(submitted.GetSpec(), submitted.GetWorkflows(), steps)
 	// The workflow itself is no part of its code: who corrects a step of it need not run all commands again.
 	leftOut := []string{submitted.GetSpecName()}
-	for name := range submitted.GetWorkflows() {
+	for name, text := range submitted.GetWorkflows() {
+		if extension := filepath.Ext(name); strings.HasPrefix(text, "#!") && extension != ".yaml" && extension != ".yml" {
+			continue // A script for Slurm is code.
+		}
 		leftOut = append(leftOut, filepath.Join(base, filepath.FromSlash(name)))
 	}
 	var found []folder

@@ -90,6 +90,7 @@ func (t *term) jobRun(ctx context.Context, request *weirv1.SubmitJobRequest) (ru
 		return nil, nil, rejected(err)
 	}
 	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, who.secret || who.vouched
+	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
 	if t.store.view(func(m *state.Machine) { known = m.HasTeam(t.team) }); !known && t.team != "" {
 		return nil, nil, rejectedFor(batch.BadAccount, "there is no team %s: 'weir team ls' lists them", t.team)

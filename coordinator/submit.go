@@ -63,6 +63,11 @@ func (s *controlService) SubmitRun(ctx context.Context, request *weirv1.SubmitRu
 	if err := t.sign(ctx, run, request); err != nil {
 		return nil, err
 	}
+	for _, step := range run.Steps {
+		if step.Job != nil {
+			step.Job.Vouched = callOf(ctx).secret || callOf(ctx).vouched
+		}
+	}
 	if terms := request.GetTerms(); terms != nil {
 		if run.Job, err = t.controlOf(ctx, weirv1.JobKind_JOB_KIND_WORKFLOW, terms); err != nil {
 			return nil, err

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/workflow"
 )
 
 const runArgument = "RUN is a number, an id or its beginning; without it, the last run that you have submitted."
@@ -104,7 +105,9 @@ func printRecord(w io.Writer, run *weirv1.Run) {
 	}
 	printLabels(w, run.GetTags(), run.GetNote())
 	fmt.Fprintf(w, "id        %s\n", run.GetId())
-	if !run.GetLogged().GetAlone() {
+	if workflow.IsJob(run) {
+		fmt.Fprintf(w, "job       'scontrol show job %d' has what it asks for\n", run.GetNumber())
+	} else if !run.GetLogged().GetAlone() {
 		fmt.Fprintf(w, "spec      sha256 %s\nseed      %d\nnumerics  %s\n", run.GetSpecSha256(), run.GetSeed(), run.GetNumerics())
 	}
 	for _, name := range slices.Sorted(maps.Keys(run.GetInputs())) {

@@ -12,6 +12,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // adviseFailed says what a person may do about a failure, the likeliest first.
@@ -19,6 +21,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	var list []*weirv1.Advice
 	step := stepNamed(f.Failed, c.Step)
 	again := f.retry("Retry", nil)
+	if workflow.IsJob(f.Run) {
+		return f.adviseJob(c, step, again)
+	}
 	switch c.Kind {
 	case memory:
 		if size := roomier(c.LimitBytes); size > 0 {
@@ -67,6 +72,28 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		list = append(list, f.compare("which worked"))
 	}
 	return list
+}
+
+// adviseJob is adviseFailed for a batch job, which has a script in the place of settings.
+func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, again *weirv1.Advice) (list []*weirv1.Advice) {
+	number, spec := f.Run.GetNumber(), f.Run.Steps[0].Job
+	anew := func(text, option string) {
+		program := map[bool]string{true: "sbatch %s SCRIPT", false: "srun %s COMMAND"}[spec.Kind == weirv1.JobKind_JOB_KIND_BATCH]
+		list = append(list, &weirv1.Advice{Kind: "command", Text: text, Command: fmt.Sprintf(program, option)})
+	}
+	switch size := roomier(c.LimitBytes); {
+	case f.Run.Job.Array != nil:
+		again.Text = "Retry the tasks that did not succeed"
+		return []*weirv1.Advice{{Kind: "command", Text: "List its tasks", Command: fmt.Sprintf("sacct -X -j %d", number)}, again}
+	case c.Kind == memory && size > 0:
+		anew("Submit it again with "+spaced(size), "--mem="+slurm.FormatSize(size))
+	case c.Kind == late:
+		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
+		anew("Submit it again with a limit of "+plain.Duration(longer), "--time="+slurm.FormatDuration(longer))
+	case spec.Kind == weirv1.JobKind_JOB_KIND_BATCH && (spec.Requeue == nil || *spec.Requeue):
+		list = append(list, again)
+	}
+	return append(list, &weirv1.Advice{Kind: "log", Text: "Open its log", Command: fmt.Sprintf("weir run logs %d", number), Step: workflow.JobStepName})
 }
 
 func (f Facts) compare(what string) *weirv1.Advice {

@@ -96,7 +96,7 @@ func (c change) feed(run *weirv1.Run) error {
 	case workflow.RunEnded(run.State):
 		return c.cancelTasks(run)
 	}
-	if run.Job.KillOnInvalidDependency {
+	if run.Job.KillOnInvalidDependency && slices.ContainsFunc(array.Corresponding, (*weirv1.JobDependency).GetFailed) {
 		c.dropTasks(run, slices.DeleteFunc(slices.Collect(batch.Indices(array.Waiting).All()), func(index uint32) bool {
 			return !slices.ContainsFunc(array.Corresponding, func(d *weirv1.JobDependency) bool { return d.Failed && !batch.Indices(d.Succeeded).Has(index) })
 		}))

@@ -89,6 +89,7 @@ func (c change) settle(run *weirv1.Run) (err error) {
 func (c change) tidy(run *weirv1.Run) {
 	job := run.Job
 	if workflow.RunEnded(run.State) {
+		job.Held, job.Dependencies = false, nil // It waits for nothing if it is tried again.
 		return
 	}
 	if workflow.Withheld(run) && !hasBegun(run) {

@@ -189,7 +189,7 @@ func (c change) reopen(run *weirv1.Run) error {
 		c.touch(run)
 		return nil
 	}
-	run.Job.CancelledBy, run.Job.EligibleAt, run.Job.Dependencies = "", nil, nil
+	run.Job.CancelledBy, run.Job.EligibleAt = "", nil
 	if array := run.Job.Array; array != nil {
 		array.ExitCode, array.Corresponding = 0, nil
 	}

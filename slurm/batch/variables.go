@@ -75,6 +75,15 @@ func (e Environment) Export(option string) Environment {
 	return exported
 }
 
+// WithoutValues returns the argument of --export with its names alone. The values are among the variables of the job, and may be secret.
+func WithoutValues(option string) string {
+	items := splitExport(option)
+	for i, item := range items {
+		items[i], _, _ = strings.Cut(item, "=")
+	}
+	return strings.Join(items, ",")
+}
+
 // splitExport divides at commas that no quotes enclose.
 func splitExport(text string) (items []string) {
 	var quote rune

@@ -745,7 +745,7 @@ func (x *MadeModel) GetDeployments() []string {
 // Advice is one thing to do. It has a command, and a request or a place to look at.
 type Advice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of: "retry", "submit", "cancel", "log", "compare", "run", "deploy", "predict", "wait".
+	// One of: "retry", "submit", "cancel", "log", "compare", "run", "deploy", "predict", "wait", "command".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Fit for a button, such as "Retry with 8 GiB".
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`

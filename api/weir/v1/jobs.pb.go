@@ -403,7 +403,7 @@ type JobSpec struct {
 	EnvironmentSalt   []byte `protobuf:"bytes,34,opt,name=environment_salt,json=environmentSalt,proto3" json:"environment_salt,omitempty"`
 	// Permissions that its files do not get.
 	Umask *uint32 `protobuf:"varint,35,opt,name=umask,proto3,oneof" json:"umask,omitempty"`
-	// The argument of --export, for the job's own srun.
+	// The argument of --export, for the job's own srun. The coordinators keep its names, without values.
 	Export string `protobuf:"bytes,36,opt,name=export,proto3" json:"export,omitempty"`
 	// In the place of memory_per_node, and of the CPUs of its tasks.
 	MemoryPerGpu uint64 `protobuf:"varint,37,opt,name=memory_per_gpu,json=memoryPerGpu,proto3" json:"memory_per_gpu,omitempty"`
