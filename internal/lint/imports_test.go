@@ -42,7 +42,7 @@ var crossings = map[[2]string]string{
 // pure packages decide and never act: what they reach of this module must not touch the world either.
 var pure = []string{
 	"workflow", "workflow/proposal", "drill",
-	"coordinator/access", "coordinator/state", "coordinator/schedule", "coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard", "coordinator/times", "coordinator/cause",
+	"coordinator/access", "coordinator/state", "coordinator/schedule", "coordinator/schedule/trace", "coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard", "coordinator/times", "coordinator/cause",
 	"training", "training/shard", "training/optim", "training/codec", "training/ledger",
 	"coordinator/health",
 	"model",

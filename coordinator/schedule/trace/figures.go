@@ -1,0 +1,189 @@
+package trace
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/schedule/replay"
+)
+
+// Figures say how the jobs of a trace fared. All but NeverRan are about the jobs that ran.
+type Figures struct {
+	// Waits are those of all jobs. Small has the smaller half and Large the largest tenth, by their dominant share of the cluster. Jobs of one
+	// size stay together, and none is in both.
+	Waits Waits `json:"waits"`
+	Small Waits `json:"small_jobs"`
+	Large Waits `json:"large_jobs"`
+	// Slowdown is the mean bounded slowdown: the time from submission to end over the run time, which counts as 10 s at least. No job has less
+	// than 1. Source: Feitelson et al. 1997, Theory and Practice in Parallel Job Scheduling.
+	Slowdown float64 `json:"bounded_slowdown"`
+	// Makespan is the time from the first submission to the last end.
+	Makespan float64 `json:"makespan_seconds"`
+	// CPU and GPUs are the parts of the cluster that worked in that time, from 0 to 1. Saving and restarting are no work.
+	CPU  float64 `json:"cpu_use"`
+	GPUs float64 `json:"gpu_use"`
+	// AmongPeople and AmongTeams are Jain's index of their Pace: 1 if all have the same, and 1/n if one of n is served far better than the rest.
+	// Source: Jain, Chiu and Hawe 1984.
+	AmongPeople float64 `json:"fairness_among_people"`
+	AmongTeams  float64 `json:"fairness_among_teams"`
+	Preemptions int     `json:"preemptions"`
+	// NeverRan counts jobs that are too large for the nodes, or for the limits of their owners.
+	NeverRan int `json:"never_ran"`
+	// People and Teams have all owners of the trace: first who asks for most. So their order is the same under each policy.
+	People []Owner `json:"people"`
+	Teams  []Owner `json:"teams"`
+}
+
+// Waits sum up all time that some jobs spent in the queue, also after preemptions. Quantiles are by nearest rank.
+type Waits struct {
+	Jobs    int     `json:"jobs"`
+	Mean    float64 `json:"mean_seconds"`
+	Median  float64 `json:"median_seconds"`
+	P95     float64 `json:"p95_seconds"`
+	Longest float64 `json:"longest_seconds"`
+}
+
+// Owner is a person or a team.
+type Owner struct {
+	Name string `json:"name"`
+	// Jobs and Demand include those that never ran. Demand is its part of all work, from 0 to 1: dominant share times run time.
+	Jobs   int     `json:"jobs"`
+	Demand float64 `json:"demand"`
+	Waits  Waits   `json:"waits"`
+	// Pace is the run time of its jobs over their time from submission to end: 1 if none has waited.
+	Pace float64 `json:"pace"`
+}
+
+// shortRun keeps jobs of a few seconds from ruling slowdowns and paces.
+const shortRun = 10 * time.Second
+
+// Measure returns the figures of outcomes, which are in the order of the jobs of the trace.
+func Measure(t *Trace, outcomes []replay.Outcome) Figures {
+	var f Figures
+	capacity := Capacity(t.Nodes)
+	sizes := make([]float64, len(t.Jobs))
+	for i, job := range t.Jobs {
+		sizes[i] = max(shareOf(job, capacity, cpuOf), shareOf(job, capacity, memoryOf), shareOf(job, capacity, gpusOf))
+	}
+	sorted := slices.Sorted(slices.Values(sizes))
+	smallUpTo, largeFrom := quantile(sorted, 0.5), quantile(sorted, 0.9)
+	var all, small, large []float64
+	people, teams := make(tallies), make(tallies)
+	for i, job := range t.Jobs {
+		outcome := outcomes[i]
+		people.add(job.Person, job, sizes[i], outcome)
+		teams.add(job.Team, job, sizes[i], outcome)
+		if !outcome.Done {
+			f.NeverRan++
+			continue
+		}
+		waited := outcome.Waited.Seconds()
+		if all = append(all, waited); sizes[i] <= smallUpTo {
+			small = append(small, waited)
+		} else if sizes[i] >= largeFrom {
+			large = append(large, waited)
+		}
+		works, takes := boundedTimes(job, outcome)
+		f.Slowdown += takes / works
+		f.Makespan = max(f.Makespan, outcome.Ended.Seconds())
+		f.CPU += shareOf(job, capacity, cpuOf) * job.Runs.Seconds()
+		f.GPUs += shareOf(job, capacity, gpusOf) * job.Runs.Seconds()
+		f.Preemptions += outcome.Preemptions
+	}
+	f.Waits, f.Small, f.Large = waitsOf(all), waitsOf(small), waitsOf(large)
+	f.Slowdown, f.CPU, f.GPUs = ratio(f.Slowdown, float64(len(all))), ratio(f.CPU, f.Makespan), ratio(f.GPUs, f.Makespan)
+	f.People, f.Teams = people.owners(), teams.owners()
+	f.AmongPeople, f.AmongTeams = jain(f.People), jain(f.Teams)
+	return f
+}
+
+func cpuOf(r schedule.Resources) int64    { return r.CPUMillis }
+func memoryOf(r schedule.Resources) int64 { return r.MemoryBytes }
+func gpusOf(r schedule.Resources) int64   { return r.GPUs }
+
+// shareOf returns the part that a job needs of one resource of the cluster; 0 if the cluster has none.
+func shareOf(job replay.Job, capacity schedule.Resources, resource func(schedule.Resources) int64) float64 {
+	var needs float64
+	for _, g := range job.Groups {
+		needs += float64(g.Count) * float64(resource(g.Each))
+	}
+	return ratio(needs, float64(resource(capacity)))
+}
+
+// boundedTimes returns the seconds that a job works, and those from its submission to its end. Each is shortRun at least.
+func boundedTimes(job replay.Job, outcome replay.Outcome) (works, takes float64) {
+	return max(job.Runs, shortRun).Seconds(), max(outcome.Ended-job.Submitted, shortRun).Seconds()
+}
+
+func ratio(a, b float64) float64 {
+	if b == 0 {
+		return 0
+	}
+	return a / b
+}
+
+func quantile(sorted []float64, q float64) float64 {
+	if len(sorted) == 0 {
+		return 0
+	}
+	return sorted[int(math.Ceil(q*float64(len(sorted))))-1]
+}
+
+// waitsOf sorts its argument.
+func waitsOf(waits []float64) Waits {
+	slices.Sort(waits)
+	var sum float64
+	for _, w := range waits {
+		sum += w
+	}
+	return Waits{len(waits), ratio(sum, float64(len(waits))), quantile(waits, 0.5), quantile(waits, 0.95), quantile(waits, 1)}
+}
+
+// tally is the sums of an owner.
+type tally struct {
+	jobs                 int
+	demand, works, takes float64
+	waits                []float64
+}
+
+type tallies map[string]*tally
+
+func (all tallies) add(name string, job replay.Job, size float64, outcome replay.Outcome) {
+	if all[name] == nil {
+		all[name] = new(tally)
+	}
+	t := all[name]
+	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.Runs.Seconds(); outcome.Done {
+		works, takes := boundedTimes(job, outcome)
+		t.works, t.takes, t.waits = t.works+works, t.takes+takes, append(t.waits, outcome.Waited.Seconds())
+	}
+}
+
+func (all tallies) owners() (owners []Owner) {
+	var demand float64
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		t := all[name]
+		owners = append(owners, Owner{name, t.jobs, t.demand, waitsOf(t.waits), ratio(t.works, t.takes)})
+		demand += t.demand
+	}
+	for i := range owners {
+		owners[i].Demand = ratio(owners[i].Demand, demand)
+	}
+	slices.SortStableFunc(owners, func(a, b Owner) int { return cmp.Compare(b.Demand, a.Demand) })
+	return owners
+}
+
+// jain leaves out owners of whom no job ran.
+func jain(owners []Owner) float64 {
+	var n, sum, squares float64
+	for _, o := range owners {
+		if o.Waits.Jobs > 0 {
+			n, sum, squares = n+1, sum+o.Pace, squares+o.Pace*o.Pace
+		}
+	}
+	return ratio(sum*sum, n*squares)
+}

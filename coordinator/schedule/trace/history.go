@@ -1,0 +1,74 @@
+package trace
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/schedule/replay"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// History makes a trace of a cluster's own runs. Each step with processes is a job, which arrives when the step was queued. The zero value
+// is empty.
+type History struct{ c collector }
+
+// Add takes the steps of a run. Of a step that was preempted or tried again the run knows only the last wait.
+func (h *History) Add(run *weirv1.Run) error {
+	for _, step := range run.GetSteps() {
+		switch {
+		case len(step.Groups) == 0 || step.Children != nil || step.ReusedFrom != "" || step.QueuedAt == nil: // It has never asked for room.
+		case step.EndedAt == nil:
+			h.c.leaveOut(NotEnded)
+		case step.StartedAt == nil:
+			h.c.leaveOut(NeverStarted)
+		default:
+			if err := h.c.add(jobOf(run, step)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Trace returns all that was added.
+func (h *History) Trace() *Trace { return h.c.finish("history") }
+
+func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Duration) {
+	queued, placed := step.QueuedAt.AsTime(), step.StartedAt.AsTime()
+	for _, task := range step.Tasks { // It has its room before its processes run.
+		if at := task.PlacedAt.AsTime(); at.Before(placed) && !at.Before(queued) {
+			placed = at
+		}
+	}
+	before := milliseconds(step.WorkedMs)
+	job = replay.Job{
+		Team: cmp.Or(run.Team, access.DefaultTeam), Person: cmp.Or(run.User, anonymous), Priority: run.Priority,
+		Submitted: queued.Sub(time.Unix(0, 0)) - before, Runs: before + max(step.EndedAt.AsTime().Sub(placed), 0),
+		PerNode: int(step.PerNode), WholeNodes: step.WholeNodes,
+		Preemptible: !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND }),
+	}
+	if step.Preemptible != nil {
+		job.Preemptible = *step.Preemptible
+	}
+	limit := step.TimeoutMs
+	if run.TimeoutMs > 0 && !step.OutlivesFailure && (limit == 0 || run.TimeoutMs < limit) {
+		limit = run.TimeoutMs
+	}
+	if limit > 0 {
+		job.Limit = milliseconds(limit) + workflow.Grace(step.GraceMs)
+	}
+	for _, g := range step.Groups {
+		if g.Count > 0 {
+			job.Groups = append(job.Groups, replay.Group{Role: g.Role, Count: int(g.Count), Each: schedule.FromProto(g.Resources)})
+		}
+	}
+	return job, max(placed.Sub(queued), 0)
+}
+
+func milliseconds(n uint64) time.Duration {
+	return time.Duration(min(n, uint64(horizon.Milliseconds()))) * time.Millisecond
+}

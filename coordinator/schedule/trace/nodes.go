@@ -1,0 +1,89 @@
+package trace
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// maxCPUs bounds the CPUs of a node, and its GPUs.
+const maxCPUs = 1 << 20
+
+// ParseNodes makes a cluster of kinds of nodes, such as "128x32cpu,256GiB,8gpu". Memory and GPUs may be left out.
+func ParseNodes(kinds []string) ([]schedule.Node, error) {
+	var nodes []schedule.Node
+	withMemory := 0
+	for _, kind := range kinds {
+		count, each, err := parseKind(kind)
+		if err != nil {
+			return nil, fmt.Errorf("%.80q: %w. Write it like 128x32cpu,256GiB,8gpu", kind, err)
+		}
+		if count > MaxNodes-len(nodes) {
+			return nil, fmt.Errorf("a cluster may have %d nodes", MaxNodes)
+		}
+		if each.MemoryBytes > 0 {
+			withMemory++
+		}
+		for range count {
+			nodes = append(nodes, node(len(nodes), each))
+		}
+	}
+	if withMemory > 0 && withMemory < len(kinds) {
+		return nil, fmt.Errorf("%d of %d kinds of nodes state their memory: state it for all or for none", withMemory, len(kinds))
+	}
+	return nodes, nil
+}
+
+func parseKind(kind string) (count int, each schedule.Resources, err error) {
+	number, parts, found := strings.Cut(kind, "x")
+	if count, err = strconv.Atoi(strings.TrimSpace(number)); !found || err != nil || count < 1 {
+		return 0, each, errors.New("it does not begin with a number of nodes and an x")
+	}
+	for part := range strings.SplitSeq(parts, ",") {
+		part = strings.TrimSpace(part)
+		number = strings.TrimRightFunc(part, unicode.IsLetter)
+		n, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
+		isCount := err == nil && n >= 0 && n <= maxCPUs
+		switch unit := strings.TrimSuffix(strings.ToLower(part[len(number):]), "s"); {
+		case unit == "cpu" && isCount:
+			each.CPUMillis = 1000 * n
+		case unit == "gpu" && isCount:
+			each.GPUs = n
+		default:
+			if len(unit) == 1 && unit != "b" { // as Slurm writes it
+				part = number + strings.ToUpper(unit) + "iB"
+			}
+			bytes, ok := workflow.ParseSize(part)
+			if !ok || unit == "" || bytes > maxBytes {
+				return 0, each, fmt.Errorf("%.40q is no number of CPUs or GPUs, and no memory of up to 32TiB", part)
+			}
+			each.MemoryBytes = int64(bytes)
+		}
+	}
+	if each.CPUMillis == 0 {
+		return 0, each, errors.New("the nodes have no CPUs")
+	}
+	return count, each, nil
+}
+
+func node(index int, capacity schedule.Resources) schedule.Node {
+	return schedule.Node{Name: fmt.Sprintf("node%06d", index+1), Capacity: capacity, Free: capacity}
+}
+
+// Capacity returns what the nodes have together.
+func Capacity(nodes []schedule.Node) (sum schedule.Resources) {
+	for _, n := range nodes {
+		sum = sum.Plus(n.Capacity)
+	}
+	return sum
+}
+
+// portion returns what the one with this index gets when a total is divided among several. The first ones get the remainder.
+func portion(total int64, among, index int) int64 {
+	return (total + int64(among-1-index)) / int64(among)
+}

@@ -1,0 +1,166 @@
+package trace
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/schedule/replay"
+)
+
+// The Standard Workload Format has a line of 18 numbers for each job, in which -1 means unknown. Lines that begin with a semicolon are
+// comments, and some of those describe the machine.
+// Source: Parallel Workloads Archive, version 2.2, https://www.cs.huji.ac.il/labs/parallel/workload/swf.html.
+
+const swfFields = 18
+
+// The fields that are read, from 0.
+const (
+	swfJob             = 0
+	swfSubmit          = 1
+	swfWait            = 2
+	swfRun             = 3
+	swfProcessors      = 4
+	swfAskedProcessors = 7
+	swfAskedTime       = 8
+	swfAskedMemory     = 9
+	swfStatus          = 10
+	swfUser            = 11
+	swfGroup           = 12
+)
+
+// swfBounds names these fields, and has their largest values. Times are in seconds, memory in kilobytes for each processor.
+var swfBounds = [swfFields]struct {
+	name string
+	most float64
+}{
+	swfJob: {"job number", 1e15}, swfSubmit: {"submit time", horizon.Seconds()}, swfWait: {"wait time", maxTime.Seconds()},
+	swfRun: {"run time", maxTime.Seconds()}, swfProcessors: {"allocated processors", MaxProcesses},
+	swfAskedProcessors: {"requested processors", MaxProcesses}, swfAskedTime: {"requested time", 1e15},
+	swfAskedMemory: {"requested memory", 1 << 32}, swfStatus: {"status", 1e15}, swfUser: {"user", 1e15}, swfGroup: {"group", 1e15},
+}
+
+// Values of the status. Those from swfContinued to swfLastFailed mark a part of a job that ran in several.
+const (
+	swfContinued  = 2
+	swfLastFailed = 4
+	swfCancelled  = 5
+)
+
+type swf struct {
+	collector
+	names                   names
+	numNodes, numProcessors int
+	// seen has the numbers of the jobs so far. For one that is put together from its parts it has the index in the trace, else -1.
+	seen map[float64]int
+}
+
+func (s *swf) line(text string) error {
+	if comment, found := strings.CutPrefix(strings.TrimSpace(text), ";"); found {
+		s.header(comment)
+		return nil
+	}
+	words := strings.Fields(text)
+	if len(words) < swfFields {
+		return fmt.Errorf("a job of the Standard Workload Format has %d fields, this line has %d: write -1 for what is unknown, or begin a comment with ;", swfFields, len(words))
+	}
+	var f [swfFields]float64
+	for i, bound := range swfBounds {
+		if bound.name == "" {
+			continue
+		}
+		var err error
+		if f[i], err = strconv.ParseFloat(words[i], 64); err != nil || !(f[i] <= bound.most) {
+			return fmt.Errorf("field %d (%s) is %.40q: write a number up to %.0f, or -1 if it is unknown", i+1, bound.name, words[i], bound.most)
+		}
+	}
+	return s.job(&f)
+}
+
+// header reads the size of the machine. Some logs add words after the number.
+func (s *swf) header(comment string) {
+	key, value, _ := strings.Cut(comment, ":")
+	var n int
+	if _, err := fmt.Sscan(value, &n); err != nil || n <= 0 {
+		return
+	}
+	switch strings.ToLower(strings.TrimSpace(key)) {
+	case "maxnodes":
+		s.numNodes = n
+	case "maxprocs":
+		s.numProcessors = n
+	}
+}
+
+func (s *swf) job(f *[swfFields]float64) error {
+	if s.seen == nil {
+		s.seen = make(map[float64]int)
+	}
+	isPart := f[swfStatus] >= swfContinued && f[swfStatus] <= swfLastFailed
+	if i, known := s.seen[f[swfJob]]; known && isPart {
+		if i >= 0 { // Otherwise a line before has summed it up.
+			s.trace.Jobs[i].Runs = min(s.trace.Jobs[i].Runs+max(seconds(f[swfRun]), 0), maxTime)
+		}
+		return nil
+	}
+	s.seen[f[swfJob]] = -1
+	processors := f[swfProcessors]
+	if processors < 1 {
+		processors = f[swfAskedProcessors]
+	}
+	switch {
+	case f[swfStatus] == swfCancelled && f[swfRun] <= 0:
+		s.leaveOut(NeverStarted)
+	case f[swfSubmit] < 0 || f[swfRun] < 0:
+		s.leaveOut(NoTimes)
+	case processors < 1:
+		s.leaveOut(NoProcessors)
+	default:
+		if isPart {
+			s.seen[f[swfJob]] = len(s.trace.Jobs)
+		}
+		each := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfAskedMemory], 0)) << 10}
+		return s.add(replay.Job{
+			Team: s.owner(f[swfGroup]), Person: s.owner(f[swfUser]), Submitted: seconds(f[swfSubmit]), Runs: seconds(f[swfRun]),
+			Limit:  max(seconds(min(f[swfAskedTime], horizon.Seconds())), 0),
+			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: int(math.Ceil(processors)), Each: each}},
+		}, seconds(f[swfWait]))
+	}
+	return nil
+}
+
+func (s *swf) owner(id float64) string {
+	if id < 0 {
+		return anonymous
+	}
+	return s.names.of(strconv.FormatFloat(id, 'f', -1, 64))
+}
+
+func seconds(x float64) time.Duration {
+	if x < 0 {
+		return unknown
+	}
+	return time.Duration(math.Round(x*1000)) * time.Millisecond
+}
+
+// end spreads the processors evenly over the nodes. A machine that has only one of the two numbers has one processor in each node.
+func (s *swf) end() (*Trace, error) {
+	numNodes, numProcessors := s.numNodes, s.numProcessors
+	if numProcessors == 0 {
+		numProcessors = numNodes
+	}
+	if numNodes == 0 || numNodes > numProcessors {
+		numNodes = numProcessors
+	}
+	if numNodes > MaxNodes || numProcessors > MaxNodes*maxCPUs {
+		return nil, fmt.Errorf("the header describes %d processors in %d nodes, and a cluster may have %d nodes: correct MaxNodes and MaxProcs", numProcessors, numNodes, MaxNodes)
+	}
+	for i := range numNodes {
+		s.trace.Nodes = append(s.trace.Nodes, node(i, schedule.Resources{CPUMillis: 1000 * portion(int64(numProcessors), numNodes, i)}))
+	}
+	return s.finish("swf"), nil
+}
