@@ -70,8 +70,8 @@ func TestEveryExampleIsValid(t *testing.T) {
 		t.Fatalf("examples: %v, %v", examples, err)
 	}
 	for _, path := range examples {
-		if filepath.Base(filepath.Dir(path)) == "drills" {
-			continue // Package drill reads these.
+		if folder := filepath.Base(filepath.Dir(path)); folder == "drills" || folder == "queue" {
+			continue // These are no workflows.
 		}
 		source, err := os.ReadFile(path)
 		if err != nil {

@@ -53,7 +53,7 @@ without either is in the way.`,
 	cmd.Flags().StringVar(&request.Person, "person", "", "only the work of this person")
 	cmd.Flags().Uint32Var(&request.Limit, "limit", 50, "at most so many, up to 5,000")
 	addListFlag(cmd, &format)
-	cmd.AddCommand(newQueueWhyCommand(), newQueuePriorityCommand(), newQueueSharesCommand(), newQueueSettingsCommand(), newQueueSetCommand())
+	cmd.AddCommand(newQueueWhyCommand(), newQueuePriorityCommand(), newQueueSharesCommand(), newQueueSettingsCommand(), newQueueSetCommand(), newQueueSimulateCommand())
 	return cmd
 }
 

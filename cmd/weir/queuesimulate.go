@@ -1,0 +1,303 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/term"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/schedule/trace"
+)
+
+const (
+	// ownHistory stands for the cluster's runs in place of a file, and ownNodes for its nodes.
+	ownHistory, ownNodes = "history", "cluster"
+	defaultHistory       = 30 * 24 * time.Hour
+)
+
+// simulation is the command line of 'weir queue simulate'.
+type simulation struct {
+	source          string
+	settings, nodes []string
+	since           lifetime
+	preemptible, by string
+	noLimits        bool
+	costs           trace.Costs
+	format          outputFormat
+}
+
+func newQueueSimulateCommand() *cobra.Command {
+	s := simulation{since: lifetime{Duration: defaultHistory}}
+	cmd := &cobra.Command{
+		Use:   "simulate TRACE",
+		Short: "Replay past jobs under other settings, and compare waits, use and fairness",
+		Long: `Replays past jobs through the cluster's own scheduler on virtual time. It changes
+nothing, and needs no cluster for a file.
+
+TRACE is "history" for the ended runs of this cluster, or a file ("-" for standard
+input; gzip is fine) in the Standard Workload Format or from Slurm's accounting:
+
+  ` + trace.SacctCommand + `
+
+The table has a column for each of:
+  recorded   what the trace says has happened, if it has waits
+  fcfs       first come first served
+  backfill   the same with EASY backfilling; neither knows priorities or preempts
+  defaults   Weir without settings: fair share, priorities, backfill, preemption
+  cluster    the settings of this cluster, with "history", if it has any
+  FILE       each --settings
+
+Small jobs are the smaller half, large ones the largest tenth. Slowdown is the time
+from submission to end over the run time (10 s at least). Use counts from the first
+submission to the last end. Fairness is Jain's index of the part of their time that
+each owner's jobs ran: 1 if it is the same for all.`,
+		Example: `  weir queue simulate history --since 7d --settings quotas.yaml --by team
+  weir queue simulate KTH-SP2-1996-2.1-cln.swf.gz --preemptible=50%
+  weir queue simulate jobs.txt --nodes 16x64cpu,512GiB,8gpu --nodes 40x32cpu,128GiB`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s.source = args[0]
+			err := s.run(cmd)
+			if cmd.Context().Err() != nil {
+				return exitError{exitCancelled, errors.New("interrupted")}
+			}
+			return err
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringArrayVar(&s.settings, "settings", nil, "a `FILE` with settings of the queue to try; may be repeated")
+	flags.StringArrayVar(&s.nodes, "nodes", nil, "other `NODES` than those of the trace: 128x32cpu,256GiB,8gpu, repeated for each kind, or \"cluster\" for this one's")
+	flags.Var(&s.since, "since", "with history: how far back, such as 7d or 12h")
+	flags.Lookup("since").DefValue = "30d"
+	flags.StringVar(&s.preemptible, "preemptible", "", "treat this `PART` of the jobs as trainings, which save their work and give way")
+	flags.Lookup("preemptible").NoOptDefVal = "100%"
+	flags.DurationVar(&s.costs.Handover, "handover", 30*time.Second, "how long a preempted job keeps its room to save its work")
+	flags.DurationVar(&s.costs.Restart, "restart", 30*time.Second, "how long a preempted job needs to begin again")
+	flags.BoolVar(&s.noLimits, "no-limits", false, "as if no job had stated a time limit")
+	flags.StringVar(&s.by, "by", "", "also show the mean wait of each team or each person: `team|person`")
+	addOutputFlag(cmd, &s.format)
+	return cmd
+}
+
+// check returns the part of the jobs that --preemptible names.
+func (s *simulation) check() (preemptible float64, err error) {
+	number, isPercent := strings.CutSuffix(cmp.Or(s.preemptible, "0"), "%")
+	if preemptible, err = strconv.ParseFloat(number, 64); isPercent {
+		preemptible /= 100
+	}
+	switch {
+	case err != nil || !(preemptible >= 0 && preemptible <= 1):
+		return 0, usageError("--preemptible=%s: write a part of the jobs, such as 30%% or 0.3", s.preemptible)
+	case s.by != "" && s.by != "team" && s.by != "person":
+		return 0, usageError("--by %s: write team or person", s.by)
+	case min(s.costs.Handover, s.costs.Restart) < 0 || max(s.costs.Handover, s.costs.Restart) > 24*time.Hour:
+		return 0, usageError("--handover and --restart must be from 0s to 24h")
+	case s.since.given && s.source != ownHistory:
+		return 0, usageError("--since is for 'weir queue simulate history': a file is replayed whole")
+	}
+	return preemptible, s.format.check()
+}
+
+func (s *simulation) run(cmd *cobra.Command) error {
+	ctx := cmd.Context()
+	preemptible, err := s.check()
+	if err != nil {
+		return err
+	}
+	var tried []trace.Policy
+	for _, path := range s.settings {
+		settings, err := readQueueSettings(path)
+		if err != nil {
+			return err
+		}
+		tried = append(tried, trace.Policy{Name: path, Settings: settings})
+	}
+	nodes, err := s.otherNodes(ctx)
+	if err != nil {
+		return err
+	}
+	policies := append(trace.Baselines(), trace.Policy{Name: "defaults"})
+	var t *trace.Trace
+	if s.source == ownHistory {
+		var own *weirv1.QueueSettings
+		if t, own, err = readHistory(ctx, s.since.Duration); proto.Size(own) > 0 {
+			policies = append(policies, trace.Policy{Name: "cluster", Settings: own})
+		}
+	} else {
+		t, err = readTrace(ctx, s.source, cmd.InOrStdin())
+	}
+	if err != nil {
+		return err
+	}
+	if nodes == nil {
+		nodes = t.Nodes
+	}
+	if err := s.usable(t, nodes); err != nil {
+		return err
+	}
+	if t.MoveTo(nodes); s.preemptible != "" {
+		t.MakePreemptible(preemptible)
+	}
+	if s.noLimits {
+		t.DropLimits()
+	}
+	policies = append(policies, tried...)
+	figures, err := replayAll(ctx, t, policies, s.costs, cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	c := newComparison(s.source, t, policies, figures, s.costs)
+	return s.format.write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, s.by) })
+}
+
+// usable refuses a trace without jobs or nodes.
+func (s *simulation) usable(t *trace.Trace, nodes []schedule.Node) error {
+	switch {
+	case len(t.Jobs) == 0 && len(t.LeftOut) > 0:
+		return fmt.Errorf("%s has no job to replay; left out: %s", s.source, omissions(t.LeftOut))
+	case len(t.Jobs) == 0 && s.source == ownHistory:
+		return errors.New("no run with processes has ended in this time: --since looks further back")
+	case len(t.Jobs) == 0:
+		return fmt.Errorf("%s has no jobs", s.source)
+	case len(nodes) > 0:
+		return nil
+	case t.Format == "sacct":
+		return usageError("Slurm's accounting does not describe the nodes: add --nodes such as 128x32cpu,256GiB,8gpu. This lists them: sinfo -e -o '%%D %%c %%m %%G'")
+	}
+	return usageError("%s has neither MaxNodes nor MaxProcs in its header: add --nodes such as 128x32cpu", s.source)
+}
+
+// otherNodes returns nil if those of the trace count.
+func (s *simulation) otherNodes(ctx context.Context) (nodes []schedule.Node, err error) {
+	if !slices.Equal(s.nodes, []string{ownNodes}) && (len(s.nodes) > 0 || s.source != ownHistory) {
+		if nodes, err = trace.ParseNodes(s.nodes); err != nil {
+			return nil, usageError("--nodes: %w", err)
+		}
+		return nodes, nil
+	}
+	err = withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.ListNodes(ctx, new(weirv1.ListNodesRequest))
+		for _, node := range response.GetNodes() {
+			if node.Connected && node.DrainedAt == nil {
+				nodes = append(nodes, schedule.Node{Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Record: node})
+			}
+		}
+		return err
+	})
+	if err == nil && len(nodes) == 0 {
+		err = errors.New("no node of the cluster is ready: describe some with --nodes, such as 4x32cpu,256GiB")
+	}
+	return nodes, err
+}
+
+// readHistory returns the runs that have ended lately, or all for 0, and the settings of the queue.
+func readHistory(ctx context.Context, since time.Duration) (t *trace.Trace, settings *weirv1.QueueSettings, err error) {
+	from := time.Unix(0, 0)
+	if since > 0 {
+		from = time.Now().Add(-since)
+	}
+	var history trace.History
+	err = withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+		shares, err := client.ShowShares(ctx, new(weirv1.ShowSharesRequest))
+		if err != nil {
+			return err
+		}
+		settings = shares.GetSettings()
+		ended := filter.Filter{Conditions: []filter.Condition{filter.Since(filter.Ended, from)}}
+		// In this order a run that ends meanwhile cannot push another one off a page.
+		request := &weirv1.ListRunsRequest{Summaries: true, Whole: true, Children: true, Filter: ended.String(), Order: "ended asc", Limit: 1000}
+		for {
+			page, err := client.ListRuns(ctx, request)
+			if err != nil {
+				return err
+			}
+			for _, run := range page.GetRuns() {
+				if err := history.Add(run); err != nil {
+					return err
+				}
+			}
+			if request.PageToken = page.GetNextPageToken(); request.PageToken == "" {
+				return nil
+			}
+		}
+	})
+	return history.Trace(), settings, err
+}
+
+func readTrace(ctx context.Context, path string, stdin io.Reader) (*trace.Trace, error) {
+	if path == "-" {
+		if isTerminal(stdin) {
+			return nil, usageError("standard input is a terminal: pipe a trace into it, or name a file")
+		}
+		return trace.Read("standard input", stoppableReader{ctx.Err, stdin})
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("%w: name a file with a trace, or %q for the runs of this cluster", err, ownHistory)
+	}
+	defer file.Close()
+	return trace.Read(path, stoppableReader{ctx.Err, file})
+}
+
+// stoppableReader reads until there is a cause to stop.
+type stoppableReader struct {
+	cause func() error
+	io.Reader
+}
+
+func (r stoppableReader) Read(p []byte) (int, error) {
+	if err := r.cause(); err != nil {
+		return 0, err
+	}
+	return r.Reader.Read(p)
+}
+
+// replayAll returns the figures of each policy. Replays run side by side. A terminal sees how far they are.
+func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Figures, error) {
+	var started atomic.Int64
+	figures, done := make([]trace.Figures, len(policies)), make(chan error)
+	go func() {
+		group, ctx := errgroup.WithContext(ctx)
+		group.SetLimit(runtime.GOMAXPROCS(0))
+		for i, policy := range policies {
+			group.Go(func() error {
+				outcomes, err := policy.Replay(ctx, t, costs, func(more int) { started.Add(int64(more)) })
+				if err == nil {
+					figures[i] = trace.Measure(t, outcomes)
+				}
+				return err
+			})
+		}
+		done <- group.Wait()
+	}()
+	if file, ok := status.(*os.File); !ok || !term.IsTerminal(int(file.Fd())) || os.Getenv("TERM") == "dumb" {
+		return figures, <-done
+	}
+	ticker := time.NewTicker(250 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			fmt.Fprintf(status, "\r\x1b[Kreplaying: %d %%", 100*started.Load()/int64(len(policies)*len(t.Jobs)))
+		case err := <-done:
+			fmt.Fprint(status, "\r\x1b[K")
+			return figures, err
+		}
+	}
+}
