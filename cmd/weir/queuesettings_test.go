@@ -12,7 +12,7 @@ backfill: false
 half_life: 36h
 patience: 2d
 teams:
-  "*": {limit: {gpus: 0}}
+  "*": {limit: {steps: 0}}
   "vision": {weight: 2.5, quota: {cpu: 0.5, memory: 3GiB, gpus: 8}, highest_priority: normal}
 people:
   "ann@example.org": {limit: {steps: 20}}
@@ -24,7 +24,7 @@ func TestQueueSettingsAreReadAsTheyAreShown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if quota := settings.Teams["vision"].Quota; quota.GetCpuMillis() != 500 || quota.GetMemoryBytes() != 3<<30 || settings.Teams["*"].Limit.Gpus == nil {
+		if quota := settings.Teams["vision"].Quota; quota.GetCpuMillis() != 500 || quota.GetMemoryBytes() != 3<<30 || settings.Teams["*"].Limit.Steps == nil {
 			t.Errorf("got %v", settings)
 		}
 		if shown := formatQueueSettings(settings); shown != someQueueSettings {

@@ -103,5 +103,5 @@ func (f *forecast) start(w *Waiting) time.Time {
 
 // reader returns the floor of the plan for one goroutine to search on.
 func (p *Plan) reader() *floor {
-	return &floor{nodes: p.floor.nodes, held: p.floor.held, free: p.floor.free, lasting: p.floor.lasting}
+	return &floor{nodes: p.floor.nodes, repeats: p.floor.repeats, held: p.floor.held, free: p.floor.free, lasting: p.floor.lasting}
 }

@@ -12,6 +12,8 @@ type floor struct {
 	// nodes are sorted by name. The slice is replaced and never changed, and so is each element of held.
 	nodes []Node
 	held  [][]tenant
+	// repeats is set for a node that is built like the one before it.
+	repeats []bool
 	// free is what no holder has, lasting what those have that stay.
 	free, lasting []Resources
 
@@ -32,13 +34,15 @@ func newFloor(nodes []Node) *floor {
 	slices.SortFunc(f.nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 	for n := range f.nodes {
 		f.free[n] = f.nodes[n].Capacity
+		own := func(n int) bool { return f.nodes[n].Record.GetEngine() == "" && f.nodes[n].Record.GetLargest() == nil }
+		f.repeats = append(f.repeats, n > 0 && f.free[n] == f.free[n-1] && own(n) && own(n-1))
 	}
 	return f
 }
 
 // snapshot returns a floor that later changes of f leave alone.
 func (f *floor) snapshot() *floor {
-	return &floor{nodes: f.nodes, held: slices.Clone(f.held), free: slices.Clone(f.free), lasting: slices.Clone(f.lasting)}
+	return &floor{nodes: f.nodes, repeats: f.repeats, held: slices.Clone(f.held), free: slices.Clone(f.free), lasting: slices.Clone(f.lasting)}
 }
 
 func (f *floor) freeOn(n int32) Resources { return f.free[n] }
@@ -127,9 +131,18 @@ func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer 
 	for i := range s.groups {
 		g := &s.groups[i]
 		candidates, total := f.candidates[:0], int64(0)
+		// Of a row of equal nodes with equal room, the first ones are chosen. The others need no look.
+		plain := i == 0 && !s.wholeNodes && prefer.burden == nil && len(prefer.crowd) == 0 && len(prefer.near) == 0
+		last, lastRoom, inRow := int32(-2), Resources{}, int64(0)
 		for _, n := range nodes {
 			left := room(n)
 			if !left.Hold(g.each) {
+				continue
+			}
+			if inRow++; !plain || n != last+1 || !f.repeats[n] || left != lastRoom {
+				inRow, lastRoom = 1, left
+			}
+			if last = n; inRow > g.count {
 				continue
 			}
 			if i > 0 {
@@ -269,6 +282,11 @@ func (v *vacancy) want(s *shape) {
 		v.missing = append(v.missing, missing)
 		v.work += len(v.nodes)
 	}
+}
+
+// has reports whether a holder is on one of the nodes.
+func (v *vacancy) has(h *holder) bool {
+	return slices.ContainsFunc(h.nodes, func(n int32) bool { return n >= 0 && v.among[n] })
 }
 
 // add gives a node more room.

@@ -21,8 +21,7 @@ type bar struct {
 	forGood bool
 }
 
-// barred returns what keeps a gang from starting with these needs; its cause is 0 if nothing does. Later gangs that need the same of the same
-// account wait too, or small ones would keep a large one out for ever.
+// barred returns what keeps a gang from starting with these needs; its cause is 0 if nothing does.
 func (p *pass) barred(e *entry, needs amount) bar {
 	if e.member == nil || e.Moves {
 		return bar{}
@@ -39,17 +38,28 @@ func (p *pass) barred(e *entry, needs amount) bar {
 			}
 		}
 	}
-	if first.cause == 0 {
-		if e.Preemptible {
-			return bar{}
-		}
+	if first.cause == 0 && !e.Preemptible {
 		return p.overQuota(e.member.team, needs)
 	}
-	if a := e.member.accounts()[slices.Index(causes[:], first.cause)]; !a.blocked[first.measure] && e.Kind != Spare {
-		a.blocked[first.measure] = true
-		p.recallSpares(e, a, first.measure, needs[first.measure])
-	}
 	return first
+}
+
+// block lets later gangs wait too that need the same of the same account. Otherwise small ones would keep a large one out for ever.
+func (p *pass) block(e *entry, b bar) {
+	a := e.member.person
+	switch {
+	case b.forGood || e.Kind == Spare:
+		return
+	case b.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA:
+		p.borrows[b.measure] = true
+		return
+	case b.cause == weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
+		a = &e.member.team.account
+	}
+	if !a.blocked[b.measure] {
+		a.blocked[b.measure] = true
+		p.recallSpares(e, a, b.measure, e.needs[b.measure])
+	}
 }
 
 // recallSpares ends spare workers of an account if they alone keep its gang beyond a limit.
@@ -84,9 +94,6 @@ func (p *pass) overQuota(t *team, needs amount) bar {
 		if first.cause == 0 && more > 0 && (p.borrows[m] || p.borrowed[m]+more > common) {
 			first = found
 		}
-	}
-	if first.cause != 0 {
-		p.borrows[first.measure] = true
 	}
 	return first
 }

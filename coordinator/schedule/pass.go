@@ -79,6 +79,9 @@ type pass struct {
 
 	holds   []*hold // by node; nil until there is a reservation
 	vacancy *vacancy
+	// roster has the holders from before the pass, settled those that it has started.
+	roster  roster
+	settled []card
 	crowds  map[string]map[Seat]int // by kin
 	// borrowed is what all teams have beyond their quotas in work that cannot be preempted. borrows is set where a gang waits for more of that.
 	borrowed  amount
@@ -96,15 +99,18 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 		return &Plan{now: now}
 	}
 	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, maxWork: quickWork, crowds: make(map[string]map[Seat]int)}
-	p.plan = &Plan{now: now, floor: p.floor}
+	p.plan, p.roster.cards = &Plan{now: now, floor: p.floor}, q.cards
 	if depth == Full {
 		p.gangsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
 	}
+	for _, c := range q.classes {
+		c.least, c.open, c.head = c.least[:0], nil, nil
+	}
 	for _, s := range q.shapes {
 		s.refusedFrom, s.stuck, s.obstacleAt = -1, 0, -1
-	}
-	for _, c := range q.classes {
-		c.open, c.head = nil, nil
+		for _, g := range s.groups {
+			s.class.admit(g.each)
+		}
 	}
 	for _, t := range q.teams {
 		for m := range steps {
@@ -140,7 +146,12 @@ func (p *pass) consider(e *entry, standing Standing) {
 	case !p.isPossible(e.shape):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
 	default:
-		if w.bar = p.barred(e, e.needs); w.bar.cause == 0 && p.contend(e, &w) {
+		if e.WholeNodes {
+			copy(e.needs[:steps], e.shape.takes[:])
+		}
+		if w.bar = p.barred(e, e.needs); w.bar.cause != 0 {
+			p.block(e, w.bar)
+		} else if p.contend(e, &w) {
 			return
 		}
 		if inLine = !w.bar.forGood; w.bar.cause != 0 {
@@ -169,7 +180,7 @@ func (p *pass) consider(e *entry, standing Standing) {
 func (p *pass) isPossible(s *shape) bool {
 	if s.layout != p.layout {
 		seats, _ := p.fit(s, s.class.nodes, p.emptyOn, preference{})
-		s.possible, s.layout = seats != nil, p.layout
+		s.possible, s.takes, s.layout = seats != nil, takenBy(seats), p.layout
 	}
 	return s.possible
 }
@@ -224,23 +235,19 @@ func (p *pass) findRoom(e *entry, borrows time.Duration) []seating {
 	if p.holds != nil {
 		room = func(n int32) Resources { return p.roomFor(n, borrows) }
 	}
-	seats, _ := p.fit(s, p.openTo(s), room, p.preferenceOf(e))
+	seats, _ := p.fit(s, p.openTo(s.class), room, p.preferenceOf(e))
 	if seats == nil {
 		s.refusedFrom = borrows
 	}
 	return seats
 }
 
-// openTo returns the nodes on which a process of a shape may fit. On a busy cluster they are few.
-func (p *pass) openTo(s *shape) []int32 {
-	c := s.class
-	if !s.needsCPU() {
-		return c.nodes
-	}
+// openTo returns the nodes on which a process of a class may fit. On a busy cluster they are few.
+func (p *pass) openTo(c *class) []int32 {
 	if c.open == nil {
 		c.open = []int32{}
 		for _, n := range c.nodes {
-			if p.free[n].CPUMillis > 0 {
+			if slices.ContainsFunc(c.least, p.free[n].Hold) {
 				c.open = append(c.open, n)
 			}
 		}

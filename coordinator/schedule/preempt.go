@@ -1,9 +1,6 @@
 package schedule
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // Preemption tells a holder to give its room back.
 type Preemption struct {
@@ -42,12 +39,7 @@ type claim struct {
 type victim struct {
 	*holder
 	why Why
-	// loss is the work that it would lose, in seconds of the whole cluster; below 0 for one that is leaving anyway.
-	loss float64
 }
-
-// restartCost is what a preempted gang loses besides its work since the last checkpoint.
-const restartCost = 10 * time.Second
 
 // mayPreempt reports whether there is any holder that a gang other than a head might preempt.
 func (p *pass) mayPreempt(c claim) bool {
@@ -63,7 +55,7 @@ func (c claim) why(h *holder) Why {
 	switch {
 	case h.Tenure == UntilNeeded || h.Tenure == Leaving:
 		return WhyNeeded
-	case h.Tenure != UntilPreempted || h.Key == c.Work():
+	case h.Tenure != UntilPreempted:
 		return whyNot
 	case len(h.BackfilledFor) > 0 && slices.Contains(h.BackfilledFor, c.Work()):
 		return WhyBackfilled
@@ -77,63 +69,42 @@ func (c claim) why(h *holder) Why {
 	return whyNot
 }
 
-// holdersOn returns the holders on some nodes that a gang may preempt and, for a head, the others that end one day.
-func (p *pass) holdersOn(nodes []int32, c claim) (victims []victim, others []*holder) {
-	p.searches++
-	for _, n := range nodes {
-		p.work += 8 * len(p.held[n])
-		for _, t := range p.held[n] {
-			h := t.holder
-			if h.met == p.searches || h.Tenure == Lasting {
-				continue
-			}
-			h.met = p.searches
-			v := victim{holder: h, why: c.why(h)}
-			switch {
-			case h.Tenure == Leaving || p.preempted[h]:
-				v.why, v.loss = WhyNeeded, -1
-			case v.why == whyNot:
-				if c.head {
-					others = append(others, h)
-				}
-				continue
-			case v.why != WhyNeeded:
-				v.loss = h.has.partOf(p.capacity) * (max(p.now.Sub(h.Saved), 0) + restartCost).Seconds()
-			}
-			victims = append(victims, v)
-		}
-	}
-	return victims, others
-}
-
 // byPreemption lets victims leave the vacancy, the cheapest loss first, until the gang fits. If it never does, all have left but those that a
-// quota has spared.
-func (p *pass) byPreemption(c claim, victims []victim, prefer preference) (w *way, spared []*holder) {
+// quota protects.
+func (p *pass) byPreemption(c claim, victims *lineup, prefer preference) *way {
 	v := p.vacancy
-	cheapest := newHeap(victims, func(a, b *victim) bool { return a.loss < b.loss || a.loss == b.loss && a.Key < b.Key })
 	var gone []victim
 	taken := make(map[*team]amount) // negative
 	seats := v.seats(prefer)
-	for seats == nil && !cheapest.empty() {
-		next := cheapest.pop()
-		p.work += 16
-		if t := next.member.team; next.why == WhyQuota || next.why == WhyPriority {
-			if t.protects(next.holder, taken[t]) {
-				spared = append(spared, next.holder)
+	for next := range victims.all() {
+		if seats != nil {
+			break
+		}
+		p.work += 30
+		h := next.holder
+		why := c.why(h)
+		if p.preempted[h] {
+			why = WhyNeeded
+		}
+		if why == whyNot || !v.has(h) {
+			continue
+		}
+		if t := h.member.team; why == WhyQuota || why == WhyPriority {
+			if t.protects(h, taken[t]) {
 				continue
 			}
 			less := taken[t]
-			less.add(next.has, -1)
+			less.add(h.has, -1)
 			taken[t] = less
 		}
-		v.vacate(next.holder)
-		gone = append(gone, next)
+		p.vacate(h)
+		gone = append(gone, victim{h, why})
 		seats = v.seats(prefer)
 	}
 	if seats == nil {
-		return nil, spared
+		return nil
 	}
-	w = &way{seats: seats, needs: needsOf(seats)}
+	w := &way{seats: seats, needs: needsOf(seats)}
 	for _, next := range slices.Backward(gone) { // Each that is not needed after all stays, the dearest first.
 		if w.needsRoomOf(next.holder, v) {
 			w.victims = append(w.victims, next)
@@ -145,7 +116,7 @@ func (p *pass) byPreemption(c claim, victims []victim, prefer preference) (w *wa
 			}
 		}
 	}
-	return w, nil
+	return w
 }
 
 func (w *way) needsRoomOf(h *holder, v *vacancy) bool {

@@ -33,7 +33,10 @@ type Queue struct {
 		atOnce     int // spare and leaving ones
 		byPriority [numLevels]int
 	}
-	passes, searches uint64
+	// cards are those of all holders that end one day, in any order.
+	cards []card
+	// These count holders, passes and searches for room.
+	serial, passes, searches uint64
 }
 
 // source is a run or a deployment: what one call of Put has told.
@@ -67,7 +70,9 @@ type holder struct {
 	has      amount
 	member   *member // nil for lasting ones
 	priority level
-	met      uint64 // the last search for room that came by it
+	serial   uint64
+	slot     int    // of its card
+	met      uint64 // the last search for room in which it has left
 }
 
 // New returns a queue without nodes and with the default settings.
@@ -205,7 +210,8 @@ func (q *Queue) dequeue(e *entry) {
 }
 
 func (q *Queue) hold(told *Holder) *holder {
-	h := &holder{Holder: told}
+	q.serial++
+	h := &holder{Holder: told, serial: q.serial}
 	for _, holding := range h.Held {
 		h.has.add(amountOf(holding.Resources), 1)
 	}
@@ -215,6 +221,7 @@ func (q *Queue) hold(told *Holder) *holder {
 	if h.Tenure != Lasting {
 		h.member = q.memberOf(h.Team, h.Person, &q.settings)
 		h.priority = h.member.bound(h.Priority)
+		h.slot, q.cards = len(q.cards), append(q.cards, cardOf(h))
 	}
 	q.count(h, 1)
 	q.moveIn(h)
@@ -223,6 +230,11 @@ func (q *Queue) hold(told *Holder) *holder {
 
 func (q *Queue) release(h *holder) {
 	q.count(h, -1)
+	if last := len(q.cards) - 1; h.Tenure != Lasting {
+		q.cards[last].slot = h.slot
+		q.cards[h.slot], q.cards[last] = q.cards[last], card{}
+		q.cards = q.cards[:last]
+	}
 	for i, n := range h.nodes {
 		if n >= 0 {
 			q.floor.held[n] = slices.DeleteFunc(slices.Clone(q.floor.held[n]), func(t tenant) bool { return t.holder == h })

@@ -15,7 +15,9 @@ import (
 
 // Reason says in a sentence why a gang of the plan waits.
 func (p *Plan) Reason(w *Waiting) string {
-	shortage := func() string { return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "the room that is free is reserved for work before it") }
+	shortage := func() string {
+		return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "the room that is free is reserved for work before it")
+	}
 	switch w.Cause {
 	case weirv1.WaitCause_WAIT_CAUSE_PAUSE:
 		return "it does not start before " + w.NotBefore.UTC().Format(time.DateTime) + " UTC"

@@ -75,7 +75,7 @@ func (p *pass) obstacle(s *shape) *Reservation {
 	// Room only shrinks, so a shape that did not fit never will in this pass.
 	if s.obstacleAt < 0 || s.obstacle != nil && s.obstacleAt != len(p.plan.Started) && p.work < p.maxWork {
 		s.obstacle, s.obstacleAt = nil, len(p.plan.Started)
-		seats, _ := p.fit(s, p.openTo(s), p.freeOn, preference{})
+		seats, _ := p.fit(s, p.openTo(s.class), p.freeOn, preference{})
 		if seats == nil {
 			s.refusedFrom = 0
 		}
@@ -123,11 +123,12 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 		e.reserved = nil
 		return nil
 	}
-	best := p.findWay(c, p.lastReserved(e))
+	last := p.lastReserved(e)
+	best := p.findWay(c, last, p.rosterOn(last), nil)
 	switch {
 	case best != nil && !best.waits:
 	case p.work < p.maxWork || best == nil && c.head && p.holds == nil:
-		if other := p.findWay(c, p.unreserved(s.class.nodes)); other.beats(best) {
+		if other := p.findWay(c, p.unreserved(s.class.nodes), &p.roster, p.settled); other.beats(best) {
 			best = other
 		}
 	default:
@@ -211,8 +212,8 @@ func (p *pass) reserve(e *entry, w *Waiting, way *way) {
 }
 
 // findWay returns the best way for a gang to get room on these nodes; nil if there is none. Holders leave in the thought, until it fits: first
-// those that it may preempt, then, for a head, the others by their time limits, and last those without one.
-func (p *pass) findWay(c claim, nodes []int32) *way {
+// those that it may preempt, then, for a head, the others by their time limits, and last those without one. settled are holders that the roster lacks.
+func (p *pass) findWay(c claim, nodes []int32, holders *roster, settled []card) *way {
 	if len(nodes) == 0 {
 		return nil
 	}
@@ -222,36 +223,31 @@ func (p *pass) findWay(c claim, nodes []int32) *way {
 	v, prefer := p.vacancy, p.preferenceOf(c.entry)
 	v.open(nodes)
 	v.want(c.shape)
-	victims, others := p.holdersOn(nodes, c)
-	w, spared := p.byPreemption(c, victims, prefer)
-	if w != nil || !c.head {
+	p.searches++
+	if w := p.byPreemption(c, p.victims(holders, c), prefer); w != nil || !c.head {
 		return w
 	}
 
-	var bounded []ending
-	var endless []*holder
-	for _, h := range append(others, spared...) {
-		if h.Ends.IsZero() {
-			endless = append(endless, h)
-		} else {
-			bounded = append(bounded, ending{h, h.Ends.UnixNano()})
+	bounded, endless := p.byEnd(holders.cards, settled)
+	var start time.Time
+	for next := range bounded.all() {
+		p.work += 30
+		if next.Ends.After(start) && !start.IsZero() { // All that end at once leave together.
+			if seats := v.seats(prefer); seats != nil {
+				return &way{seats: seats, needs: needsOf(seats), waits: true, start: start}
+			}
+		}
+		if v.has(next.holder) && p.vacate(next.holder) {
+			start = next.Ends
 		}
 	}
-	ends := newHeap(bounded, func(a, b *ending) bool { return a.at < b.at })
-	for !ends.empty() {
-		first := *ends.top()
-		for !ends.empty() && ends.top().at == first.at {
-			v.vacate(ends.pop().holder)
-		}
-		if seats := v.seats(prefer); seats != nil {
-			return &way{seats: seats, needs: needsOf(seats), waits: true, start: first.Ends}
-		}
+	if seats := v.seats(prefer); seats != nil {
+		return &way{seats: seats, needs: needsOf(seats), waits: true, start: start}
 	}
 
 	before, old := slices.Clone(v.room), make(map[int32]bool)
 	for _, h := range endless {
-		v.vacate(h)
-		if c.Since.Sub(h.Started) > p.settings.patience { // What has run for so long may never end.
+		if p.vacate(h) && c.Since.Sub(h.Started) > p.settings.patience { // What has run for so long may never end.
 			for _, n := range h.nodes {
 				old[n] = true
 			}
@@ -270,23 +266,23 @@ func (p *pass) findWay(c claim, nodes []int32) *way {
 			return nil
 		}
 	}
-	w = &way{seats: seats, needs: needsOf(seats), waits: true}
+	w := &way{seats: seats, needs: needsOf(seats), waits: true}
 	for n, needs := range w.needs {
 		w.burden += prefer.burden(n, needs)
 	}
 	return w
 }
 
-// ending is a holder with a time limit.
-type ending struct {
-	*holder
-	at int64
-}
-
-func (v *vacancy) vacate(h *holder) {
-	for i, n := range h.nodes {
-		v.add(n, h.Held[i].Resources)
+// vacate lets a holder leave the vacancy, and reports whether it was still there.
+func (p *pass) vacate(h *holder) bool {
+	if h.met == p.searches {
+		return false
 	}
+	h.met, p.work = p.searches, p.work+20
+	for i, n := range h.nodes {
+		p.vacancy.add(n, h.Held[i].Resources)
+	}
+	return true
 }
 
 func needsOf(seats []seating) map[int32]Resources {

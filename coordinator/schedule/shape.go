@@ -20,8 +20,9 @@ type class struct {
 	gangs int // how many wait
 
 	// The fields below belong to the pass under way.
-	open []int32      // nodes with free CPU; nil until it is asked for
-	head *Reservation // of its first gang that has to wait
+	least []Resources  // what its processes with GPUs need at the least, and those without
+	open  []int32      // nodes that have one of these free; nil until it is asked for
+	head  *Reservation // of its first gang that has to wait
 }
 
 func classKey(g *Gang) string {
@@ -57,6 +58,17 @@ func (c *class) survey(f *floor) {
 	c.nodes = nodes
 }
 
+// admit lowers what the class needs at the least to what a process does.
+func (c *class) admit(process Resources) {
+	for i, least := range c.least {
+		if (least.GPUs > 0) == (process.GPUs > 0) {
+			c.least[i] = least.atMost(process)
+			return
+		}
+	}
+	c.least = append(c.least, process)
+}
+
 // shape is all that decides whether a gang fits.
 type shape struct {
 	class      *class
@@ -67,7 +79,9 @@ type shape struct {
 
 	// possible says whether it fits when all runs have ended; it was found out for this layout of the floor.
 	possible bool
-	layout   uint64
+	// takes is what it holds then, which is more than it needs if it has whole nodes.
+	takes  amount
+	layout uint64
 
 	// The fields below belong to the pass under way, in which room only shrinks.
 	refusedFrom time.Duration // gangs that borrow reserved room for so long or longer do not fit; negative if none was refused
@@ -120,9 +134,4 @@ func (s *shape) key(class string) string {
 		key = append(key, g.each.others...)
 	}
 	return string(key)
-}
-
-// needsCPU reports whether no process of it fits a node without free CPU.
-func (s *shape) needsCPU() bool {
-	return !slices.ContainsFunc(s.groups, func(g group) bool { return g.each.CPUMillis == 0 })
 }

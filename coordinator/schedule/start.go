@@ -6,17 +6,22 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// allows returns what a gang takes with these seats. Whole nodes are more than it has asked for: if a limit or quota forbids that, w says so.
+// allows returns what a gang takes with these seats. Whole nodes may be larger than the smallest that would do: if a limit or quota forbids that, w says so.
 func (p *pass) allows(e *entry, w *Waiting, seats []seating) (needs amount, allowed bool) {
 	if !e.WholeNodes {
 		return e.needs, true
 	}
+	needs = takenBy(seats)
 	needs[steps] = e.needs[steps]
-	for _, seat := range seats {
-		needs.add(amountOf(seat.takes), 1)
-	}
 	w.bar = p.barred(e, needs)
 	return needs, w.bar.cause == 0
+}
+
+func takenBy(seats []seating) (sum amount) {
+	for _, seat := range seats {
+		sum.add(amountOf(seat.takes), 1)
+	}
+	return sum
 }
 
 // start gives a gang its seats, and reports whether it was allowed to.
@@ -51,7 +56,8 @@ func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) boo
 
 // settle makes a gang a holder for the rest of the pass, so that reservations count on its end.
 func (p *pass) settle(e *entry, seats []seating) {
-	h := &holder{Holder: &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}}
+	p.serial++
+	h := &holder{Holder: &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}, serial: p.serial}
 	if e.Takes > 0 {
 		h.Ends = p.now.Add(e.Takes)
 	}
@@ -62,6 +68,9 @@ func (p *pass) settle(e *entry, seats []seating) {
 		p.take(seat, borrowsFor(e))
 		h.nodes, h.Held = append(h.nodes, seat.node), append(h.Held, Holding{p.nodes[seat.node].Name, seat.takes})
 		p.held[seat.node] = append(slices.Clip(p.held[seat.node]), tenant{h, seat.takes})
+	}
+	if !e.serves() {
+		p.settled = append(p.settled, cardOf(h))
 	}
 }
 

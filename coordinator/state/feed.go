@@ -138,8 +138,8 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 
 // described adds to the gang of a step what decides its place in the queue.
 func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
-	id, _ := ParseTaskID(gang.Places[0].TaskID) // it was made from one
-	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == id.Step })
+	name := gang.Work()[len(run.Id)+1:]
+	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
 	step := run.Steps[index]
 	gang.Name, gang.Person, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
 	gang.Arrival, gang.Since = schedule.Arrival{Run: run.Number, Step: index}, step.QueuedAt.AsTime()
