@@ -51,7 +51,7 @@ func (t *term) schedule(ctx context.Context) {
 		}
 		took := time.Since(began)
 		if !wait(ctx, changed, s.later) && took > time.Millisecond {
-			rest(ctx, took)
+			rest(ctx, began, took)
 		}
 	}
 }

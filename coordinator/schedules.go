@@ -38,7 +38,7 @@ func (t *term) keepSchedules(ctx context.Context) {
 		}
 		took := time.Since(began)
 		wait(ctx, changed, next)
-		rest(ctx, took)
+		rest(ctx, began, took)
 	}
 }
 

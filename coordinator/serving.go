@@ -77,7 +77,7 @@ func (s *serving) run(ctx context.Context) {
 		}
 		took := time.Since(began)
 		s.wait(ctx, changed, again)
-		rest(ctx, took)
+		rest(ctx, began, took)
 	}
 }
 
