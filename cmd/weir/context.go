@@ -119,7 +119,8 @@ func (c clusterContext) with(ctx context.Context, f func(ctx context.Context, cl
 	if !c.anyoneListens(ctx) {
 		return errNoCluster(c)
 	}
-	client, err := control.New(control.Config{Addresses: c.Addresses, Token: c.Token, User: loginName()})
+	addresses := leaderFirst(c.Addresses)
+	client, err := control.New(control.Config{Addresses: addresses, Token: c.Token, User: loginName()})
 	if err != nil {
 		return err
 	}
@@ -142,6 +143,9 @@ func (c clusterContext) with(ctx context.Context, f func(ctx context.Context, cl
 			}
 			return exitError{exitUnreachable, fmt.Errorf("the coordinators cannot agree on a leader now: %s", status.Convert(err).Message())}
 		}
+	}
+	if leader := client.Leader(); leader != addresses[0] {
+		rememberLeader(leader)
 	}
 	if err := c.follow(cluster); err != nil {
 		fmt.Fprintf(os.Stderr, "the new addresses of the coordinators cannot be kept: %v\n", err)
@@ -200,12 +204,21 @@ func loginName() string {
 
 // anyoneListens tells a cluster that is down from one that elects a leader: the first needs no patience.
 func (c clusterContext) anyoneListens(ctx context.Context) bool {
+	const headStart = 20 * time.Millisecond
 	dialer := net.Dialer{Timeout: 2 * time.Second}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	listens := make(chan bool, len(c.Addresses))
-	for _, address := range c.Addresses {
+	for i, address := range leaderFirst(c.Addresses) {
 		go func() {
+			if i > 0 { // The first one mostly answers, and then the others are left in peace.
+				select {
+				case <-time.After(headStart):
+				case <-ctx.Done():
+					listens <- false
+					return
+				}
+			}
 			connection, err := dialer.DialContext(ctx, "tcp", address)
 			if err == nil {
 				connection.Close()

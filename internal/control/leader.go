@@ -240,6 +240,13 @@ func (c *Client) beginning(ctx context.Context) string {
 	}
 }
 
+// Leader returns the address of the coordinator that has answered last.
+func (c *Client) Leader() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leader
+}
+
 func (c *Client) setLeader(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/slurm"
@@ -32,7 +33,7 @@ type devices struct {
 	others map[string]uint32
 }
 
-var deviceName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`)
+var deviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`) })
 
 // devicesOf reads --gres, --gpus and --gpus-per-task.
 func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
@@ -44,7 +45,7 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 			}
 		}
 		count, ok := parseCount(number)
-		if !ok && number != "0" || model != "" && !deviceName.MatchString("m"+model) {
+		if !ok && number != "0" || model != "" && !deviceName().MatchString("m"+model) {
 			err = reject(BadGres, "devices are asked for as gpu:2, gpu:h100:2 or fpga:1")
 		}
 		d.model = cmp.Or(model, d.model)
@@ -62,7 +63,7 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 		case item == "" || strings.EqualFold(item, "none"):
 		case kind == labelGPU:
 			d.perNode = read(rest, true)
-		case !deviceName.MatchString(kind) || strings.Contains(rest, ":") || rest != "" && rest[0] > '9':
+		case !deviceName().MatchString(kind) || strings.Contains(rest, ":") || rest != "" && rest[0] > '9':
 			return d, reject(BadGres, "%.40q: only GPUs have types; other devices are asked for as fpga:1", item)
 		default:
 			if d.others == nil {
