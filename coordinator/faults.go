@@ -2,6 +2,8 @@ package coordinator
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -106,4 +108,25 @@ func inPlace(run *weirv1.Run, f *weirv1.Fault) string {
 		}
 	}
 	return ""
+}
+
+// cutForDrill leaves a run the step that a drill is about, and those that it needs. What a drill makes may be wrong on purpose: it must reach no
+// registry and no deployment, and start no other workflow. Without a name the run stays as it is.
+func cutForDrill(run *weirv1.Run, name string) error {
+	if name == "" {
+		return nil
+	}
+	needed := make(map[string]bool)
+	for open := []string{name}; len(open) > 0; open = open[1:] {
+		i := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == open[0] })
+		if i < 0 {
+			return fmt.Errorf("drill: workflow %s has no step %q", run.Workflow, open[0])
+		}
+		if !needed[open[0]] {
+			needed[open[0]], open = true, append(open, run.Steps[i].Needs...)
+		}
+	}
+	run.Steps = slices.DeleteFunc(run.Steps, func(step *weirv1.Step) bool { return !needed[step.Name] })
+	run.Workflow, run.Results = run.Workflow+"-drill", nil
+	return nil
 }

@@ -150,6 +150,9 @@ func (t *term) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 			return nil, err
 		}
 	}
+	if err := cutForDrill(run, request.GetDrill()); err != nil {
+		return nil, err
+	}
 	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !t.soonHas(ctx, state.RuleQueue) {
 		return nil, errors.New("priority: some coordinators run a release of Weir that does not know this yet: install the newer one there")
 	}

@@ -107,13 +107,19 @@ func TestJudge(t *testing.T) {
 			o.Gangs[0].Nodes["s1"] = "a"
 			o.Gangs = append(o.Gangs, Gang{At: at(1050), Lineage: 2, Restored: 40})
 		}, "", 200 * time.Millisecond, 0},
-		"the training fails":          {func(o *Observation) { o.Digest, o.Failure = "", "it gave up" }, "the training failed: it gave up", 200 * time.Millisecond, 0},
-		"wrong numbers are noticed":   {func(o *Observation) { o.Hits[0].Fault.Kind, o.Digest, o.Failure = fault.NaN, "", "not finite" }, "", 200 * time.Millisecond, 0},
-		"an update is lost":           {func(o *Observation) { o.Undone = 3 }, "3 acknowledged updates are not in the model", 200 * time.Millisecond, 0},
-		"an update was not counted":   {func(o *Observation) { o.Count = fault.Count{Counted: 398, Made: 400} }, "2 acknowledged", 200 * time.Millisecond, 0},
-		"an update counts twice":      {func(o *Observation) { o.Count = fault.Count{Counted: 401, Made: 400} }, "twice", 200 * time.Millisecond, 0},
-		"a process is left over":      {func(o *Observation) { o.Left = []string{"process 7"} }, "left over: process 7", 200 * time.Millisecond, 0},
-		"a worker dies, others wait":  {func(o *Observation) { o.Hits[0] = kill("w0", fault.Worker, 1000) }, "", 201 * time.Millisecond, 0},
+		"the training fails":         {func(o *Observation) { o.Digest, o.Failure = "", "it gave up" }, "the training failed: it gave up", 200 * time.Millisecond, 0},
+		"wrong numbers are noticed":  {func(o *Observation) { o.Hits[0].Fault.Kind, o.Digest, o.Failure = fault.NaN, "", "not finite" }, "", 200 * time.Millisecond, 0},
+		"an update is lost":          {func(o *Observation) { o.Undone = 3 }, "3 acknowledged updates are not in the model", 200 * time.Millisecond, 0},
+		"an update was not counted":  {func(o *Observation) { o.Count = fault.Count{Counted: 398, Made: 400} }, "2 acknowledged", 200 * time.Millisecond, 0},
+		"an update counts twice":     {func(o *Observation) { o.Count = fault.Count{Counted: 401, Made: 400} }, "twice", 200 * time.Millisecond, 0},
+		"a process is left over":     {func(o *Observation) { o.Left = []string{"process 7"} }, "left over: process 7", 200 * time.Millisecond, 0},
+		"a worker dies, others wait": {func(o *Observation) { o.Hits[0] = kill("w0", fault.Worker, 1000) }, "", 201 * time.Millisecond, 0},
+		"the only worker dies": {func(o *Observation) {
+			o.Hits[0], o.Told = kill("w0", fault.Worker, 1000), []Told{told("w0", 0, -1, 0, 10), told("w0", 49, 998, 50, 999), told("w2", 0, -1, 48, 1100)}
+		}, "3 training steps were repeated", 100 * time.Millisecond, 3},
+		"replicas that are behind are no repetition": {func(o *Observation) {
+			o.Repeatable, o.Told[2] = false, told("w0", 50, 999, 20, 1100)
+		}, "", 100 * time.Millisecond, 0},
 		"nobody waits for a dead one": {func(o *Observation) { o.Told = slices.Delete(o.Told, 2, 4) }, "", 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

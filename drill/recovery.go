@@ -155,32 +155,40 @@ func waitAfter(at time.Time, told []Told) (w wait, ok bool) {
 func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	r := Recovery{Hit: hit}
 	var soonest wait
-	var known uint64 // newest version that some worker had before
+	var known uint64 // newest version that some worker has told before
 	var successor *Told
 	for task, told := range byTask {
 		if first := &told[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
 			successor = first
 		}
+		for _, t := range told {
+			if !t.At.After(hit.At) {
+				known = max(known, t.Version)
+			}
+		}
 		if task == hit.Task && hit.Fault.Kind.Ends() {
 			continue
 		}
 		w, ok := waitAfter(hit.At, told)
+		if !o.Repeatable && !w.resumed.IsZero() { // A worker that gets replicas which are behind goes on from their steps, and repeats none.
+			w, ok = wait{resumed: w.resumed, next: w.resumed}, true
+		}
 		if !ok {
 			continue
 		}
 		if !r.Known || w.next.Before(soonest.next) {
 			soonest = w
 		}
-		r.Known, r.Repeated, known = true, max(r.Repeated, w.repeated), max(known, w.had)
+		r.Known, r.Repeated = true, max(r.Repeated, w.repeated)
 	}
 	if successor != nil && !r.Known {
 		r.Known, soonest = true, wait{resumed: successor.At, next: successor.At}
+		if o.Repeatable {
+			r.Repeated = int(known + 1 - min(successor.Version, known+1))
+		}
 	}
 	if !r.Known {
 		return r
-	}
-	if successor != nil && known > 0 && successor.Version <= known && !successor.At.After(soonest.next.Add(reaction)) {
-		r.Repeated = max(r.Repeated, int(known-successor.Version)+1)
 	}
 	r.Took, r.Replay = soonest.next.Sub(hit.At), soonest.next.Sub(soonest.resumed)
 	r.Own = max(r.Took-overlap(o.Stalls, Interval{hit.At, soonest.next}), 0)

@@ -21,6 +21,7 @@ type progress struct {
 	faults     *fault.Plan
 	assignment *weirv1.Assignment
 
+	told    time.Time // when the last report left
 	since   time.Time // when records began to be counted
 	records int
 	loss    float64 // mean of the last training step that was not skipped
@@ -34,7 +35,7 @@ type progress struct {
 }
 
 func newProgress(session Session, o *objective, b *book) *progress {
-	return &progress{session: session, objective: o, book: b, earlier: make(map[uint32]uint64)}
+	return &progress{session: session, objective: o, book: b, told: time.Now(), earlier: make(map[uint32]uint64)}
 }
 
 // begin is called for every assignment. The servers count from 0 in a new lineage; what went before was work too.
@@ -66,7 +67,7 @@ func (p *progress) step(client *paramserver.Client, version uint64, s paramserve
 		p.loss = s.Loss / float64(s.Records)
 	}
 	elapsed := time.Since(p.since)
-	if elapsed < tellEvery && version < p.objective.versions() {
+	if time.Since(p.told) < tellEvery && version < p.objective.versions() {
 		return nil
 	}
 	counts, err := client.Counts()
@@ -93,6 +94,7 @@ func (p *progress) step(client *paramserver.Client, version uint64, s paramserve
 		Ledger:            p.book.report(),
 	}}})
 	p.faults.At(fault.ProgressTold, version)
-	p.since, p.records = time.Now(), 0
+	p.told = time.Now()
+	p.since, p.records = p.told, 0
 	return nil
 }

@@ -75,8 +75,8 @@ as PLAN says, and judges: while one copy of each partition lives, nothing may be
 one training step repeated; the model must be the same, bit by bit.
 
 It uses the cluster that other commands talk to, and breaks nothing there but the processes of this
-training. Without one, or with --local, it starts a cluster on this machine for the drill, whose agents
-and coordinators may die too.
+training. Steps behind the training do not run: nothing is exported or deployed. Without a cluster, or
+with --local, it starts one on this machine for the drill, whose agents and coordinators may die too.
 
 If a promise was not kept, it looks for the fewest faults that show this, and ends with exit code 1.`,
 		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill points --role ps",

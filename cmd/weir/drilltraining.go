@@ -48,7 +48,7 @@ func (d *driller) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.R
 		return nil, "", err
 	}
 	request := submission.Request
-	request.Fresh, request.Note = true, "a drill: "+filepath.Base(d.file)
+	request.Drill, request.Fresh, request.Note = step, true, "a drill: "+filepath.Base(d.file)
 	request.Settings = make(map[string]string)
 	for name, value := range d.plan.Set {
 		content, err := json.Marshal(value)

@@ -219,6 +219,9 @@ type SubmitRunRequest struct {
 	Base string `protobuf:"bytes,53,opt,name=base,proto3" json:"base,omitempty"`
 	// See Run.fresh.
 	Fresh bool `protobuf:"varint,90,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// Makes the run a drill of this step. It then has only that step and those that it needs, so nothing is exported or deployed. It counts as the
+	// workflow "NAME-drill", so it starts no other run.
+	Drill string `protobuf:"bytes,170,opt,name=drill,proto3" json:"drill,omitempty"`
 	// When it may begin; unset for at once.
 	Terms         *JobTerms `protobuf:"bytes,220,opt,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -379,6 +382,13 @@ func (x *SubmitRunRequest) GetFresh() bool {
 		return x.Fresh
 	}
 	return false
+}
+
+func (x *SubmitRunRequest) GetDrill() string {
+	if x != nil {
+		return x.Drill
+	}
+	return ""
 }
 
 func (x *SubmitRunRequest) GetTerms() *JobTerms {
@@ -4931,7 +4941,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xc6\a\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
 	"\x10SubmitRunRequest\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x1d\n" +
 	"\n" +
@@ -4952,7 +4962,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x04user\x184 \x01(\tR\x04user\x12C\n" +
 	"\bsettings\x18< \x03(\v2'.weir.v1.SubmitRunRequest.SettingsEntryR\bsettings\x12\x12\n" +
 	"\x04base\x185 \x01(\tR\x04base\x12\x14\n" +
-	"\x05fresh\x18Z \x01(\bR\x05fresh\x12(\n" +
+	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x15\n" +
+	"\x05drill\x18\xaa\x01 \x01(\tR\x05drill\x12(\n" +
 	"\x05terms\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobTermsR\x05terms\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -1,0 +1,28 @@
+package cluster_test
+
+import (
+	"crypto/rand"
+	"testing"
+	"testing/synctest"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func TestDrillEndsWithItsTraining(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.startNode("n1")
+		client := c.client(secret)
+		answer, err := client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{
+			RequestId: rand.Text(), SpecName: "test.yaml", Spec: training, Inputs: digits(t),
+			Drill: "train", Settings: map[string]string{"train.epochs": "1"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := c.watch(client, answer.Run.Id, nil)
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(run.Steps) != 2 || run.Workflow != "training-drill" {
+			t.Errorf("%s has %d steps, want split and train: %s", run.Workflow, len(run.Steps), describe(run))
+		}
+	})
+}
