@@ -213,8 +213,9 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	if lost {
 		s.cfg.Logger.Info("copy of a partition is lost", "partition", p.index, "task", event.Task, "reason", event.Reason)
 	}
+	mayBeDead := lost && !event.Said && event.Task != s.cfg.TaskID
 	s.group.Go(func() error {
-		if lost && !report.Full && report.TaskId != s.cfg.TaskID && !s.staysLost(report) {
+		if mayBeDead && !s.staysLost(report) {
 			return nil
 		}
 		// Without a quorum nobody takes it. Then the training waits until there is one.

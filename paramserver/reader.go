@@ -99,20 +99,19 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	cancel()
 	writer.Wait()
 	c.end()
-	s.forget(c)
-	return err
+	return errors.Join(err, s.forget(c))
 }
 
 // forget drops what a connection has asked for that has ended.
-func (s *host) forget(c *conn) {
+func (s *host) forget(c *conn) (err error) {
 	g := s.gang.Load()
 	if g == nil {
-		return
+		return nil
 	}
+	var woken wakeList
+	defer woken.wake()
 	for _, p := range g.partitions {
-		p.mu.Lock()
-		p.core.Forget(c.peer)
-		p.mu.Unlock()
+		err = errors.Join(err, s.call(p, &woken, func(core *server.Partition, out *server.Out) error { return core.Forget(c.peer, out) }))
 	}
 	if g.norms != nil {
 		g.norms.mu.Lock()
@@ -124,6 +123,7 @@ func (s *host) forget(c *conn) {
 		g.posts.core.Forget(c.peer)
 		g.posts.mu.Unlock()
 	}
+	return err
 }
 
 // greet opens the connection: it sends a challenge and returns the answer.

@@ -58,13 +58,14 @@ const (
 // Frames between the copies of a partition, server to server. Their Version is a position in the partition's stream of updates: the version
 // that an update makes, or in the modes ssp and async the number of updates up to it.
 const (
-	FrameFollow  wire.Type = 0x20 + iota // primary: the receiver follows from Version on
-	FrameSum                             // primary: payload are values of the summed gradient, from place Lo on
-	FrameRowSums                         // primary: payload is the sum for rows, as in a push without a codec
-	FrameUpdate                          // primary: the update is complete; payload has its norms and whose work it is
-	FrameHeld                            // follower: everything up to Version is in its memory; it can give every version from Digest on
-	FrameUnfit                           // follower: it cannot go on from Version, and needs a snapshot
-	FrameVouch                           // primary: under the frame's fence it answers nothing that the receiver, a joining copy, lacks
+	FrameFollow   wire.Type = 0x20 + iota // primary: the receiver follows from Version on
+	FrameSum                              // primary: payload are values of the summed gradient, from place Lo on
+	FrameRowSums                          // primary: payload is the sum for rows, as in a push without a codec
+	FrameUpdate                           // primary: the update is complete; payload has its norms and whose work it is
+	FrameHeld                             // follower: everything up to Version is in its memory; it can give every version from Digest on
+	FrameUnfit                            // follower: it cannot go on from Version, and needs a snapshot
+	FrameVouch                            // primary: under the frame's fence it answers nothing that the receiver, a joining copy, lacks
+	FrameHandOver                         // former primary: its stream ends here
 
 	FrameSnapshot // primary: a snapshot of Version begins; payload has what is small of it
 	FrameSlot     // primary: payload are values of slot Hi, from place Lo on

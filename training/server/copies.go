@@ -24,7 +24,7 @@ type follower struct {
 	held, since uint64
 	streams     bool   // it gets the stream of updates
 	lost        string // why it cannot follow any more; empty if it can
-	full        bool   // it has no memory for copies
+	said, full  bool   // see Event
 }
 
 // covers reports whether all copies that count hold a position.
@@ -46,9 +46,22 @@ func (p *Partition) covers(position uint64) bool {
 
 // Assign puts other copies into force. strict is set for a gang in which every change concerns everybody.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
-	led, changed := p.Leads(), p.copies.Fence != copies.Fence
-	p.copies, p.strict = copies, strict
+	led, changed, former := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
+	if p.awaited != "" && !changed {
+		return nil
+	}
+	p.copies, p.strict, p.awaited = copies, strict, ""
 	leads := p.Leads()
+	if led && !leads {
+		p.handOver(out)
+	}
+	if leads && p.awaits(former) {
+		p.awaited = former
+		return nil
+	}
+	if former != copies.Primary() {
+		p.source = 0
+	}
 	if inherits := leads && !led && copies.Inherited != (wire.Fence{}); inherits && p.vouched != copies.Inherited && !planted.Is(planted.AnyHeir) {
 		p.clear() // Its primary may have answered with more than it has.
 	}
@@ -134,7 +147,7 @@ func (p *Partition) lead(out *Out) {
 		}
 		switch {
 		case f.lost != "":
-			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, Full: f.full})
+			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, Said: f.said, Full: f.full})
 		case joins && isNew:
 			out.Events = append(out.Events, Event{Kind: Sends, Task: f.task})
 		case joins && f.joined: // The coordinators may have refused the report, since it was about other copies.
@@ -175,7 +188,7 @@ func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
 			if full {
 				reason = "its server needs the memory for partitions of its own"
 			}
-			f.full = full
+			f.said, f.full = true, full
 			p.Lose(task, reason, out)
 			return
 		}
@@ -212,7 +225,7 @@ func (p *Partition) Lose(task, reason string, out *Out) {
 	for i := range p.followers {
 		if f := &p.followers[i]; f.task == task && f.lost == "" {
 			f.lost, f.known = reason, false
-			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, Full: f.full})
+			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, Said: f.said, Full: f.full})
 		}
 	}
 }

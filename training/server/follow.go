@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -69,9 +70,15 @@ func (p *Partition) arrives(version uint64) *update {
 // Follow takes a frame of the primary.
 func (p *Partition) Follow(f *Frame, out *Out) error {
 	h := &f.Header
+	if h.Type == training.FrameHandOver {
+		if f.Task != p.awaited {
+			return nil
+		}
+		return p.succeed(out)
+	}
 	begins := h.Type == training.FrameFollow || h.Type == training.FrameSnapshot
 	// The session decides, and not the fence: a primary may not have heard yet of a newer list on which it is still the first.
-	if f.Task != p.copies.Primary() || !p.copies.Has(p.cfg.Task) || !begins && h.Digest != p.session && !planted.Is(planted.AnySession) {
+	if f.Task != cmp.Or(p.awaited, p.copies.Primary()) || !p.copies.Has(p.cfg.Task) || !begins && h.Digest != p.session && !planted.Is(planted.AnySession) {
 		p.refuse(f.From, h, nil, out)
 		return nil
 	}
@@ -121,9 +128,11 @@ func (p *Partition) fits(position uint64) bool {
 		return false
 	}
 	mine := p.position()
-	repeats := !p.async() && !p.cfg.Shard.Unrepeatable || planted.Is(planted.KeepsTail)
-	return mine == position || repeats && mine > position
+	return mine == position || mine > position && (p.repeats() || planted.Is(planted.KeepsTail))
 }
+
+// repeats reports whether an update has the same bits whenever it is made.
+func (p *Partition) repeats() bool { return !p.async() && !p.cfg.Shard.Unrepeatable }
 
 // confirm tells the primary what this copy holds, or that it cannot follow.
 func (p *Partition) confirm(f *Frame, fits bool, out *Out) {
@@ -139,7 +148,7 @@ func (p *Partition) confirm(f *Frame, fits bool, out *Out) {
 
 // GiveUp frees the copy of a server that needs its memory for partitions of its own. It reports false if there is none.
 func (p *Partition) GiveUp(out *Out) bool {
-	if p.Leads() || p.state == nil && p.snapshot == nil || p.source == 0 {
+	if p.isFirst() || p.state == nil && p.snapshot == nil || p.source == 0 {
 		return false
 	}
 	p.clear()

@@ -61,7 +61,8 @@ type Partition struct {
 	shown     uint64 // the first version of which nobody was told that it is published
 
 	// Of a follower.
-	source   training.Peer // connection of the primary
+	source   training.Peer // connection of the primary; 0 while there is none
+	awaited  string        // former primary whose stream this copy reads to its end before it leads; see handover.go
 	arriving *update       // on its way
 	held     []*update     // whole, and not applied yet
 	free     []*update
@@ -164,8 +165,8 @@ type Event struct {
 	Norm    float64
 	Task    string
 	Reason  string
-	// Full says that Task has no memory for copies.
-	Full bool
+	// Said says that Task has told of its loss itself, so it lives. Full says that it has no memory for copies.
+	Said, Full bool
 }
 
 // request is a frame that waits for its answer.
@@ -187,7 +188,9 @@ func (p *Partition) index() uint32 { return uint32(p.cfg.Shard.Partition) }
 func (p *Partition) async() bool   { return p.cfg.Shard.Async }
 
 // Leads reports whether workers speak with this copy.
-func (p *Partition) Leads() bool { return p.copies.Primary() == p.cfg.Task }
+func (p *Partition) Leads() bool { return p.isFirst() && p.awaited == "" }
+
+func (p *Partition) isFirst() bool { return p.copies.Primary() == p.cfg.Task }
 
 // State is what the partition holds; nil while a snapshot arrives.
 func (p *Partition) State() *shard.Partition { return p.state }
@@ -419,7 +422,7 @@ func (p *Partition) Done(a *Answer) {
 }
 
 // Forget drops what a connection has asked for.
-func (p *Partition) Forget(peer training.Peer) {
+func (p *Partition) Forget(peer training.Peer, out *Out) error {
 	kept := p.waiting[:0]
 	for _, r := range p.waiting {
 		if r.from == peer {
@@ -430,6 +433,11 @@ func (p *Partition) Forget(peer training.Peer) {
 	}
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
+	if peer != p.source {
+		return nil
+	}
+	p.source = 0
+	return p.succeed(out)
 }
 
 // Close frees what the partition keeps on disk. It makes no version after that.

@@ -101,3 +101,57 @@ func TestSumThatIsPartlyInIsGone(t *testing.T) {
 		t.Errorf("the answers are %+v, and the marks %v", out.Answers, p.State().Marks())
 	}
 }
+
+// pair is two copies of a partition in the mode async, with the frames that are on their way from the first to the second.
+type pair struct {
+	first, second *Partition
+	stream        []Frame
+}
+
+func (c *pair) out() *Out {
+	return &Out{Send: func(_ string, h *wire.Header, parts ...[]byte) {
+		c.stream = append(c.stream, Frame{From: 2, Task: me, Header: *h, Payload: Payload{Bytes: slices.Concat(parts...)}})
+	}}
+}
+
+func (c *pair) assign(t *testing.T, p *Partition, out *Out, fence uint64, listed ...string) {
+	t.Helper()
+	if err := p.Assign(training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed}, false, out); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// deliver lets the second copy read the stream, and returns what it sends in turn.
+func (c *pair) deliver(t *testing.T) (sent []wire.Header) {
+	t.Helper()
+	out := &Out{Send: func(_ string, h *wire.Header, _ ...[]byte) { sent = append(sent, *h) }}
+	for i := range c.stream {
+		if err := c.second.Follow(&c.stream[i], out); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.stream = nil
+	return sent
+}
+
+func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
+	c := pair{first: primary(t, true, false), second: primary(t, true, false)}
+	c.second.cfg.Task = other
+	c.assign(t, c.first, c.out(), 6, me, other)
+	c.assign(t, c.second, new(Out), 6, me, other)
+	c.deliver(t)
+
+	c.assign(t, c.second, new(Out), 7, other, me)
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 1, Records: 1}, Payload: c.first.Place(true)}
+	if err := c.first.Handle(&f, c.out()); err != nil { // It has not heard of the move yet.
+		t.Fatal(err)
+	}
+	if c.deliver(t); c.second.Leads() {
+		t.Fatal("the successor leads before the stream has ended")
+	}
+	c.assign(t, c.first, c.out(), 7, other, me)
+	sent := c.deliver(t)
+	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.fits(sent[0].Version) {
+		t.Errorf("the successor sends %+v, and the former primary is at %d", sent, c.first.position())
+	}
+}

@@ -41,9 +41,12 @@ func (s *serverSide) call(p int, done point, do func(*server.Partition, *server.
 	if part == nil || s.dead {
 		return
 	}
-	out := s.out(p)
+	out, led := s.out(p), part.Leads()
 	if err := do(part, out); err != nil {
 		s.fails(p, err)
+	}
+	if !led {
+		s.promoted(s, p)
 	}
 	s.look(s, p)
 	s.reach(done, s.process)
@@ -152,11 +155,7 @@ func (s *serverSide) assign(g *training.Gang) {
 	for p := range g.Partitions {
 		copies := g.Partitions[p]
 		if s.partitions[p] != nil {
-			led := s.partitions[p].Leads()
 			s.call(p, afterAssign, func(part *server.Partition, out *server.Out) error { return part.Assign(copies, !g.Followed, out) })
-			if !led {
-				s.promoted(s, p)
-			}
 		}
 		if !copies.Has(s.id) {
 			s.partitions[p] = nil
@@ -439,10 +438,8 @@ func (s *serverSide) giveUpCopy() {
 // disconnected is called when a connection has ended.
 func (s *serverSide) disconnected(l *link) {
 	peer := training.Peer(l.number)
-	for _, p := range s.partitions {
-		if p != nil {
-			p.Forget(peer)
-		}
+	for p := range s.partitions {
+		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error { return part.Forget(peer, out) })
 	}
 	if s.norms != nil {
 		s.norms.Forget(peer)
