@@ -137,6 +137,9 @@ func (s *stay) outlives(a, next *weirv1.Assignment) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if t.async && !s.stepping && changesPrimaries(a, next) {
+		return false // Only the former primary knows that the last version is wanted as a checkpoint.
+	}
 	gained := protocol.Gained(training.GangOf(a), training.GangOf(next), t.cfg.TaskID)
 	if len(gained) > 0 || !slices.Equal(t.carries(a), t.carries(next)) {
 		switch {

@@ -43,6 +43,7 @@ func TestScenarios(t *testing.T) {
 			{kind: crash, at: afterHandle, task: server0, version: 7}, {kind: crash, at: afterHandle, task: server1, version: 7},
 		}},
 		{"primary-dies-in-async", async, []fault{{kind: crash, at: beforePiece, task: server0, version: 7}}},
+		{"primary-dies-with-the-last-checkpoint-in-async", async, []fault{{kind: crash, at: partWritten, task: server0, version: 24}}},
 		{"worker-dies", dense, []fault{{kind: crash, at: beforeRequest, task: worker0, version: 7}}},
 		{"worker-freezes", dense, []fault{{kind: freeze, at: afterCompute, task: worker0, version: 7, lasts: 40 * time.Millisecond}}},
 		{"server-with-the-norms-dies", clipped, []fault{{kind: crash, at: afterSettle, task: server0, version: 7}}},

@@ -144,7 +144,9 @@ func newWorld(seed uint64, o Options) *world {
 
 // usual is about how often points are reached.
 var usual = [numPoints]int{
-	beforeHandle: 600, afterHandle: 600, beforeAnswer: 600, beforePiece: 200, beforeFollow: 200, afterFollow: 200, afterHeard: 100, afterCatchUp: 100, beforeRequest: 600, beforeAnswered: 300, afterCompute: 60,
+	beforeHandle: 600, afterHandle: 600, beforeAnswer: 600, beforePiece: 200, beforeFollow: 200, afterFollow: 200, afterHeard: 100, afterCatchUp: 100,
+	beforeRequest: 600, beforeAnswered: 300, afterCompute: 60,
+	partWritten: 20,
 }
 
 var taskNames = regexp.MustCompile(`A/train/1/[a-z]+/[0-9]+/[0-9]+`)

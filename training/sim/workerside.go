@@ -23,6 +23,7 @@ type workerSide struct {
 	committed uint64
 	lineage   uint32
 	ended     bool // it has read the last version
+	askAgain  bool // for the last checkpoint, since a partition has another primary
 }
 
 // client is the shell around a worker's half of the training steps: it does what package paramserver's Client does, without sockets.
@@ -94,18 +95,20 @@ func (s *workerSide) assign(g *training.Gang) {
 	if s.lineage != g.GetLineage() {
 		s.lineage, s.wished = g.GetLineage(), 0
 	}
-	first := s.gang == nil
-	for p := range g.Partitions { // What was frozen there may have died with it.
-		if !first && s.gang.Partitions[p].Primary() != g.Partitions[p].Primary() && !planted.Is(planted.FrozenIsLost) {
-			s.wished = 0
-		}
+	first, moved := s.gang == nil, false
+	for p := range g.Partitions {
+		moved = moved || !first && s.gang.Partitions[p].Primary() != g.Partitions[p].Primary()
+	}
+	if moved && !planted.Is(planted.FrozenIsLost) { // What was frozen there may have died with it.
+		s.wished = 0
 	}
 	s.gang = g
 	s.reach(beforeAssign, s.process)
 	for _, c := range slices.Clone(s.clients) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
-	if first || s.idle() {
+	s.askAgain = s.askAgain || moved && s.model.async && s.ended
+	if first || s.idle() || s.askAgain && !s.clients[0].asks() {
 		s.clients[0].begin()
 	}
 }
@@ -113,6 +116,16 @@ func (s *workerSide) assign(g *training.Gang) {
 // idle reports whether the worker carries replicas and does nothing, since it had none before.
 func (s *workerSide) idle() bool {
 	return s.clients[0].epoch == 0 && len(worker.Carried(s.gang, s.id)) > 0
+}
+
+// asks reports whether some partition has not answered.
+func (c *client) asks() bool {
+	for p := range c.model.partitions {
+		if c.machine.Open(p) {
+			return true
+		}
+	}
+	return false
 }
 
 // begin joins the others.
@@ -126,7 +139,7 @@ func (c *client) begin() {
 		return
 	}
 	c.epoch++
-	c.ended, c.sent = false, 0
+	c.ended, c.askAgain, c.sent = false, false, 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
 
@@ -321,8 +334,11 @@ func (c *client) complete() {
 		c.backUp()
 		return
 	}
-	if c.ended {
-		return // It has read the last version once more.
+	if c.ended { // It has read the last version once more.
+		if c.askAgain {
+			c.begin()
+		}
+		return
 	}
 	c.version = c.machine.Version()
 	replicas := worker.Carried(c.gang, c.id)
@@ -365,6 +381,9 @@ func (c *client) acknowledged() {
 
 // wants reports whether a version shall become a checkpoint: some in regular distances, while none is on its way, and the last one (H1).
 func (s *workerSide) wants(version uint64) bool {
+	if version == s.steps && s.model.async {
+		return false // A pull asks for it, when all replicas have ended.
+	}
 	wanted := version%s.checkpointEvery == 0 && s.wished <= s.committed
 	if wanted || version == s.steps {
 		s.wished = version
