@@ -127,7 +127,7 @@ const lentFor = 1000
 //
 // The search is greedy, largest process first: it may miss a fit that needs a process moved.
 func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer preference) (seats []seating, placed int64) {
-	var taken map[int32]Resources // by the groups before
+	var taken map[int32]seating // by the groups before
 	for i := range s.groups {
 		g := &s.groups[i]
 		candidates, total := f.candidates[:0], int64(0)
@@ -146,10 +146,13 @@ func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer 
 				continue
 			}
 			if i > 0 {
-				left = left.Minus(taken[n])
+				left = left.Minus(taken[n].takes)
 			}
 			count := f.takes(s, g, n, left)
-			if count == 0 {
+			if i > 0 && s.perNode > 0 {
+				count = min(count, s.perNode-taken[n].count)
+			}
+			if count <= 0 {
 				continue
 			}
 			total += count
@@ -173,9 +176,9 @@ func (f *floor) fit(s *shape, nodes []int32, room func(int32) Resources, prefer 
 			seats = append(seats, seat)
 			if i+1 < len(s.groups) {
 				if taken == nil {
-					taken = make(map[int32]Resources)
+					taken = make(map[int32]seating)
 				}
-				taken[seat.node] = taken[seat.node].Plus(seat.takes)
+				taken[seat.node] = seating{seat.node, taken[seat.node].count + seat.count, taken[seat.node].takes.Plus(seat.takes)}
 			}
 		}
 	}

@@ -179,6 +179,12 @@ func TestMake(t *testing.T) {
 			[]string{"g/0 on a", "g/1 on b", "h: 2 of 3 processes fit; the next needs 1 CPU and 1 GiB on a node that has fewer than 1 of them"},
 		},
 		{
+			"also if they differ in size",
+			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
+			[]schedule.Gang{{Key: "g", PerNode: 1, Places: append(gang("large", command, 1, 2*gib).Places, gang("small", command, 1, gib).Places...)}},
+			[]string{"large/0 on a", "small/0 on b"},
+		},
+		{
 			"a whole node is shared with no other run",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
 			[]schedule.Gang{gang("f", command, 1, gib), with(gang("g", command, 1, gib), func(g *schedule.Gang) { g.WholeNodes = true }), gang("h", command, 7, gib)},
