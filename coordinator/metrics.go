@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
@@ -28,6 +29,9 @@ type metrics struct {
 	nodesLost       prometheus.Counter
 	checkpoints     prometheus.Counter
 	checkpointBytes *prometheus.CounterVec
+	passSeconds     prometheus.Histogram
+	waitingGangs    *prometheus.GaugeVec
+	preemptions     prometheus.Counter
 }
 
 func newMetrics(registry prometheus.Registerer) *metrics {
@@ -56,7 +60,18 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 		checkpointBytes: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "weir_checkpoint_bytes_total", Help: "Size of the state in committed checkpoints (raw), and what was stored of it (stored).",
 		}, []string{"kind"}),
+		passSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name: "weir_queue_pass_seconds", Help: "Time that the scheduler took for a look at the queue.",
+			Buckets: []float64{.001, .01, .05, .25, 1},
+		}),
+		waitingGangs: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "weir_queue_gangs", Help: "Gangs that wait for nodes, by the cause. Only the leader has any.",
+		}, []string{"cause"}),
+		preemptions: factory.NewCounter(prometheus.CounterOpts{
+			Name: "weir_preemptions_total", Help: "Steps and spare workers that were told to give their room back.",
+		}),
 	}
+	m.countWaiting(nil)
 	// A series that begins with its first event would hide this one from "increase".
 	for _, s := range []weirv1.RunState{
 		weirv1.RunState_RUN_STATE_SUCCEEDED, weirv1.RunState_RUN_STATE_FAILED, weirv1.RunState_RUN_STATE_CANCELLED,
@@ -79,12 +94,26 @@ func (m *metrics) count(news []state.News) {
 		if n.Ended != 0 {
 			m.runsEnded.WithLabelValues(label(n.Ended.String(), "RUN_STATE_")).Inc()
 		}
+		if n.Event.Kind == weirv1.EventKind_EVENT_KIND_PREEMPTED {
+			m.preemptions.Inc()
+		}
 		if n.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			continue
 		}
 		if id, err := state.ParseTaskID(n.Event.TaskId); err == nil {
 			m.tasksLost.WithLabelValues(state.RoleName(id.Role), lossReason(n.Event.Exit)).Inc()
 		}
+	}
+}
+
+// countWaiting takes in all gangs that wait.
+func (m *metrics) countWaiting(waiting []schedule.Waiting) {
+	counts := make([]int, len(weirv1.WaitCause_name))
+	for i := range waiting {
+		counts[waiting[i].Cause]++
+	}
+	for cause := 1; cause < len(counts); cause++ {
+		m.waitingGangs.WithLabelValues(label(weirv1.WaitCause(cause).String(), "WAIT_CAUSE_")).Set(float64(counts[cause]))
 	}
 }
 

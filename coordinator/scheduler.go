@@ -42,6 +42,7 @@ type scheduler struct {
 func (t *term) schedule(ctx context.Context) {
 	feed, stop := t.store.followQueue()
 	defer stop()
+	defer t.metrics.countWaiting(nil)
 	s := &scheduler{term: t, queue: schedule.New(), feed: feed}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -124,7 +125,12 @@ func (s *scheduler) plan(now time.Time) *schedule.Plan {
 	if s.unsure && !now.Before(s.nextFull) {
 		depth, s.nextFull = schedule.Full, now.Add(fullPassPause)
 	}
+	began := time.Now()
 	plan := s.queue.Pass(now, depth)
+	s.metrics.passSeconds.Observe(time.Since(began).Seconds())
+	if !plan.Partial {
+		s.metrics.countWaiting(plan.Waiting)
+	}
 	if s.unsure = plan.Unsure && (depth == schedule.Quick || plan.Partial); s.unsure {
 		s.wakeAt(later(s.nextFull, now))
 	}
@@ -147,7 +153,7 @@ func (s *scheduler) carryOut(ctx context.Context, plan *schedule.Plan, now time.
 		if _, err := s.execute(ctx, state.Preemptions(plan)); err != nil {
 			s.logger.Info("preemptions refused", "error", err)
 		}
-		s.wakeAt(now.Add(retryPause)) // The state passes over those that are out of date, which need not wake anybody.
+		s.wakeAt(now.Add(retryPause)) // The state passes over those that are out of date, and may then wake no one.
 	}
 	return len(plan.Placements) > 0
 }

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -171,10 +172,17 @@ func (f Facts) adviseGoing(waits []*weirv1.Wait) []*weirv1.Advice {
 			}
 		}
 	}
+	if slices.ContainsFunc(f.Run.GetSteps(), waitsForNodes) && len(waits) > 0 {
+		list = append(list, &weirv1.Advice{Kind: "queue", Text: "See its place in the queue", Command: fmt.Sprintf("weir queue why %d", f.Run.GetNumber())})
+	}
 	return append(list, &weirv1.Advice{
 		Kind: "cancel", Text: "Cancel", Command: fmt.Sprintf("weir run cancel %d", f.Run.GetNumber()),
 		Request: &weirv1.AdvisedRequest{Method: "POST", Path: fmt.Sprintf("/api/v1/runs/%d/cancel", f.Run.GetNumber()), Body: "{}"},
 	})
+}
+
+func waitsForNodes(step *weirv1.Step) bool {
+	return step.State == weirv1.StepState_STEP_STATE_QUEUED && step.Reason != "" && len(step.Groups) > 0
 }
 
 func (f Facts) adviseSucceeded(o *weirv1.Outcome) []*weirv1.Advice {

@@ -1,8 +1,12 @@
 package state_test
 
 import (
+	"fmt"
+	"slices"
+	"testing"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 )
@@ -21,5 +25,82 @@ func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 			}
 		}
 		return ""
+	}
+}
+
+// A feed that follows the entries knows at any time what a new one reads from the whole state, and that is what the state says itself.
+func TestAFeedMissesNoChange(t *testing.T) {
+	inTouch := func(string) bool { return false }
+	describe := func(nodes []schedule.Node, sources map[string]state.Source) (lines []string) {
+		for _, node := range nodes {
+			lines = append(lines, fmt.Sprint(node.Name, node.Capacity))
+		}
+		for _, s := range sources {
+			for _, g := range s.Gangs {
+				lines = append(lines, fmt.Sprintf("%+v", g))
+			}
+			for _, h := range s.Holders {
+				lines = append(lines, fmt.Sprintf("%+v", h))
+			}
+		}
+		return slices.Sorted(slices.Values(lines))
+	}
+	for seed := range uint64(8) {
+		l, following, known := newLife(seed), new(state.Feed), make(map[string]state.Source)
+		var nodes []schedule.Node
+		for i := range 400 {
+			l.apply(l.next())
+			if following.Note(l.Changes()); i%3 != 0 {
+				continue
+			}
+			demand := following.Read(l.Machine, l.now, inTouch)
+			for _, s := range demand.Sources {
+				known[s.Name] = s
+			}
+			if demand.NewNodes {
+				nodes = demand.Nodes
+			}
+			whole, all, free := new(state.Feed).Read(l.Machine, l.now, inTouch), make(map[string]state.Source), make(map[string]schedule.Resources)
+			for _, s := range whole.Sources {
+				all[s.Name] = s
+				for _, h := range s.Holders {
+					for _, held := range h.Held {
+						free[held.Node] = free[held.Node].Minus(held.Resources)
+					}
+				}
+			}
+			if got, want := describe(nodes, known), describe(whole.Nodes, all); !slices.Equal(got, want) {
+				t.Fatalf("seed %d, entry %d: the feed knows\n%q\nand the state has\n%q", seed, i, got, want)
+			}
+			for _, node := range whole.Nodes {
+				if left := node.Capacity.Plus(free[node.Name]); left != node.Free {
+					t.Fatalf("seed %d, entry %d: the holders leave %v of %s, the state %v", seed, i, left, node.Name, node.Free)
+				}
+			}
+		}
+	}
+}
+
+func TestAWholeNodeIsHeldByTheFirstProcessOnIt(t *testing.T) {
+	l := newLog()
+	l.must(t, nodeJoined("n1"))
+	step := commandStep("x")
+	step.WholeNodes = true
+	l.must(t, submit("A", step))
+	l.must(t, submit("B", commandStep("x")))
+	plan, _ := l.plan(l.now)
+	l.must(t, placements(plan.Placements...))
+	if _, reason := l.plan(l.now); len(plan.Placements) != 1 || l.Room()[0].Free != (schedule.Resources{}) || reason("B/x") == "" {
+		t.Errorf("after %v the node has %v free", plan.Placements, l.Room()[0].Free)
+	}
+}
+
+func TestAPriorityReachesTheQueue(t *testing.T) {
+	l := newLog()
+	l.must(t, submit("A", commandStep("x")))
+	l.must(t, submit("B", commandStep("x")))
+	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_SetPriority{SetPriority: &weirv1.SetPriorityRequest{Run: "B", Priority: weirv1.Priority_PRIORITY_HIGH}}})
+	if plan, _ := l.plan(l.now); !l.Changes().Room || plan.Waiting[0].Key != "B/x" {
+		t.Errorf("the first in the queue is %s", plan.Waiting[0].Key)
 	}
 }
