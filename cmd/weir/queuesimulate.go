@@ -73,6 +73,7 @@ each owner's jobs ran: 1 if it is the same for all.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s.source = args[0]
+			s.assumeCosts(cmd)
 			err := s.run(cmd)
 			if cmd.Context().Err() != nil {
 				return exitError{exitCancelled, errors.New("interrupted")}
@@ -87,12 +88,26 @@ each owner's jobs ran: 1 if it is the same for all.`,
 	flags.Lookup("since").DefValue = "30d"
 	flags.StringVar(&s.preemptible, "preemptible", "", "treat this `PART` of the jobs as trainings, which save their work and give way")
 	flags.Lookup("preemptible").NoOptDefVal = "100%"
-	flags.DurationVar(&s.costs.Handover, "handover", 30*time.Second, "how long a preempted job keeps its room to save its work")
-	flags.DurationVar(&s.costs.Restart, "restart", 30*time.Second, "how long a preempted job needs to begin again")
+	flags.DurationVar(&s.costs.Handover, "handover", 0, "how long a preempted job keeps its room to save its work (default 30s, with history 1s)")
+	flags.DurationVar(&s.costs.Restart, "restart", 0, "how long a preempted job needs to begin again (default 30s, with history 1s)")
 	flags.BoolVar(&s.noLimits, "no-limits", false, "as if no job had stated a time limit")
 	flags.StringVar(&s.by, "by", "", "also show the mean wait of each team or each person: `team|person`")
 	addOutputFlag(cmd, &s.format)
 	return cmd
+}
+
+// assumeCosts fills in those of a preemption that are not stated. Weir's own trainings save and restart far sooner than most programs.
+func (s *simulation) assumeCosts(cmd *cobra.Command) {
+	assumed := 30 * time.Second
+	if s.source == ownHistory {
+		assumed = time.Second
+	}
+	if !cmd.Flags().Changed("handover") {
+		s.costs.Handover = assumed
+	}
+	if !cmd.Flags().Changed("restart") {
+		s.costs.Restart = assumed
+	}
 }
 
 // check returns the part of the jobs that --preemptible names.

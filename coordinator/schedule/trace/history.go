@@ -25,6 +25,7 @@ func (h *History) Add(run *weirv1.Run) error {
 			h.c.leaveOut(NotEnded)
 		case step.StartedAt == nil:
 			h.c.leaveOut(NeverStarted)
+		case len(step.Tasks) == 0: // Others have done its work: the replicas of a deployment, or the tasks of an array.
 		default:
 			if err := h.c.add(jobOf(run, step)); err != nil {
 				return err
@@ -38,8 +39,11 @@ func (h *History) Add(run *weirv1.Run) error {
 func (h *History) Trace() *Trace { return h.c.finish("history") }
 
 func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Duration) {
-	queued, placed := step.QueuedAt.AsTime(), step.StartedAt.AsTime()
-	for _, task := range step.Tasks { // It has its room before its processes run.
+	queued, placed, gone := step.QueuedAt.AsTime(), step.StartedAt.AsTime(), step.EndedAt.AsTime()
+	for _, task := range step.Tasks { // It has its room before its processes run, and until they are gone.
+		if at := task.EndedAt.AsTime(); at.After(gone) {
+			gone = at
+		}
 		if at := task.PlacedAt.AsTime(); at.Before(placed) && !at.Before(queued) {
 			placed = at
 		}
@@ -47,7 +51,7 @@ func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Dura
 	before := milliseconds(step.WorkedMs)
 	job = replay.Job{
 		Team: cmp.Or(run.Team, access.DefaultTeam), Person: cmp.Or(run.User, anonymous), Priority: run.Priority,
-		Submitted: queued.Sub(time.Unix(0, 0)) - before, Runs: before + max(step.EndedAt.AsTime().Sub(placed), 0),
+		Submitted: queued.Sub(time.Unix(0, 0)) - before, Runs: before + max(gone.Sub(placed), 0),
 		PerNode: int(step.PerNode), WholeNodes: step.WholeNodes,
 		Preemptible: !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND }),
 	}

@@ -20,12 +20,13 @@ func TestStepsBecomeJobs(t *testing.T) {
 	var h History
 	for _, run := range []*weirv1.Run{
 		{User: "nightly", Priority: weirv1.Priority_PRIORITY_LOW, Steps: []*weirv1.Step{
-			{Groups: workers, QueuedAt: at(30), StartedAt: at(40), EndedAt: at(100), WorkedMs: 30_000, Tasks: []*weirv1.Task{{PlacedAt: at(1)}, {PlacedAt: at(38)}}},
+			{Groups: workers, QueuedAt: at(30), StartedAt: at(40), EndedAt: at(100), WorkedMs: 30_000, Tasks: []*weirv1.Task{{PlacedAt: at(1)}, {PlacedAt: at(38), EndedAt: at(101)}}},
 			{Groups: workers, QueuedAt: at(100), StartedAt: at(100), EndedAt: at(100), ReusedFrom: "1/evaluate"},
+			{Groups: groups(weirv1.Role_ROLE_SERVE), QueuedAt: at(100), StartedAt: at(100), EndedAt: at(102)},
 			{Groups: workers, EndedAt: at(100)},
 		}},
 		{User: "sweeps", Team: "ads", TimeoutMs: 50_000, Steps: []*weirv1.Step{
-			{Groups: commands, QueuedAt: at(5), StartedAt: at(6), EndedAt: at(9), PerNode: 1, TimeoutMs: 90_000, GraceMs: 2000},
+			{Groups: commands, QueuedAt: at(5), StartedAt: at(6), EndedAt: at(9), PerNode: 1, TimeoutMs: 90_000, GraceMs: 2000, Tasks: []*weirv1.Task{{PlacedAt: at(6)}}},
 			{Groups: commands, QueuedAt: at(5), EndedAt: at(9)},
 		}},
 	} {
@@ -34,7 +35,7 @@ func TestStepsBecomeJobs(t *testing.T) {
 		}
 	}
 	expectJobs(t, h.Trace(), []string{
-		"default/nightly at 0s runs 1m32s of 0s waited 8s; 2 x 0.5 CPU and 1 GiB; PRIORITY_LOW; preemptible",
+		"default/nightly at 0s runs 1m33s of 0s waited 8s; 2 x 0.5 CPU and 1 GiB; PRIORITY_LOW; preemptible",
 		"ads/sweeps at 5s runs 3s of 52s waited 1s; 2 x 0.5 CPU and 1 GiB; apart",
 	}, map[Omission]int{NeverStarted: 1})
 }

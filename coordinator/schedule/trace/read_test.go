@@ -110,6 +110,9 @@ func TestFormatsAreRead(t *testing.T) {
 			"unknown/unknown at 1s runs 10s of 0s; 2 x 4 CPU, 4 GiB and 2 GPUs; apart",
 			"unknown/unknown at 2s runs 10s of 0s; 1 x 1 CPU and 0 bytes; apart",
 		}, map[Omission]int{NoTimes: 1}},
+		{"sacct saved again as CSV", `"JobID",JobName,Submit,Elapsed,AllocTRES
+1,"a,b",2026-03-02 08:00:00,00:00:10,"cpu=2,node=1"
+,,,,`, []string{"unknown/unknown at 0s runs 10s of 0s; 1 x 2 CPU and 0 bytes; apart"}, nil},
 		{"periods of sacct overlap, with raw times and another delimiter", `JobIDRaw;Submit;Start;End;TimelimitRaw;AllocCPUS
 1;1700000000;1700000010;1700000070;5;3
 JobIDRaw;Submit;Start;End;TimelimitRaw;AllocCPUS
@@ -179,6 +182,7 @@ func TestMistakesHavePlaceCauseAndFix(t *testing.T) {
 		"; MaxProcs: 9999999999":                         "t: the header describes 9999999999 processors",
 		"JobID    JobName  Partition":                    "t:1: these columns have fixed widths",
 		"JobID|Elapsed|NCPUS":                            "t:1: a column is missing: Submit or Eligible. This has all: sacct",
+		header + "Total|||":                              `t:2: "Total" is no id of a job`,
 		header + "1|2":                                   "t:2: the header has 4 columns and this line 2",
 		header + "1|Ystday 12:00|00:01|cpu=1":            `t:2: Submit is "Ystday 12:00", but should be a time such as`,
 		header + "1|2026-03-02T08:00:00|90|cpu=1":        `t:2: Elapsed is "90", but should be a duration`,

@@ -2,6 +2,7 @@ package trace
 
 import (
 	"cmp"
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,21 +50,21 @@ type execution struct {
 func newSacct(header string) (format, error) {
 	s := &sacct{header: header, delimiter: "|", columns: make(map[string]int), freeText: -1, seen: make(map[execution]bool)}
 	if !strings.Contains(header, "|") { // --delimiter
-		i := strings.IndexFunc(header, func(r rune) bool { return r < unicode.MaxASCII && r != ' ' && !unicode.IsLetter(r) })
+		i := strings.IndexFunc(header, func(r rune) bool { return r < unicode.MaxASCII && r != ' ' && r != '"' && !unicode.IsLetter(r) })
 		if i < 0 {
 			return nil, fmt.Errorf("these columns have fixed widths, which cut values short. Let sacct divide them with -P: %s", SacctCommand)
 		}
 		s.delimiter = header[i : i+1]
 	}
 	var free []int
-	for name := range strings.SplitSeq(strings.ToLower(header), s.delimiter) {
+	for _, name := range s.split(strings.ToLower(header)) {
 		name = strings.TrimSpace(name)
 		if s.columns[name] = s.numColumns; slices.Contains(freeTexts, name) {
 			free = append(free, s.numColumns)
 		}
 		s.numColumns++
 	}
-	if len(free) == 1 {
+	if len(free) == 1 && s.delimiter == "|" { // Other delimiters may be in any list.
 		s.freeText = free[0]
 	}
 	for _, choice := range sacctNeeds {
@@ -72,6 +73,18 @@ func newSacct(header string) (format, error) {
 		}
 	}
 	return s, nil
+}
+
+// split divides a line into values. sacct quotes none, but programs that have saved its table again do.
+func (s *sacct) split(line string) []string {
+	if strings.Contains(line, `"`) && (s.delimiter != "|" || s.header[0] == '"') {
+		quoted := csv.NewReader(strings.NewReader(line))
+		quoted.Comma = rune(s.delimiter[0])
+		if values, err := quoted.Read(); err == nil {
+			return values
+		}
+	}
+	return strings.Split(line, s.delimiter)
 }
 
 func (s *sacct) has(column string) bool {
@@ -85,16 +98,19 @@ func (s *sacct) line(text string) error {
 	if text == s.header { // Several periods were put into one file.
 		return nil
 	}
-	r := &row{columns: s.columns, values: strings.Split(text, s.delimiter)}
+	r := &row{columns: s.columns, values: s.split(text)}
 	if surplus := len(r.values) - s.numColumns; surplus > 0 && s.freeText >= 0 {
 		r.values = slices.Delete(r.values, s.freeText, s.freeText+surplus)
 	}
 	if len(r.values) != s.numColumns {
-		return fmt.Errorf("the header has %d columns and this line %d: if a text contains %q or a line break, leave its column out", s.numColumns, len(r.values), s.delimiter)
+		return fmt.Errorf("the header has %d columns and this line %d: leave out columns such as JobName and SubmitLine, which may contain %q or line breaks", s.numColumns, len(r.values), s.delimiter)
 	}
 	id := cmp.Or(r.text("JobID"), r.text("JobIDRaw"))
-	if strings.Contains(id, ".") { // a step
+	switch {
+	case strings.Contains(id, ".") || !slices.ContainsFunc(r.values, func(value string) bool { return value != "" }): // a step, or an empty row
 		return nil
+	case id == "" || id[0] < '0' || id[0] > '9':
+		return fmt.Errorf("%.40q is no id of a job: remove lines that sacct has not written", id)
 	}
 	// A job that is held or depends on others joins the queue when it becomes eligible.
 	submitted, started, ended := max(r.moment("Submit"), r.moment("Eligible")), r.moment("Start"), r.moment("End")
