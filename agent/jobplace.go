@@ -30,7 +30,7 @@ import (
 const maxVariablesBytes = 4 << 20
 
 // slurmNames are those under which jobs find Weir's program.
-var slurmNames = []string{"sacct", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
+var slurmNames = []string{"sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
 
 // slurmTools is the folder with Slurm's commands, which comes first in the PATH of jobs.
 type slurmTools struct {

@@ -28,6 +28,7 @@ func slurmCommands() []slurmCommand {
 		squeueCommand(),
 		sinfoCommand(),
 		sacctCommand(),
+		sacctmgrCommand(),
 		scancelCommand(),
 		scontrolCommand(),
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/slurm/format"
 )
 
@@ -71,7 +72,10 @@ func sacctCommand() slurmCommand {
 			if err != nil {
 				return err
 			}
-			return call.print(ctx, accounting.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+			for _, warning := range accounting.Warnings() {
+				call.notef("%s", warning)
+			}
+			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
 				jobs, err := listJobs(ctx, client, accounting.Request(view))
 				if err != nil {
 					return "", err
@@ -80,6 +84,42 @@ func sacctCommand() slurmCommand {
 			})
 		},
 	}
+}
+
+func sacctmgrCommand() slurmCommand {
+	return slurmCommand{
+		name: "sacctmgr", usage: "[OPTIONS] show user|assoc|account [format=FIELDS]", options: format.AssociationOptions,
+		short: "List the accounts for which you may submit jobs", about: "Accounts are teams: 'weir team' changes them.",
+		run: func(ctx context.Context, call *slurmCall) error {
+			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				teams, err := ownTeams(ctx, client)
+				if err != nil {
+					return "", err
+				}
+				return format.Associations(call.Line, teams, view)
+			})
+		},
+	}
+}
+
+// ownTeams returns those for which the caller may submit, the default first. Some may come twice.
+func ownTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error) {
+	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+	teams := []string{caller.GetTeam()}
+	for team, right := range caller.GetRights() {
+		if right >= weirv1.Right_RIGHT_SUBMITTER {
+			teams = append(teams, team)
+		}
+	}
+	if caller.GetEverywhere() >= weirv1.Right_RIGHT_SUBMITTER {
+		all, _ := client.ListTeams(ctx, &weirv1.ListTeamsRequest{}) // A job may not ask, and has its own team alone.
+		for _, team := range all.GetTeams() {
+			if team.GetName() != access.Cluster {
+				teams = append(teams, team.GetName())
+			}
+		}
+	}
+	return teams, err
 }
 
 // print connects and prints what a command makes of the cluster: once, or again and again with --iterate.

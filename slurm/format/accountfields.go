@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,16 +17,6 @@ type entry struct {
 	step *step
 	call *Accounting
 }
-
-// accountField is a column of sacct.
-type accountField struct {
-	name string
-	// width is negative for a column that is flush left.
-	width int
-	value func(entry) string
-}
-
-func (f accountField) size() int { return max(f.width, -f.width) }
 
 // either makes a field that jobs and steps have. The line of a step is empty without ofStep, and the other way round.
 func either[J, S any](ofJob func(job) J, ofStep func(step) S) func(entry) string {
@@ -47,7 +36,7 @@ func ofJob[V any](value func(job) V) func(entry) string { return either[V, strin
 func always(value string) func(entry) string { return func(entry) string { return value } }
 
 // accountFields are in the order in which a name that is cut short finds them.
-var accountFields = slices.Concat([]accountField{
+var accountFields = slices.Concat(sheet[entry]{
 	{"Account", 10, func(e entry) string { return e.job.GetTeam() }},
 	{"AllocCPUS", 10, entry.cpuCount},
 	{"AllocNodes", 10, either(func(j job) int { return len(j.GetNodes()) }, step.nodeCount)},
@@ -119,10 +108,10 @@ var accountFields = slices.Concat([]accountField{
 const longAccountFormat = "JobID,JobIDRaw,JobName,Partition,MaxRSS,AveCPU,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
 
 // unmeasured makes fields that Weir has no value for. They are empty, as in a Slurm that does not gather them.
-func unmeasured(list string) (fields []accountField) {
+func unmeasured(list string) (fields sheet[entry]) {
 	for item := range strings.FieldsSeq(list) {
 		name, width, _ := strings.Cut(item, "%")
-		fields = append(fields, accountField{name, parseWidth(width), always("")})
+		fields = append(fields, sheetField[entry]{name, parseWidth(width), always("")})
 	}
 	return fields
 }
@@ -138,37 +127,6 @@ func AccountingFields() string {
 		out.WriteString(strings.Join(line, "") + "\n")
 	}
 	return out.String()
-}
-
-// parseAccountFields reads a list of the form name[%[-]width].
-func parseAccountFields(format string) (columns []accountField, err error) {
-	for _, item := range strings.FieldsFunc(format, func(r rune) bool { return r == ',' || r == ' ' }) {
-		name, width, _ := strings.Cut(item, "%")
-		found := findAccountFields(strings.ToLower(name))
-		if len(found) == 0 {
-			return nil, fmt.Errorf("Invalid field requested: %q", name) //lint:ignore ST1005 Slurm's words
-		}
-		for _, f := range found {
-			if n, _ := strconv.Atoi(width); n != 0 { // Slurm passes over a width that is no number.
-				f.width = min(max(n, -maxWidth), maxWidth)
-			}
-			columns = append(columns, f)
-		}
-	}
-	return columns, nil
-}
-
-// findAccountFields returns all, or the field of that name, or the first one whose name begins so.
-func findAccountFields(name string) []accountField {
-	if name == "all" {
-		return accountFields
-	}
-	for _, matches := range []func(whole, name string) bool{strings.EqualFold, strings.HasPrefix} {
-		if at := slices.IndexFunc(accountFields, func(f accountField) bool { return matches(strings.ToLower(f.name), name) }); at >= 0 {
-			return accountFields[at : at+1]
-		}
-	}
-	return nil
 }
 
 func exitCode(code, signal int32) string { return fmt.Sprintf("%d:%d", code, signal) }

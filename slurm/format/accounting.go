@@ -55,7 +55,7 @@ var AccountingOptions = slices.Concat(slurm.Options{
 type Accounting struct {
 	line    slurm.Line
 	filter  Filter
-	columns []accountField
+	columns sheet[entry]
 	// states are those that a job must have been in between from and until.
 	states      []string
 	from, until time.Time
@@ -109,7 +109,7 @@ func NewAccounting(line slurm.Line, defaultFormat string, now time.Time) (a *Acc
 	if a.cpus, err = parseSpan(line.Value("ncpus")); err != nil {
 		return nil, err
 	}
-	if a.columns, err = parseAccountFields(accountFormat(line, defaultFormat)); err != nil {
+	if a.columns, err = accountFields.pick(accountFormat(line, defaultFormat)); err != nil {
 		return nil, err
 	}
 	return a, cmp.Or(a.readWindow(now.Truncate(time.Second)), a.readUnit())
@@ -229,16 +229,11 @@ func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 	if wantsData(a.line) {
 		return printData(a.line, "jobs", jobs, accountedData)
 	}
-	var out strings.Builder
-	if !a.line.Has("noheader") {
-		a.writeHeader(&out)
-	}
+	var entries []entry
 	for _, j := range jobs {
-		for _, e := range a.entries(j) {
-			a.writeLine(&out, func(f accountField) string { return printable(f.value(e)) })
-		}
+		entries = append(entries, a.entries(j)...)
 	}
-	return out.String(), nil
+	return a.columns.print(a.line, entries), nil
 }
 
 // inWindow reports whether a job was eligible in the window or, if states are asked for, in one of them.
@@ -276,33 +271,4 @@ func (a *Accounting) entries(j job) (entries []entry) {
 		}
 	}
 	return entries
-}
-
-func (a *Accounting) parsable() bool { return a.line.Has("parsable") || a.line.Has("parsable2") }
-
-func (a *Accounting) writeHeader(out *strings.Builder) {
-	if a.parsable() {
-		a.writeLine(out, func(f accountField) string { return f.name })
-		return
-	}
-	a.writeLine(out, func(f accountField) string { return cut(f.name, f.size()) })
-	a.writeLine(out, func(f accountField) string { return strings.Repeat("-", f.size()) })
-}
-
-func (a *Accounting) writeLine(out *strings.Builder, valueOf func(accountField) string) {
-	parsable, delimiter, closed := a.parsable(), cmp.Or(a.line.Value("delimiter"), "|"), !a.line.Has("parsable2")
-	for i, f := range a.columns {
-		value := valueOf(f)
-		if parsable {
-			if out.WriteString(value); closed || i < len(a.columns)-1 {
-				out.WriteString(delimiter)
-			}
-			continue
-		}
-		if cut(value, f.size()) != value {
-			value = cut(value, f.size()-1) + "+"
-		}
-		out.WriteString(pad(value, f.size(), f.width > 0) + " ")
-	}
-	out.WriteByte('\n')
 }

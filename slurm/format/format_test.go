@@ -64,7 +64,7 @@ func (c cluster) call(words []string) (printed string, warnings []string, err er
 	if format, ok := strings.CutPrefix(words[0], "SLURM_TIME_FORMAT="); ok {
 		c.view.TimeFormat, words = format, words[1:]
 	}
-	line, err := map[string]slurm.Options{"squeue": QueueOptions, "sacct": AccountingOptions, "sinfo": InfoOptions, "scancel": QueueOptions}[words[0]].Parse(words[1:])
+	line, err := map[string]slurm.Options{"squeue": QueueOptions, "sacct": AccountingOptions, "sinfo": InfoOptions, "scancel": QueueOptions, "sacctmgr": AssociationOptions}[words[0]].Parse(words[1:])
 	if err != nil {
 		return "", nil, err
 	}
@@ -90,6 +90,9 @@ func (c cluster) call(words []string) (printed string, warnings []string, err er
 		}
 		printed, err = info.Print(c.nodes, c.view)
 		return printed, info.Warnings(), err
+	case "sacctmgr":
+		printed, err = Associations(line, []string{"vision", "main", "vision"}, c.view)
+		return printed, nil, err
 	case "scancel":
 		filter, _ := NewFilter(line)
 		filter.IDs, err = slurm.ParseJobIDs(strings.Join(line.Args, ","))
