@@ -39,7 +39,8 @@ test-kubernetes: ## run pods of Weir with a real API server of Kubernetes; insta
 	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 -timeout 10m ./test/kubernetes
 
 test-slurm: ## run the same batch scripts on Weir and on a real Slurm, if one is installed; two minutes
-	WEIR_TEST_SLURM=1 go test -count 1 -timeout 10m -run '^TestSbatchScripts' ./test/e2e
+	export WEIR_TEST_SLURM=1; go test -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
+	go test -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
 soak: build ## run what takes 90 minutes: race detector, long suites, simulator, fault drills
 	@test/soak

@@ -18,18 +18,21 @@ import (
 	"github.com/weir-ml/weir/test/slurm"
 )
 
-// manyJobs is the size of a burst.
-const manyJobs = 500
+const (
+	// manyJobs is the size of a burst.
+	manyJobs = 500
+	// manyCPUs on each of two nodes give all of them room. With fewer, Slurm would wait for its next round of scheduling, a second later.
+	manyCPUs = 256
+)
 
-// TestSpeedOfJobs measures trivial jobs on Weir and on a real Slurm, one after the other. Both have two nodes of sessionCPUs cores, so
-// neither waits for room for long.
+// TestSpeedOfJobs measures trivial jobs on Weir and on a real Slurm, one after the other.
 func TestSpeedOfJobs(t *testing.T) {
 	onlyInSoak(t)
 	var report strings.Builder
 	table := tabwriter.NewWriter(&report, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\n\t%d calls of sbatch\tan array of %[1]d\tsbatch to start: median, 90 %%\trequest to start\n", manyJobs)
 	t.Run("weir", func(t *testing.T) {
-		c := startBatchCluster(t, sessionCPUs)
+		c := startBatchCluster(t, manyCPUs)
 		b := newBell(t, c.environment)
 		fmt.Fprintf(table, "Weir\t%s\t%s\n", b.measure(t, 100), b.starts(t, 200, c.submitter(t, b)))
 	})
@@ -39,7 +42,7 @@ func TestSpeedOfJobs(t *testing.T) {
 	} {
 		t.Run(peer.name, func(t *testing.T) {
 			slurm.StartWith(t, slurm.Config{
-				Machines: 2, CPUs: sessionCPUs, Mebibytes: sessionMebibytes, Scheduling: peer.scheduling,
+				Machines: 2, CPUs: manyCPUs, Mebibytes: sessionMebibytes, Scheduling: peer.scheduling,
 				Settings: []string{"DefMemPerCPU=100", "SlurmctldDebug=error", "SlurmdDebug=error"},
 			})
 			b := newBell(t, []string{"PATH=" + os.Getenv("PATH"), "SLURM_CONF=" + os.Getenv("SLURM_CONF")})
