@@ -51,7 +51,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	}
 	over := IsOver(run)
 	queued := !workflow.RunEnded(run.State) && !hasBegun(run)
-	parked := queued && (task.Parked || task.Apart && workflow.Withheld(run))
+	parked := queued && !hasLiveTasks(run) && (task.Parked || task.Apart && workflow.Withheld(run))
 	dropped, well := over && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peek(task.Job).Id)
 	array, changed := parent.Job.Array, false

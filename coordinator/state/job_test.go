@@ -1,0 +1,363 @@
+package state_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// failer is what testing.T and rapid.T have in common.
+type failer interface {
+	Helper()
+	Fatalf(format string, args ...any)
+}
+
+// centre is a cluster of two nodes with four CPUs each, whose users type Slurm's commands.
+type centre struct {
+	*log
+	t failer
+}
+
+func newCentre(t failer) centre {
+	c := centre{newLog(), t}
+	c.do(nodeJoined("n1"))
+	c.do(nodeJoined("n2"))
+	return c
+}
+
+func (c centre) do(entry *weirv1.Entry) {
+	c.t.Helper()
+	if err := c.apply(entry).Err; err != nil {
+		c.t.Fatalf("%v: %v", entry, err)
+	}
+}
+
+// job returns the entry that sbatch with some options makes.
+func (c centre) job(options string) *weirv1.Entry {
+	c.t.Helper()
+	check := func(err error) {
+		if err != nil {
+			c.t.Fatalf("sbatch %s: %v", options, err)
+		}
+	}
+	line, err := batch.SbatchOptions.Parse(strings.Fields("-J j --mem=100 " + options))
+	check(err)
+	request, err := batch.Read(c.now, line.Settings)
+	check(err)
+	request.Spec.Kind = weirv1.JobKind_JOB_KIND_BATCH
+	shape, err := batch.Fit(request.Spec, nil)
+	check(err)
+	job := &weirv1.JobControl{Kind: request.Spec.Kind, Held: request.Terms.Held, Begin: request.Terms.Begin, KillOnInvalidDependency: request.Terms.KillOnInvalidDependency}
+	job.Dependencies, job.AnyDependency, err = batch.ParseDependency(request.Terms.Dependency)
+	if check(err); request.Has("array") {
+		job.Array, err = batch.ParseArray(request.Value("array"))
+		check(err)
+	}
+	return &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: &weirv1.Run{
+		Id: fmt.Sprint("J", c.index), Workflow: request.Spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, Job: job,
+		Steps: []*weirv1.Step{workflow.JobStep(request.Spec, shape, nil)},
+	}}}
+}
+
+func (c centre) sbatch(options ...string) {
+	c.t.Helper()
+	for _, one := range options {
+		c.do(c.job(one))
+	}
+	c.start()
+}
+
+// start gives nodes to all that fits, and lets it run.
+func (c centre) start() {
+	c.t.Helper()
+	for {
+		gangs, _ := c.Waiting(c.now.Add(time.Second))
+		plan := schedule.Make(c.Room(), gangs).Placements
+		if len(plan) == 0 {
+			return
+		}
+		c.do(placements(plan...))
+		for _, p := range plan {
+			c.do(taskStatus(p.TaskId, running, nil, nil))
+		}
+	}
+}
+
+// named returns the run of a job such as "3" or "3_1", or nil.
+func (c centre) named(name string) *weirv1.Run {
+	id, _ := slurm.ParseJobID(name) // Tests write them well.
+	run := c.Numbered(id.Number)
+	if len(id.Indices) == 0 {
+		return run
+	}
+	return c.Identified(state.ArrayTaskID(run.Id, id.Indices[0]))
+}
+
+// exit lets all processes of a job end, the first with a code.
+func (c centre) exit(name string, code int32) {
+	c.t.Helper()
+	for _, task := range proto.CloneOf(c.named(name)).Steps[0].Tasks {
+		c.do(taskStatus(task.Id, map[bool]weirv1.TaskState{true: ended, false: lost}[code == 0], &weirv1.Exit{Code: code}, nil))
+	}
+	c.start()
+}
+
+func (c centre) changing(name string, change *weirv1.JobChange) *weirv1.Entry {
+	id, _ := slurm.ParseJobID(name) // as above
+	entry := &weirv1.JobsChange{Targets: []*weirv1.JobTarget{{RunId: c.Numbered(id.Number).Id, Indices: id.Indices}}, Change: change}
+	entry.Dependencies, entry.AnyDependency, _ = batch.ParseDependency(change.GetDependency()) // as above
+	return &weirv1.Entry{Command: &weirv1.Entry_ChangeJobs{ChangeJobs: entry}}
+}
+
+func (c centre) scontrol(verb weirv1.JobChange_Verb, name string) {
+	c.t.Helper()
+	c.do(c.changing(name, &weirv1.JobChange{Verb: verb}))
+	c.start()
+}
+
+// want compares how all jobs stand.
+func (c centre) want(want string) {
+	c.t.Helper()
+	var lines []string
+	c.EachRun(0, func(run *weirv1.Run) bool {
+		for _, job := range c.JobsOf(run, c.now, false) {
+			line := fmt.Sprint(job.Id)
+			if job.ArrayId != 0 {
+				line = slurm.JobID{Number: job.ArrayId, Indices: job.ArrayIndices}.String()
+			}
+			if line += " " + strings.TrimPrefix(job.State.String(), "JOB_STATE_"); job.State == weirv1.JobState_JOB_STATE_PENDING {
+				line = strings.TrimSuffix(line, "PENDING") + job.Reason
+			}
+			lines = append(lines, line)
+		}
+		return true
+	})
+	if got := strings.Join(lines, ", "); got != want {
+		c.t.Fatalf("the jobs are\n%s, want\n%s", got, want)
+	}
+}
+
+func (c centre) ringAlarm() {
+	c.t.Helper()
+	id, at := c.Alarm()
+	c.now = at
+	c.do(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}})
+}
+
+func TestJobsWaitForWhatTheyDependOn(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-H", "-d after:1", "-d afterok:1", "-d afternotok:1", "-d afterany:1,afterok:2", "-d afterok:1?afterok:2", "-d afterok:1 --kill-on-invalid-dep=yes", "-d afterany:7")
+	c.want("1 JobHeldUser, 2 Dependency, 3 Dependency, 4 Dependency, 5 Dependency, 6 Dependency, 7 Dependency, 8 Dependency")
+	c.scontrol(weirv1.JobChange_VERB_RELEASE, "1")
+	c.exit("1", 3)
+	c.want("1 FAILED, 2 RUNNING, 3 DependencyNeverSatisfied, 4 RUNNING, 5 Dependency, 6 Dependency, 7 CANCELLED, 8 RUNNING")
+	c.exit("2", 0)
+	c.do(c.changing("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
+	c.want("1 FAILED, 2 COMPLETED, 3 None, 4 RUNNING, 5 RUNNING, 6 RUNNING, 7 CANCELLED, 8 RUNNING")
+}
+
+func TestSuccessorWaitsUntilTheProcessesAreGone(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-t 1", "-d singleton", "-d singleton", "-J other -d afternotok:1")
+	c.ringAlarm()
+	c.start()
+	c.want("1 COMPLETING, 2 Dependency, 3 Dependency, 4 Dependency")
+	if orders := c.JobOrders(c.named("1").Steps[0].Tasks[0].Node); len(orders) != 1 || orders[0].Order.Ending != weirv1.JobState_JOB_STATE_TIMEOUT {
+		t.Errorf("its node is told %v", orders)
+	}
+	c.exit("1", 0)
+	c.want("1 TIMEOUT, 2 RUNNING, 3 Dependency, 4 RUNNING")
+}
+
+func TestJobCannotWaitForItselfOrForNothing(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-H", "-d afterok:1")
+	for _, entry := range []*weirv1.Entry{c.job("-d afterok:9"), c.changing("1", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("afterany:2")})} {
+		if c.apply(entry).Err == nil {
+			t.Errorf("%v is taken", entry)
+		}
+	}
+}
+
+func TestJobBeginsAtItsTime(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("", "-b now+1hour", "-d after:1+120")
+	c.want("1 RUNNING, 2 BeginTime, 3 BeginTime")
+	c.now = c.now.Add(time.Hour)
+	c.start()
+	c.want("1 RUNNING, 2 RUNNING, 3 BeginTime")
+}
+
+func TestSuspensionDoesNotCountTowardsTheLimit(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-t 10")
+	_, before := c.Alarm()
+	c.scontrol(weirv1.JobChange_VERB_SUSPEND, "1")
+	if id, _ := c.Alarm(); id != "" {
+		t.Error("a suspended job can time out")
+	}
+	c.now = c.now.Add(time.Hour - time.Second)
+	c.scontrol(weirv1.JobChange_VERB_RESUME, "1")
+	if _, after := c.Alarm(); after.Sub(before) != time.Hour {
+		t.Errorf("its limit has moved by %v", after.Sub(before))
+	}
+}
+
+func TestJobThatLosesANodeBeginsAgainUnlessItMustNot(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-N2", "-N2 --no-requeue")
+	for _, name := range []string{"1", "2"} {
+		c.do(taskStatus(c.named(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
+	}
+	c.want("1 COMPLETING, 2 COMPLETING")
+	c.exit("2", 143)
+	c.exit("1", 143)
+	c.want("1 RUNNING, 2 NODE_FAIL")
+	task, err := c.Task(c.named("1").Steps[0].Tasks[0].Id)
+	if place := task.Spec.GetJob(); err != nil || place.Restarts != 1 || !slices.Equal(place.Layout.Nodes, []string{"n1", "n2"}) {
+		t.Errorf("it is told %v, %v", place, err)
+	}
+}
+
+func TestArrayKeepsItsThrottle(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-a 0-5%2")
+	c.scontrol(weirv1.JobChange_VERB_HOLD, "1_2")
+	c.scontrol(weirv1.JobChange_VERB_CANCEL, "1_4")
+	c.want("1_[3,5] JobArrayTaskLimit, 1_4 CANCELLED, 1_0 RUNNING, 1_1 RUNNING, 1_2 JobHeldUser")
+	c.exit("1_0", 7)
+	c.scontrol(weirv1.JobChange_VERB_RELEASE, "1_2")
+	c.want("1_5 JobArrayTaskLimit, 1_4 CANCELLED, 1_0 FAILED, 1_1 RUNNING, 1_2 JobArrayTaskLimit, 1_3 RUNNING")
+	for _, name := range []string{"1_1", "1_2", "1_3", "1_5"} {
+		c.exit(name, 0)
+	}
+	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_FAILED || job.ExitCode != 7 {
+		t.Fatalf("the array is %v", job)
+	}
+	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_[0,4]")
+	c.exit("1_0", 0)
+	c.exit("1_4", 0)
+	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED || job.ExitCode != 0 {
+		t.Errorf("after its tasks were made up for, the array is %v", job)
+	}
+}
+
+func TestTasksFollowTheirCounterparts(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-a 0-2")
+	c.sbatch("-a 0-2 -d aftercorr:1", "-d afterok:1_2", "-d afterany:1")
+	c.exit("1_2", 0)
+	c.want("1_0 RUNNING, 1_1 RUNNING, 1_2 COMPLETED, 5_[0-1] Dependency, 6 RUNNING, 7 Dependency, 5_2 RUNNING")
+	c.exit("1_0", 1)
+	c.exit("1_1", 0)
+	c.want("1_0 FAILED, 1_1 COMPLETED, 1_2 COMPLETED, 5_0 DependencyNeverSatisfied, 6 RUNNING, 7 RUNNING, 5_2 RUNNING, 5_1 RUNNING")
+}
+
+func TestLargeArrayIsSmall(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-a 0-99999")
+	content, err := c.Snapshot()
+	if runs := c.LastRunNumber(); err != nil || runs > 30 || len(content) > 32<<10 {
+		t.Errorf("%d runs in %d bytes, %v", runs, len(content), err)
+	}
+	c.scontrol(weirv1.JobChange_VERB_CANCEL, "1")
+	for index := range 8 {
+		c.exit(fmt.Sprint("1_", index), 143)
+	}
+	if !state.IsOver(c.named("1")) {
+		t.Errorf("it is not over: %v", c.named("1").Job)
+	}
+}
+
+// Whatever people do to jobs: coordinators agree, also one that starts from a snapshot; no array starts more tasks than it may; and when all is
+// let go, all ends.
+func TestJobsUnderRandomCommands(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		c := newCentre(t)
+		c.follower = restore(t, c.log)
+		some := func() string { return fmt.Sprint(rapid.Uint64Range(1, c.LastRunNumber()).Draw(t, "job")) }
+		c.sbatch("-a 0-11%3")
+		for range rapid.IntRange(1, 40).Draw(t, "commands") {
+			switch name := some(); rapid.IntRange(0, 5).Draw(t, "command") {
+			case 0:
+				c.do(c.job(strings.ReplaceAll(rapid.SampledFrom([]string{"", "-N2", "-H", "-a 0-11%2", "-a 0-11"}).Draw(t, "shape")+rapid.SampledFrom([]string{
+					"", " -d singleton", " -d afterok:#", " -d aftercorr:#", " -d afternotok:#?after:1_7", " -d aftercorr:# --kill-on-invalid-dep=yes",
+				}).Draw(t, "terms"), "#", name)))
+			case 1, 2:
+				if c.named(name).Job.Array != nil && rapid.Bool().Draw(t, "one task") {
+					name += fmt.Sprint("_", rapid.IntRange(0, 11).Draw(t, "index"))
+				}
+				verb := weirv1.JobChange_Verb(rapid.Int32Range(1, int32(weirv1.JobChange_VERB_RESUME)).Draw(t, "verb"))
+				c.do(c.changing(name, &weirv1.JobChange{Verb: verb, Signal: &weirv1.JobSignal{Name: "SIGUSR1"}}))
+			case 3:
+				c.exit(name, rapid.Int32Range(0, 1).Draw(t, "code"))
+			case 4:
+				c.start()
+			case 5:
+				c.follower = restore(t, c.log)
+			}
+			checkArrays(c)
+			if !bytes.Equal(snapshot(t, c.follower), snapshot(t, c.Machine)) {
+				t.Fatalf("coordinators with the same log differ after entry %d", c.index)
+			}
+		}
+		for before := uint64(0); before != c.index; {
+			before = c.index
+			for number := uint64(1); number <= c.LastRunNumber(); number++ {
+				name := fmt.Sprint(number)
+				reason := state.WholeJob(c.named(name), c.now).Reason
+				for _, line := range c.JobsOf(c.named(name), c.now, false) {
+					reason += line.Reason
+				}
+				switch run := c.named(name); {
+				case c.Busy(run.Id):
+					c.exit(name, 0)
+				case run.Job.Held:
+					c.scontrol(weirv1.JobChange_VERB_RELEASE, name)
+				case strings.Contains(reason, "NeverSatisfied"):
+					c.scontrol(weirv1.JobChange_VERB_CANCEL, name)
+				}
+			}
+			c.start()
+		}
+		c.EachRun(0, func(run *weirv1.Run) bool {
+			if !state.IsOver(run) {
+				t.Fatalf("run %d waits for ever: %v", run.Number, run.Job)
+			}
+			return true
+		})
+	})
+}
+
+// checkArrays wants every task of an array in exactly one of its sets, and no more of them with processes than it allows.
+func checkArrays(c centre) {
+	c.EachRun(0, func(run *weirv1.Run) bool {
+		array := run.Job.Array
+		if array == nil {
+			return true
+		}
+		busy := 0
+		for index := range batch.Indices(array.Going).All() {
+			if c.Busy(state.ArrayTaskID(run.Id, index)) {
+				busy++
+			}
+		}
+		if tasks := batch.TasksOf(array); len(tasks) != int(array.Count) || len(slices.Compact(tasks)) != int(array.Count) || array.Throttle > 0 && busy > int(array.Throttle) {
+			c.t.Fatalf("array %d has the tasks %v, and %d with processes: %v", run.Number, batch.TasksOf(array), busy, array)
+		}
+		return true
+	})
+}
