@@ -218,7 +218,7 @@ func TestSuspensionDoesNotCountTowardsTheLimit(t *testing.T) {
 
 func TestJobThatLosesANodeBeginsAgainUnlessItMustNot(t *testing.T) {
 	c := newCentre(t)
-	c.sbatch("-N2", "-N2 --no-requeue")
+	c.sbatch("-N2 -c3", "-N2 --no-requeue")
 	for _, name := range []string{"1", "2"} {
 		c.do(taskStatus(c.named(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
 	}

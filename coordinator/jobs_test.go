@@ -1,0 +1,213 @@
+package coordinator_test
+
+import (
+	"bytes"
+	"context"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/coordinator/vault"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/object"
+)
+
+// jobCluster is three coordinators, whose logs and blob store lie below one folder.
+type jobCluster struct {
+	t       *testing.T
+	ctx     context.Context
+	folder  string
+	store   blob.Store
+	network *memnet.Network
+}
+
+func startJobCluster(t *testing.T) *jobCluster {
+	c := &jobCluster{t: t, folder: t.TempDir(), network: memnet.New()}
+	c.store = must(t)(blob.Open(t.Context(), "file://"+filepath.Join(c.folder, "store"))).(blob.Store)
+	for _, id := range []string{"c1", "c2", "c3"} {
+		stop := startWith(t, c.network, id, filepath.Join(c.folder, id), nil, c.store)
+		t.Cleanup(func() {
+			if err := stop(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	t.Cleanup(cancel)
+	c.ctx = ctx
+	return c
+}
+
+func must(t *testing.T) func(value any, err error) any {
+	return func(value any, err error) any {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return value
+	}
+}
+
+func (c *jobCluster) client(token string) *control.Client {
+	client := must(c.t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Dial: c.network.Dial})).(*control.Client)
+	c.t.Cleanup(func() { client.Close() })
+	return client
+}
+
+// person lets somebody into a team.
+func (c *jobCluster) person(name, team string, right weirv1.Right) weirv1.ControlClient {
+	root := c.client("secret").Control()
+	_, _ = root.ChangeTeam(c.ctx, &weirv1.ChangeTeamRequest{Team: team}) // It may be there.
+	made := must(c.t)(root.CreateToken(c.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: right})).(*weirv1.CreateTokenResponse)
+	return c.client(made.Token).Control()
+}
+
+func batchJob(terms *weirv1.JobTerms) *weirv1.SubmitJobRequest {
+	return &weirv1.SubmitJobRequest{Terms: terms, Spec: &weirv1.JobSpec{
+		Kind: weirv1.JobKind_JOB_KIND_BATCH, Name: "j", Script: []byte("#!/bin/sh\n"), Directory: "/", TimeLimitMs: 3_600_000,
+	}}
+}
+
+func (c *jobCluster) change(who weirv1.ControlClient, id uint64, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
+	c.t.Helper()
+	answer := must(c.t)(who.ChangeJobs(c.ctx, &weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: id}}, Change: change})).(*weirv1.ChangeJobsResponse)
+	if len(answer.Refusals) == 0 {
+		return 0
+	}
+	return answer.Refusals[0].Cause
+}
+
+func TestJobsOfTeams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const value = "a-value-that-is-secret"
+		c, cancel := startJobCluster(t), &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}
+		ada, bob := c.person("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.person("bob", "vision", weirv1.Right_RIGHT_SUBMITTER)
+		olga, eve := c.person("olga", "vision", weirv1.Right_RIGHT_OPERATOR), c.person("eve", "speech", weirv1.Right_RIGHT_ADMIN)
+		request := batchJob(nil)
+		request.Spec.Export, request.Environment = "ALL,KEY="+value, [][]byte{[]byte("KEY=" + value), []byte("WEIR_TOKEN=hers")}
+		must(t)(ada.SubmitJob(c.ctx, request))
+
+		// Only the node of the job can read its variables.
+		node := must(t)(c.client(coordinator.NodeToken("secret")).Node(c.ctx)).(weirv1.NodeService_ConnectClient)
+		report := func(r *weirv1.NodeReport) { must(t)(nil, node.Send(r)) }
+		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: &weirv1.NodeHello{
+			TakesChanges: true, Node: &weirv1.Node{Name: "n1", Capacity: &weirv1.Resources{CpuMillis: 1000, MemoryBytes: 8 << 30}},
+		}}})
+		var order *weirv1.NodeOrder
+		for len(order.GetTasks()) == 0 {
+			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
+		}
+		task, place := order.Tasks[0].TaskId, order.Tasks[0].Job
+		wrapped := must(t)(object.In(c.store).Get(c.ctx, place.Spec.EnvironmentDigest, 1<<20)).([]byte)
+		if got := must(t)(vault.Unwrap(place.EnvironmentKey, wrapped)).([]byte); string(got) != "KEY="+value {
+			t.Errorf("the job gets %q", got)
+		}
+		must(t)(nil, filepath.WalkDir(c.folder, func(path string, _ fs.DirEntry, err error) error {
+			if content, _ := os.ReadFile(path); bytes.Contains(content, []byte(value)) { // A folder has none.
+				t.Errorf("%s has the value", path)
+			}
+			return err
+		}))
+		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: &weirv1.TaskStatus{
+			TaskId: task, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: 7, Job: &weirv1.JobReport{Number: 1, Address: "n1:9"},
+		}}})
+		synctest.Wait()
+
+		// Only its owner gets to its nodes, and others change it as their rights allow.
+		for name, who := range map[string]weirv1.ControlClient{"ada": ada, "bob": bob, "olga": olga} {
+			watch := must(t)(who.WatchJob(c.ctx, &weirv1.WatchJobRequest{Id: 1})).(weirv1.Control_WatchJobClient)
+			var seen *weirv1.WatchJobResponse
+			for seen.GetJob().GetState() != weirv1.JobState_JOB_STATE_RUNNING || name == "ada" && seen.Address == "" {
+				seen = must(t)(watch.Recv()).(*weirv1.WatchJobResponse)
+			}
+			if bytes.Equal(seen.Key, place.Key) != (name == "ada") {
+				t.Errorf("%s is told %v", name, seen)
+			}
+		}
+		longer := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, MoreTimeMs: 1000}
+		for what, causes := range map[string][2]weirv1.JobRefusal_Cause{
+			"a colleague cancels it":      {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
+			"another team cancels it":     {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
+			"its owner gives it longer":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner gives it less":     {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
+			"an operator gives it longer": {c.change(olga, 1, longer), 0},
+		} {
+			if causes[0] != causes[1] {
+				t.Errorf("%s: %v, want %v", what, causes[0], causes[1])
+			}
+		}
+		_, ofOthers := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:1"}))
+		_, ofNone := eve.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:9"}))
+		if ofOthers == nil || ofNone == nil || ofOthers.Error() != strings.ReplaceAll(ofNone.Error(), "9", "1") {
+			t.Errorf("a dependency tells of another team: %v, and else %v", ofOthers, ofNone)
+		}
+
+		// The job acts for its owner, with Slurm's commands alone, and only while it lives.
+		itself := c.client(place.Token).Control()
+		if next := must(t)(itself.SubmitJob(c.ctx, batchJob(nil))).(*weirv1.SubmitJobResponse).Job; next.User != "ada" || next.Team != "vision" {
+			t.Errorf("it submits %v", next)
+		}
+		if _, err := itself.CreateToken(c.ctx, &weirv1.CreateTokenRequest{}); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("it makes a token: %v", err)
+		}
+		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_ENDED}}})
+		for len(order.GetConfirmed()) == 0 {
+			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
+		}
+		if _, err := itself.ListJobs(c.ctx, &weirv1.ListJobsRequest{}); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("after its end it lists jobs: %v", err)
+		}
+	})
+}
+
+func TestJobsThatHaveLeftTheState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs = 220
+		c := startJobCluster(t)
+		root := c.client("secret").Control()
+		all := &weirv1.ChangeJobsRequest{Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}}
+		for i := range uint64(jobs) {
+			request := batchJob(&weirv1.JobTerms{Held: true})
+			if i == 0 {
+				request.Array = "0-2"
+			}
+			must(t)(root.SubmitJob(c.ctx, request))
+			all.Jobs = append(all.Jobs, &weirv1.JobID{Id: i + 1})
+		}
+		must(t)(root.ChangeJobs(c.ctx, all))
+		for {
+			if batches := must(t)(c.store.List(c.ctx, "runs/")).([]blob.Object); len(batches) > 0 {
+				break
+			}
+			time.Sleep(time.Minute) // on the clock of the test
+		}
+		list := func(request *weirv1.ListJobsRequest) []*weirv1.Job {
+			return must(t)(root.ListJobs(c.ctx, request)).(*weirv1.ListJobsResponse).Jobs
+		}
+		if found := list(&weirv1.ListJobsRequest{EndedSince: &timestamppb.Timestamp{}}); len(found) != jobs || len(found[0].ArrayIndices) != 3 {
+			t.Errorf("accounting has %d jobs", len(found))
+		}
+		must(t)(root.SubmitJob(c.ctx, batchJob(&weirv1.JobTerms{Dependency: "afterok:2"})))
+		must(t)(root.RetryRun(c.ctx, &weirv1.RetryRunRequest{Run: "1"}))
+		if cause := c.change(root, 3, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_REQUEUE_HOLD}); cause != 0 {
+			t.Errorf("requeue: %v", cause)
+		}
+		found := list(&weirv1.ListJobsRequest{})
+		if len(found) != 3 || len(found[0].ArrayIndices) != 3 || found[1].Reason != "JobHeldUser" || found[2].Reason != "DependencyNeverSatisfied" {
+			t.Errorf("the queue has %v", found)
+		}
+	})
+}
