@@ -68,7 +68,9 @@ type job struct {
 	signalled           uint32 // number of the last signal that was sent
 	warning             *time.Timer
 	warned              bool
-	// exit takes the place of that of a process which only holds the room.
+	// kill ends the grace of a job that has lost a node.
+	kill *time.Timer
+	// exit takes the place of that of the first process, if that only holds the room or the job has lost a node.
 	exit   *weirv1.Exit
 	steps  jobSteps
 	report *weirv1.JobReport
@@ -218,7 +220,7 @@ func (j *job) Signal(signal syscall.Signal) {
 	}
 	j.mu.Lock()
 	j.closed, j.terminating = true, true
-	ending := j.order.GetEnding()
+	ending := j.ending()
 	j.mu.Unlock()
 	j.end()
 	if ending != weirv1.JobState_JOB_STATE_COMPLETED {
@@ -228,6 +230,14 @@ func (j *job) Signal(signal syscall.Signal) {
 		j.signalTasks(signal, nil)
 		j.first.Signal(signal)
 	}
+}
+
+// ending returns why the job ends, if that is known. The caller holds j.mu.
+func (j *job) ending() weirv1.JobState {
+	if j.exit.GetWithNode() {
+		return weirv1.JobState_JOB_STATE_NODE_FAIL
+	}
+	return j.order.GetEnding()
 }
 
 // dueTo has Slurm's words for why a job ends.
@@ -259,8 +269,10 @@ func (j *job) Wait() *weirv1.Exit {
 	j.runFinish()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.warning != nil {
-		j.warning.Stop()
+	for _, timer := range []*time.Timer{j.warning, j.kill} {
+		if timer != nil {
+			timer.Stop()
+		}
 	}
 	if j.exit != nil && !exit.GetOutOfMemory() {
 		return j.exit

@@ -97,6 +97,7 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 	perTask := proto.CloneOf(spec) // Its libraries get as many threads as one task has CPUs.
 	perTask.Resources.CpuMillis = 1000 * max(place.Layout.Cpus[place.Node]/max(place.Layout.Tasks[place.Node], 1), 1)
 	j.plain = batch.ParseEnvironment(r.commandEnvironment(perTask, w))
+	j.plain[batch.ThreadsVariable] = fmt.Sprint(perTask.Resources.CpuMillis / 1000)
 	j.plain[launch.TicketVariable] = filepath.Join(w.directory, "ticket")
 	exported, arguments := make(batch.Environment), []string{"/bin/sh", "-c", "read line"}
 	if j.runsScript() {
@@ -117,7 +118,7 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 		return Launch{}, err
 	}
 	w.job = j
-	return Launch{Spec: spec, Arguments: j.withUmask(arguments, place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.user}, nil
+	return Launch{Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.user}, nil
 }
 
 // canEnter reports why the job cannot work in a folder, or nil.
@@ -211,13 +212,13 @@ func (j *job) layScript(ctx context.Context) (command []string, err error) {
 	return append(append(command, path), j.spec.Command[min(1, len(j.spec.Command)):]...), nil
 }
 
-// withUmask returns a command that runs with the umask of its submitter. A user of the run's own keeps the agent's: else the submitter
-// might not read what the job writes.
-func (j *job) withUmask(command []string, umask *uint32) []string {
-	if umask == nil || *umask == j.r.tools.umask || j.w.user != nil {
-		return command
+// umaskOf returns the umask of a process of the job, nil for the agent's. A user of the run's own keeps that: else the submitter might not
+// read what the job writes.
+func (j *job) umaskOf(submitted *uint32) *uint32 {
+	if submitted == nil || *submitted == j.r.tools.umask || j.w.user != nil {
+		return nil
 	}
-	return append([]string{"/bin/sh", "-c", fmt.Sprintf(`umask %03o && exec "$@"`, *umask&0o777), "sh"}, command...)
+	return submitted
 }
 
 // environment returns all variables of a process of the job: the plain ones of the node, those that it was given, and what only the node can say.

@@ -30,6 +30,8 @@ const (
 	reportedSteps = 100
 	// holderPatience is how long an allocation waits for the srun or salloc that has asked for it.
 	holderPatience = 30 * time.Second
+	// nodePatience is how long the first node waits for another one that srun has lost.
+	nodePatience = 5 * time.Second
 	// maxStepName bounds what is reported.
 	maxStepName = 128
 )
@@ -129,8 +131,35 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 		return err
 	}
 	last, err := stream.Recv()
-	end = cmp.Or(last.GetEnd(), end)
+	if end = cmp.Or(last.GetEnd(), end); end.State == weirv1.JobState_JOB_STATE_NODE_FAIL {
+		j.checkNodes(stream.Context(), grant.Nodes, end.Nodes)
+	}
 	return err
+}
+
+// checkNodes ends the job if it has lost a node, before its script goes on as after an ordinary failure: the coordinators need longer to
+// notice. leaving are nodes that have said so themselves. The others are asked, since it may be srun alone that does not reach them.
+func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving []string) {
+	at := slices.IndexFunc(nodes, func(node *weirv1.StepNode) bool {
+		if slices.Contains(leaving, node.Name) {
+			return true
+		}
+		connection, err := (&net.Dialer{Timeout: nodePatience}).DialContext(ctx, "tcp", node.Address)
+		if err == nil {
+			_ = connection.Close() // Nothing was sent.
+		}
+		return err != nil && ctx.Err() == nil
+	})
+	j.mu.Lock()
+	lost := at >= 0 && !j.closed
+	if lost {
+		j.exit = &weirv1.Exit{Code: 1, WithNode: true, Message: "the job has lost node " + nodes[at].Name}
+		j.kill = time.AfterFunc(graceOf(j.spec), func() { j.Signal(unix.SIGKILL) })
+	}
+	j.mu.Unlock()
+	if lost {
+		j.Signal(unix.SIGTERM)
+	}
 }
 
 // awaitRoom returns when the job has room for a step, which has begun then.
@@ -256,7 +285,7 @@ func (j *job) Hold(stream weirv1.JobNodeService_HoldServer) error {
 		return nil
 	case <-j.ended:
 		j.mu.Lock()
-		ending := cmp.Or(j.order.GetEnding(), weirv1.JobState_JOB_STATE_CANCELLED)
+		ending := cmp.Or(j.ending(), weirv1.JobState_JOB_STATE_CANCELLED)
 		j.mu.Unlock()
 		return stream.Send(&weirv1.HoldAnswer{Ending: ending})
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -134,6 +136,14 @@ func (p *stepPart) variables(local int) batch.Environment {
 			e[name] = value
 		}
 	}
+	for _, name := range append(slices.Clip(threadVariables), batch.ThreadsVariable) {
+		if _, chosen := given[name]; !chosen && p.start.CpusPerTask > 0 && e[name] == p.plain[batch.ThreadsVariable] {
+			e[name] = strconv.Itoa(int(p.start.CpusPerTask))
+		}
+	}
+	if from, ok := peer.FromContext(p.stream.Context()); ok {
+		e["SLURM_LAUNCH_NODE_IPADDR"], _, _ = net.SplitHostPort(from.Addr.String()) // It is one of TCP.
+	}
 	gpus := p.start.Step.Nodes[p.at].Gpus
 	if each := int(p.start.GpusPerTask); each > 0 && len(gpus) >= (local+1)*each {
 		gpus = gpus[local*each : (local+1)*each]
@@ -172,7 +182,7 @@ func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
 		command = append(command, string(argument))
 	}
 	spec := &weirv1.TaskSpec{TaskId: p.spec.TaskId, Role: p.spec.Role, Directory: p.folder, Resources: proto.CloneOf(p.spec.Resources)}
-	l := Launch{Spec: spec, Arguments: p.withUmask(command, p.start.Umask), Environment: variables.List(), User: p.w.user, Within: p.first}
+	l := Launch{Spec: spec, Arguments: command, Umask: p.umaskOf(p.start.Umask), Environment: variables.List(), User: p.w.user, Within: p.first}
 	task = &stepTask{step: p.start.Step.Number, rank: rank, terminal: p.start.Terminal != nil && rank == 0}
 	connect := p.connect
 	if task.terminal {
@@ -341,6 +351,7 @@ func (p *stepPart) await(task *stepTask) {
 	exit := task.process.Wait()
 	p.mu.Lock()
 	delete(p.job.tasks, task)
+	withNode := p.terminating && p.ending() == 0 // No order says why, so it is the agent that ends.
 	p.mu.Unlock()
 	// The job ends after the last words of its tasks, unless srun takes none.
 	gone := sync.OnceFunc(p.tasksGone.Done)
@@ -350,6 +361,8 @@ func (p *stepPart) await(task *stepTask) {
 	task.end()
 	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED, CpuSeconds: exit.GetCpuSeconds(), PeakMemoryBytes: exit.GetPeakMemoryBytes()}
 	switch {
+	case withNode && p.place.Node > 0:
+		end.State, end.ExitCode, end.Nodes = weirv1.JobState_JOB_STATE_NODE_FAIL, 1, []string{p.node()}
 	case exit.GetOutOfMemory():
 		end.State = weirv1.JobState_JOB_STATE_OUT_OF_MEMORY
 	case exit.GetSignal() != "":

@@ -36,6 +36,8 @@ type Launch struct {
 	// Stdin is its input; nil for none. With Terminal it is a terminal, and becomes that of a new session.
 	Stdin    *os.File
 	Terminal bool
+	// Umask is nil for that of the agent.
+	Umask *uint32
 	// Within is a process of the same launcher whose bounds this one shares. That one has to outlive it: see Linger.
 	Within Process
 	// Linger is called when the process has ended, before what it has started is killed. It may be nil.

@@ -60,7 +60,7 @@ func (p Processes) Start(l Launch) (Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	process := &process{command: command, done: make(chan struct{}), groups: p.Groups, parent: l.Parent, linger: l.Linger}
+	process := &process{command: command, done: make(chan struct{}), groups: p.Groups, parent: l.Parent, linger: l.Linger, umask: l.Umask}
 	process.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
 		if err := p.startLasting(process, l); err != nil {
@@ -127,8 +127,9 @@ type process struct {
 	left    chan struct{} // closed to let it go on by itself; nil if it ends with the agent
 	// sparesOthers is set if what it has started may go on after its end.
 	sparesOthers bool
-	guest        bool   // group is that of another process
-	linger       func() // see Launch
+	guest        bool    // group is that of another process
+	linger       func()  // see Launch
+	umask        *uint32 // see Launch
 
 	mu     sync.Mutex // guards exited
 	exited bool       // the group's number may belong to somebody else soon
@@ -210,8 +211,18 @@ func (p *process) watch(await func() (ended bool)) {
 	p.exit = describe(p.command.ProcessState, err, memory)
 }
 
+// sharedUmask is held while the umask of the agent is that of a task.
+var sharedUmask sync.Mutex
+
 // start starts the command in its control group, if it has one.
 func (p *process) start() error {
+	if p.umask != nil {
+		if !ownUmask() { // Then it is that of the whole agent for a moment.
+			sharedUmask.Lock()
+			defer sharedUmask.Unlock()
+		}
+		defer unix.Umask(unix.Umask(int(*p.umask & 0o777)))
+	}
 	if p.group == nil {
 		return p.command.Start()
 	}

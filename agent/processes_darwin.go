@@ -43,3 +43,6 @@ func (p *process) watchMemory(stop <-chan struct{}) memoryUse {
 	<-stop
 	return memoryUse{}
 }
+
+// ownUmask reports that threads share their umask here.
+func ownUmask() bool { return false }

@@ -23,6 +23,9 @@ func lowerPriority(by int) {
 	}
 }
 
+// ownUmask gives the calling thread a umask of its own, where the system allows that. The thread must end with its goroutine.
+func ownUmask() bool { return unix.Unshare(unix.CLONE_FS) == nil }
+
 // onFirstThread reports whether the caller runs on the thread that the process began with.
 func onFirstThread() bool { return unix.Gettid() == unix.Getpid() }
 

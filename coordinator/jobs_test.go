@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/memnet"
 	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/trust"
 )
 
 // jobCluster is three coordinators, whose logs and blob store lie below one folder.
@@ -62,7 +63,7 @@ func must(t *testing.T) func(value any, err error) any {
 }
 
 func (c *jobCluster) client(token string) *control.Client {
-	client := must(c.t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Dial: c.network.Dial})).(*control.Client)
+	client := must(c.t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Keys: trust.KeyringOf("secret"), Dial: c.network.Dial})).(*control.Client)
 	c.t.Cleanup(func() { client.Close() })
 	return client
 }

@@ -138,7 +138,7 @@ func sbatchWorkflow(ctx context.Context, call *slurmCall) error {
 	}
 	submission, err := client.Prepare(ctx, call.Args[0], call.Args[1:])
 	if err != nil {
-		return err
+		return errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "-p "), " -p ", " ")) // That is how 'weir submit' names an input.
 	}
 	run := submission.Request
 	run.Terms, run.Note, request.Terms.Name = request.Terms, request.Spec.Comment, request.Spec.Name

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/slurm/launch"
 )
@@ -100,6 +101,13 @@ func joinJob(ctx context.Context, call *slurmCall, request *batch.Request, step 
 	if at := slices.IndexFunc(ofJobs, request.Has); at >= 0 {
 		return launch.Ticket{}, fmt.Errorf("--%s is for a new job, and this would be a step of job %d", ofJobs[at], id)
 	}
+	typed := slurm.Line{Settings: call.Settings[len(batch.SrunOptions.FromEnvironment(os.LookupEnv)):]}
+	if typed.Has("ntasks-per-node") && !typed.Has("ntasks") { // It wins over the tasks of the whole job.
+		step.Request.Tasks = 0
+	}
+	if had, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !typed.Has("jobid") && request.Spec.MemoryPerNode > had {
+		return launch.Ticket{}, fmt.Errorf("Unable to create step for job %d: Memory specification can not be satisfied", id) //nolint:staticcheck // Slurm's words
+	}
 	step.Limit = time.Duration(request.Spec.TimeLimitMs) * time.Millisecond
 	if ticket, ok := ownTicket(); ok && ticket.Job == id {
 		return ticket, nil
@@ -143,7 +151,7 @@ func stepOf(call *slurmCall, request *batch.Request) (step launch.Step, closeFil
 	if err := locate(spec); err != nil {
 		return step, closeFiles, err
 	}
-	variables := batch.ParseEnvironment(os.Environ())
+	variables := batch.ParseEnvironment(os.Environ()).Chosen()
 	exported := variables.Export(spec.Export)
 	for name, value := range variables {
 		if request.Has("jobid") && strings.HasPrefix(name, "SLURM_") {

@@ -182,7 +182,7 @@ func TestFit(t *testing.T) {
 		"-N 1 -n 99 -O --mem 1":     "1 × 1 CPUs, 64M, 0 GPUs: tasks 99, CPUs 1",
 		"-c 9":                      "CPU count per node can not be satisfied / the job needs 9 CPUs on a node, and the largest has 8 / " + batch.NotAvailable,
 		"--mem 65G":                 "Memory specification can not be satisfied / the job needs 65G on a node, and the largest has 64G / " + batch.NotAvailable,
-		"-N 3 -c 5 --mem 1G":        "the job needs 3 nodes with 5 CPUs and 1G each, and there are 2 / " + batch.NotAvailable,
+		"-N 3 -c 5 --mem 1G":        "the job needs 3 nodes with 5 CPUs and 1G each, and 2 are so large / " + batch.NotAvailable,
 		"--gres fpga":               "the job needs 1 of fpga on a node, and none has more than 0 / " + batch.BadGres,
 		"-N 2 -w a":                 "--nodelist names 1 of 2 nodes: name all of them, or ask for a label by --constraint / " + batch.BadNodeCount,
 		"-N 1 -n 3 --tasks-per-n 2": "3 tasks do not fit 1 nodes with 2 on each / " + batch.NotAvailable,
@@ -204,15 +204,15 @@ func TestFit(t *testing.T) {
 func TestWhere(t *testing.T) {
 	nodes := []map[string]string{{"name": "a", "partition": "gpu", "gpu": "h100", "ib": "yes"}, {"name": "b", "gpu": "a100", "zone": "west"}}
 	for line, want := range map[string]string{
-		"-p gpu -x b":               "partition=[gpu] name≠[b] ",
-		"-p gpu,all":                "",
-		"-C h100|a100|v100&ib":      "gpu=[h100 a100] ib=[*] ",
+		"-p gpu -x b":                    "partition=[gpu] name≠[b] ",
+		"-p gpu,all":                     "",
+		"-C h100|a100|v100&ib":           "gpu=[h100 a100] ib=[*] ",
 		"-C zone=east --gres gpu:H100:1": "gpu=[*h100*] zone=[east] ",
-		"-p long":                   batch.BadPartition,
-		"-w c":                      batch.BadNodeName,
-		"-C v100":                   batch.BadFeature,
-		"-C h100|west":              batch.BadFeature,
-		"-C h100*2":                 batch.BadFeature,
+		"-p long":                        batch.BadPartition,
+		"-w c":                           batch.BadNodeName,
+		"-C v100":                        batch.BadFeature,
+		"-C h100|west":                   batch.BadFeature,
+		"-C h100*2":                      batch.BadFeature,
 	} {
 		where, err := batch.Where(specOf(t, line), nodes)
 		text := ""

@@ -221,7 +221,7 @@ func misfit(shape Shape, capacities []*weirv1.Resources) error {
 		return reject(NotAvailable, "Memory specification can not be satisfied\nthe job needs %s on a node, and the largest has %s",
 			slurm.FormatSize(each.MemoryBytes), slurm.FormatSize(memory))
 	}
-	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, and there are %d", shape.Nodes, each.CpuMillis/1000,
+	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, and %d are so large", shape.Nodes, each.CpuMillis/1000,
 		slurm.FormatSize(each.MemoryBytes), holding(capacities, each))
 }
 

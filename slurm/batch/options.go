@@ -104,7 +104,7 @@ var refused = []struct {
 }{
 	{"give the nodes a label, and ask for it by --constraint", slurm.Options{{Long: "reservation", Value: "NAME"}}},
 	{"offer the licences as devices of a node, and ask for them by --gres", slurm.Options{{Long: "licenses", Short: 'L', Value: "LIST"}}},
-	{"choose the cluster by 'weir context use'", slurm.Options{{Long: "clusters", Short: 'M', Value: "LIST"}, {Long: "cluster-constraint", Value: "LIST"}}},
+	{"choose the cluster by 'weir login'", slurm.Options{{Long: "clusters", Short: 'M', Value: "LIST"}, {Long: "cluster-constraint", Value: "LIST"}}},
 	{"use --qos with low, normal or high", slurm.Options{{Long: "priority", Value: "N"}}},
 	{"use --nodelist", slurm.Options{{Long: "nodefile", Short: 'F', Value: "FILE"}}},
 	{"use --export", slurm.Options{{Long: "export-file", Value: "FILE"}}},
@@ -123,6 +123,7 @@ var refused = []struct {
 		{Long: "task-prolog", Value: "PROGRAM"},
 		{Long: "task-epilog", Value: "PROGRAM"},
 	}},
+	{"hold the nodes by a batch job that sleeps, and use 'srun --jobid'", slurm.Options{{Long: "no-shell"}}},
 	{"connect to the node by ssh -X", slurm.Options{{Long: "x11", Value: "WHERE", Optional: true}}},
 }
 

@@ -101,10 +101,22 @@ func splitExport(text string) (items []string) {
 	return append(items, text[start:])
 }
 
+// ThreadsVariable has the number of threads that Weir has given the libraries of a job.
+const ThreadsVariable = "WEIR_JOB_THREADS"
+
+// Chosen returns the variables without the numbers of threads that Weir has set: another job or step gets its own.
+func (e Environment) Chosen() Environment {
+	chosen := maps.Clone(e)
+	maps.DeleteFunc(chosen, func(name, value string) bool {
+		return value == e[ThreadsVariable] && (strings.HasSuffix(name, "_NUM_THREADS") || name == "VECLIB_MAXIMUM_THREADS")
+	})
+	return chosen
+}
+
 // Portable returns the variables without those that must not reach another job: Weir's own, among them tokens, and those that describe the
 // job or the devices of the caller.
 func (e Environment) Portable() Environment {
-	portable := maps.Clone(e)
+	portable := e.Chosen()
 	maps.DeleteFunc(portable, func(name, _ string) bool {
 		return strings.HasPrefix(name, "WEIR_") || strings.HasPrefix(name, "SLURMD_") || name == "SLURM_JWT" ||
 			e["SLURM_JOB_ID"] != "" && (strings.HasPrefix(name, "SLURM_") || strings.HasSuffix(name, "_VISIBLE_DEVICES"))

@@ -83,16 +83,22 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 		starting.Go(func() { r.streams[i], problems[i] = j.start(ctx, node.Address, start) })
 	}
 	if starting.Wait(); cmp.Or(problems...) != nil {
+		closeStep(opened, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
 		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(problems...)) //nolint:staticcheck // Slurm's words
 	}
 	for i := range grant.Nodes {
 		receiving.Go(func() { r.receive(ctx, i) })
 	}
 	r.follow(ctx)
-	if opened.Send(&weirv1.StepRequest{End: r.end}) == nil {
-		_, _ = opened.Recv() // It ends when the first node has the record, so the job cannot end before.
-	}
+	closeStep(opened, r.end)
 	return r.end, nil
+}
+
+// closeStep tells the first node how a step has ended. It returns when the node has drawn its conclusions, so the script cannot go on before.
+func closeStep(opened weirv1.JobNodeService_OpenStepClient, end *weirv1.JobStep) {
+	if opened.Send(&weirv1.StepRequest{End: end}) == nil {
+		_, _ = opened.Recv() // The stream ends without an answer.
+	}
 }
 
 // open waits until the first node gives a step its number and its CPUs.
@@ -319,8 +325,12 @@ func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 		}
 	}
 	r.end.CpuSeconds, r.end.PeakMemoryBytes = r.end.CpuSeconds+end.CpuSeconds, max(r.end.PeakMemoryBytes, end.PeakMemoryBytes)
-	if ExitCode(end) > ExitCode(r.end) {
-		r.end.State, r.end.ExitCode, r.end.Signal = end.State, end.ExitCode, end.Signal
+	lost := end.State == weirv1.JobState_JOB_STATE_NODE_FAIL
+	if lost || ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL {
+		r.end.State, r.end.ExitCode, r.end.Signal, r.end.Nodes = end.State, end.ExitCode, end.Signal, append(r.end.Nodes, end.Nodes...)
+	}
+	if lost {
+		r.killAt = time.After(0)
 	}
 	if ExitCode(end) != 0 {
 		key := [2]string{r.grant.Nodes[node].Name, describe(end)}
@@ -341,7 +351,7 @@ func (r *running) lose(node int, err error) {
 	for _, rank := range r.grant.Nodes[node].Ranks {
 		if !r.ended[rank] {
 			r.finish(node, rank, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
-			if r.killIn(0); !errors.Is(err, io.EOF) {
+			if !errors.Is(err, io.EOF) {
 				r.Notef("error: %v", plainly(r.grant.Nodes[node].Address, err))
 				err = io.EOF
 			}

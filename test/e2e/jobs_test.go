@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -63,6 +64,15 @@ func TestJobs(t *testing.T) {
 			t.Errorf("the steps print %q", rest)
 		}
 		wantCode(t, salloc, 0)
+	})
+	t.Run("a script does not go on after the loss of a node", func(t *testing.T) { // m2 is gone afterwards.
+		sbatch := c.command(t, "sbatch", "--wait", "--nodes=2", "--no-requeue", "--output=out", "--wrap",
+			`srun sh -c '[ $SLURM_PROCID = 0 ] || kill $PPID; exec sleep 600'; echo finished`)
+		startWithPipes(t, sbatch)
+		wantCode(t, sbatch, 1)
+		if out, err := os.ReadFile(filepath.Join(sbatch.Dir, "out")); !strings.Contains(string(out), "DUE TO NODE FAILURE") || strings.Contains(string(out), "finished") {
+			t.Errorf("it prints %q, %v", out, err)
+		}
 	})
 }
 
