@@ -71,11 +71,15 @@ type job struct {
 	// kill ends the grace of a job that has lost a node.
 	kill *time.Timer
 	// exit takes the place of that of the first process, if that only holds the room or the job has lost a node.
-	exit   *weirv1.Exit
-	steps  jobSteps
-	report *weirv1.JobReport
-	status *weirv1.TaskStatus
-	tell   func(*weirv1.TaskStatus)
+	exit  *weirv1.Exit
+	steps jobSteps
+
+	// reporting guards what follows, and keeps statuses in order. tell takes the lock of the agent, and orders come with that lock and take
+	// mu: so mu is never held for tell.
+	reporting sync.Mutex
+	report    *weirv1.JobReport
+	status    *weirv1.TaskStatus
+	tell      func(*weirv1.TaskStatus)
 }
 
 func newJob(r *runner, spec *weirv1.TaskSpec, w *workplace, tools, python string) *job {
@@ -219,11 +223,12 @@ func (j *job) Signal(signal syscall.Signal) {
 		return
 	}
 	j.mu.Lock()
+	begins := !j.closed
 	j.closed, j.terminating = true, true
 	ending := j.ending()
 	j.mu.Unlock()
 	j.end()
-	if ending != weirv1.JobState_JOB_STATE_COMPLETED {
+	if begins && ending != weirv1.JobState_JOB_STATE_COMPLETED {
 		fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatMoment(time.Now()), dueTo[ending])
 	}
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGTERM} {
@@ -284,23 +289,31 @@ func (j *job) Wait() *weirv1.Exit {
 func (j *job) telling(tell func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
 	j.tell = tell
 	return func(status *weirv1.TaskStatus) {
-		j.mu.Lock()
-		defer j.mu.Unlock()
+		j.reporting.Lock()
+		defer j.reporting.Unlock()
 		j.status = status
-		j.tellLocked()
+		j.tellStatus()
 	}
 }
 
-// tellLocked sends the last status again, with what is known now.
-func (j *job) tellLocked() {
-	if j.status == nil {
-		return
+// retell sends the status of a job that runs again, with what is known of its steps now. The caller does not hold j.mu.
+func (j *job) retell() {
+	j.reporting.Lock()
+	defer j.reporting.Unlock()
+	if j.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
+		j.tellStatus()
 	}
+}
+
+// tellStatus is called with j.reporting.
+func (j *job) tellStatus() {
 	status := proto.CloneOf(j.status)
 	if j.place.Node == 0 {
 		j.report.Number++
-		j.report.Address, j.report.Steps = j.address, j.steps.recent
 		status.Job = proto.CloneOf(j.report)
+		j.mu.Lock()
+		status.Job.Address, status.Job.Steps = j.address, slices.Clone(j.steps.recent) // A step is replaced and never changed.
+		j.mu.Unlock()
 	}
 	j.tell(status)
 }

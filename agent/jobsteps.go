@@ -121,6 +121,8 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 		return err
 	}
 	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_CANCELLED, Signal: int32(slurm.SignalNumber("SIGKILL"))} // unless srun says otherwise
+	j.retell()
+	defer j.retell()
 	defer func() { j.closeStep(grant, step, end) }()
 	for _, node := range grant.Nodes {
 		if node.Address, err = j.addressOf(stream.Context(), node.Name); err != nil {
@@ -219,13 +221,10 @@ func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.reportStep(step)
 }
 
-// reportStep tells the leader of a step. The caller holds j.mu.
+// reportStep keeps a step for the next report. The caller holds j.mu.
 func (j *job) reportStep(step *weirv1.JobStep) {
 	recent := append(slices.DeleteFunc(j.steps.recent, func(s *weirv1.JobStep) bool { return s.Number == step.Number }), step)
 	j.steps.recent = slices.Delete(recent, 0, max(len(recent)-reportedSteps, 0))
-	if j.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
-		j.tellLocked()
-	}
 }
 
 // awaitHolder ends an allocation for which no srun or salloc comes.

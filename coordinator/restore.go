@@ -169,7 +169,9 @@ func (r *Restoring) describe(m *state.Machine) (*weirv1.Coordinator, *Restored, 
 		}
 	}
 	for _, secret := range m.Secrets("") {
-		restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
+		if secret.Name != state.JobsKey { // The next job makes another one.
+			restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
+		}
 	}
 	return self, restored, nil
 }
