@@ -87,7 +87,7 @@ type Interval struct {
 type Cause struct {
 	Part   Part
 	Reason string
-	// Task is the process that has dropped out last, if it was one.
+	// Task is the process that has dropped out, if it was one.
 	Task  string
 	Took  time.Duration
 	Times int
@@ -242,16 +242,15 @@ func (l *Ledger) judge(i Interval, usual time.Duration) {
 }
 
 func (l *Ledger) blame(i Interval, lost time.Duration) {
-	at := slices.IndexFunc(l.Causes, func(c Cause) bool { return c.Part == i.Part && c.Reason == i.Reason })
+	at := slices.IndexFunc(l.Causes, func(c Cause) bool { return c.Part == i.Part && c.Reason == i.Reason && c.Task == i.Task })
 	if at < 0 {
 		at = len(l.Causes)
-		l.Causes = append(l.Causes, Cause{Part: i.Part, Reason: i.Reason})
+		l.Causes = append(l.Causes, Cause{Part: i.Part, Reason: i.Reason, Task: i.Task})
 	}
 	c := &l.Causes[at]
-	if c.Took += lost; i.Task == "" || i.Task != c.Task { // One death may hold up several versions.
+	if c.Took += lost; i.Task == "" || c.Times == 0 { // One death may hold up several versions.
 		c.Times++
 	}
-	c.Task = i.Task
 	if len(l.Causes) > maxCauses {
 		least := slices.IndexFunc(l.Causes, func(c Cause) bool {
 			return c.Took == slices.MinFunc(l.Causes, func(a, b Cause) int { return cmp.Compare(a.Took, b.Took) }).Took

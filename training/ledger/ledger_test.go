@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -266,8 +267,23 @@ func TestReport(t *testing.T) {
 	if r.Ettr != 0.96 {
 		t.Errorf("the ratio is %v", r.Ettr)
 	}
-	if want := "96.0 % of 10 s were productive; 400 ms went to recovery (server 1 on n2 was killed by signal 9)"; r.Summary != want {
+	if want := "96.0 % of 10 s were productive; 400 ms went to recovery (server 1 on n2 does not answer: others do its work; later server 1 on n2 was killed by signal 9)"; r.Summary != want {
 		t.Errorf("%q, want %q", r.Summary, want)
+	}
+}
+
+func TestProcessesOfOnePlaceKeepTheirOwnCauses(t *testing.T) {
+	var l Ledger
+	var events []*weirv1.Event
+	for i, fate := range []string{"was killed", "was given up", "was killed"} {
+		task := fmt.Sprintf("R/train/1/ps/1/%d", i+1)
+		l.blame(Interval{Part: Recovery, Reason: "server 1 dropped out", Task: task}, time.Second)
+		events = append(events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: task, Message: fate})
+	}
+	r := l.Report()
+	Explain(r, events)
+	if len(r.Causes) != 2 || causeText(r.Causes[0]) != "was killed, 2 times" || r.Causes[0].Seconds != 2 || causeText(r.Causes[1]) != "was given up" {
+		t.Errorf("the causes are %v", r.Causes)
 	}
 }
 

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,18 +29,36 @@ func (l *Ledger) Report() *weirv1.Ledger {
 
 // Explain puts what the events of a run say of lost and late processes in place of what a worker could know, and sums up.
 func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
+	var causes []*weirv1.LedgerCause
 	for _, c := range r.GetCauses() {
-		for _, kind := range []weirv1.EventKind{ // One that is late may be lost in the end.
-			weirv1.EventKind_EVENT_KIND_TASK_LOST, weirv1.EventKind_EVENT_KIND_PREEMPTED, weirv1.EventKind_EVENT_KIND_TASK_LATE,
-		} {
-			at := slices.IndexFunc(events, func(e *weirv1.Event) bool { return c.TaskId != "" && e.GetKind() == kind && e.GetTaskId() == c.TaskId })
-			if at >= 0 {
-				c.Text = events[at].GetMessage()
-				break
-			}
+		c.Text = cmp.Or(fateOf(c.TaskId, events), c.Text)
+		at := slices.IndexFunc(causes, func(other *weirv1.LedgerCause) bool { return other.Part == c.Part && other.Text == c.Text })
+		if at < 0 {
+			causes = append(causes, c)
+			continue
 		}
+		causes[at].Seconds += c.Seconds
+		causes[at].Times += c.Times
 	}
+	slices.SortStableFunc(causes, func(a, b *weirv1.LedgerCause) int { return cmp.Compare(b.Seconds, a.Seconds) })
+	r.Causes = causes
 	r.Summary = summarise(r)
+}
+
+// fateOf says what became of a process; empty if no event tells. One that was late may be lost in the end.
+func fateOf(task string, events []*weirv1.Event) string {
+	first := func(kind weirv1.EventKind) string {
+		at := slices.IndexFunc(events, func(e *weirv1.Event) bool { return task != "" && e.GetKind() == kind && e.GetTaskId() == task })
+		if at < 0 {
+			return ""
+		}
+		return events[at].GetMessage()
+	}
+	late, end := first(weirv1.EventKind_EVENT_KIND_TASK_LATE), cmp.Or(first(weirv1.EventKind_EVENT_KIND_TASK_LOST), first(weirv1.EventKind_EVENT_KIND_PREEMPTED))
+	if late != "" && end != "" {
+		return late + "; later " + end
+	}
+	return cmp.Or(end, late)
 }
 
 // summarise says what a person wants to know first: how much was productive, then what cost most, and why.
