@@ -171,13 +171,15 @@ type assignedAt struct {
 	at    time.Time
 	// late says that a process of it did not answer.
 	late bool
+	// async says that its versions tell nothing of most workers, so they are asked all the time.
+	async bool
 }
 
 // lookAfter asks the processes of a training if it stands still, and does what follows from their answers.
 func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, now time.Time) assignedAt {
 	advanced, usual := t.progress.pace(training)
 	stands := now.Sub(later(advanced, seen.at)) >= max(standsAfter, usual+usual/2)
-	if !stands && !seen.late && seen.index != 0 && !t.roll.isSuspected(training, now) {
+	if !stands && !seen.late && !seen.async && seen.index != 0 && !t.roll.isSuspected(training, now) {
 		return seen
 	}
 	var w state.Watched
@@ -189,7 +191,7 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 	if w.Assigned != seen.index { // Its processes begin anew, and that takes a moment.
 		seen.index, seen.at = w.Assigned, now
 	}
-	seen.late = false
+	seen.late, seen.async = false, w.Async
 	late, back := t.roll.call(w, usual, now)
 	working := make(map[weirv1.Role]int)
 	for _, task := range w.Tasks {
@@ -207,7 +209,7 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 	}
 	for _, task := range w.Tasks {
 		silence, silent := late[task.ID]
-		if !silent && !stands && task.LateSince.IsZero() {
+		if !silent && !stands && !w.Async && task.LateSince.IsZero() {
 			continue
 		}
 		switch absent, away := t.presence.absentSince(task.ID, later(task.Joined, t.attendance.start())); {

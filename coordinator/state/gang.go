@@ -109,6 +109,7 @@ type carried struct {
 	Parallel             struct{ Shards uint32 } `json:"model_parallel"`
 	// Copies is what each partition shall have; 0 leaves it to training.CopiesWanted.
 	Copies uint32
+	Mode   string
 }
 
 // leaves is what workers carry: the replicas, or their shards if the model is divided. Shard m of replica r has the number

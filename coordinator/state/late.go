@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // A process of a training is late while it does not answer: it is frozen, swapped out or cut off. It keeps its place, lives and carries
@@ -57,6 +58,8 @@ type Watched struct {
 	Assigned uint64
 	// Saved is when its newest checkpoint was committed, or when it began.
 	Saved time.Time
+	// Async says that its replicas do not wait for each other. It then makes versions also while a worker stands still.
+	Async bool
 	Tasks []WatchedTask
 }
 
@@ -94,6 +97,9 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 		return w, false
 	}
 	w = Watched{Training: training, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
+	if config, err := parts(step); err == nil {
+		w.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
+	}
 	if step.Checkpoint != nil {
 		w.Saved = step.Checkpoint.CommittedAt.AsTime()
 	}

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -9,6 +10,28 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
+
+// In async the others go on while a worker stands still, so no missing version tells of it.
+func TestSilentWorkerIsNoticedInAsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.network.SetLatency(20 * time.Millisecond)
+		n1 := c.startNode("n1")
+		client := c.client(secret)
+		var stalled time.Time
+		spec := strings.Replace(training, "epochs: 3", "epochs: 12\n      mode: async", 1)
+		run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
+			if stalled.IsZero() && len(now.Progress) > 0 {
+				stalled = time.Now()
+				n1.freeze("/train/1/worker/1/")
+			}
+		})
+		i := slices.IndexFunc(run.Events, func(e *weirv1.Event) bool { return e.Kind == weirv1.EventKind_EVENT_KIND_TASK_LATE })
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || i < 0 || run.Events[i].Time.AsTime().Sub(stalled) > 2*time.Second {
+			t.Errorf("worker 1 stands still from %s on\n%s", stalled.UTC().Format("15:04:05.000"), describe(run))
+		}
+	})
+}
 
 // TestEveryModeSurvivesALostServer trains in each mode, kills a parameter server and wants a model that is as good as any.
 func TestEveryModeSurvivesALostServer(t *testing.T) {

@@ -161,6 +161,18 @@ func (l *launcher) fallSilent() {
 	}
 }
 
+// freeze lets the task whose id contains part hang until the test ends.
+func (l *launcher) freeze(part string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, p := range l.running {
+		if strings.Contains(id, part) {
+			l.cluster.network.Stall(p.name)
+			l.cluster.t.Cleanup(func() { l.cluster.network.Resume(p.name) })
+		}
+	}
+}
+
 // rejoin ends the isolation of the machine and its processes.
 func (l *launcher) rejoin() {
 	l.mu.Lock()
