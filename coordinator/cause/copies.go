@@ -1,7 +1,9 @@
 package cause
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +31,7 @@ func Degraded(step *weirv1.Step, now time.Time) string {
 		}
 	}
 	if lacking == 0 {
-		return ""
+		return exposed(step)
 	}
 	var reasons []string
 	for _, task := range step.GetTasks() {
@@ -53,4 +55,28 @@ func Degraded(step *weirv1.Step, now time.Time) string {
 		text += ", since " + strings.Join(reasons, " and ")
 	}
 	return text
+}
+
+// exposed says what a training with all possible copies lacks of those that its settings ask for: servers, or a second node for them.
+func exposed(step *weirv1.Step) string {
+	var config struct{ Copies uint32 }
+	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // Without settings it asks for none.
+	a := step.GetAssignment()
+	if len(a.GetCopies()) == 0 {
+		return ""
+	}
+	if config.Copies > a.GetCopiesWanted() {
+		return fmt.Sprintf("degraded: partitions have %d instead of %d copies, since each takes a server of its own: 'weir run scale --servers %[2]d' brings them back",
+			a.GetCopiesWanted(), config.Copies)
+	}
+	var nodes []string
+	for _, task := range step.GetTasks() {
+		if task.GetRole() == weirv1.Role_ROLE_PS && task.GetState() == weirv1.TaskState_TASK_STATE_RUNNING && !slices.Contains(nodes, task.GetNode()) {
+			nodes = append(nodes, task.GetNode())
+		}
+	}
+	if a.GetCopiesWanted() > 1 && len(nodes) == 1 {
+		return "all copies are on " + nodes[0] + ": they outlive a server, but not that node"
+	}
+	return ""
 }

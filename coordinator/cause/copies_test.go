@@ -1,6 +1,7 @@
 package cause
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 func TestDegradedTrainingSaysWhy(t *testing.T) {
 	server := func(index uint32) *weirv1.Task {
-		return &weirv1.Task{Role: weirv1.Role_ROLE_PS, Index: index, State: weirv1.TaskState_TASK_STATE_RUNNING}
+		return &weirv1.Task{Role: weirv1.Role_ROLE_PS, Index: index, Node: fmt.Sprint("n", index), State: weirv1.TaskState_TASK_STATE_RUNNING}
 	}
 	whole := &weirv1.Step{
 		Name: "train", State: weirv1.StepState_STEP_STATE_RUNNING, Tasks: []*weirv1.Task{server(0), server(1)},
@@ -23,6 +24,11 @@ func TestDegradedTrainingSaysWhy(t *testing.T) {
 		want   string
 	}{
 		"all there": {func(*weirv1.Step) {}, ""},
+		"one node":  {func(s *weirv1.Step) { s.Tasks[1].Node = "n0" }, "all copies are on n0: they outlive a server, but not that node"},
+		"scaled below its copies": {
+			func(s *weirv1.Step) { s.Config = `{"copies": 3}` },
+			"degraded: partitions have 2 instead of 3 copies, since each takes a server of its own: 'weir run scale --servers 3' brings them back",
+		},
 		"joining": {func(s *weirv1.Step) {
 			alone(s)
 			s.Assignment.Copies[0].Joining = proto.Uint32(1)
