@@ -151,6 +151,9 @@ func (p *Plan) lasts(kind fault.Kind, random *rand.Rand) time.Duration {
 
 // lacks says why a fault cannot happen here; empty if it can.
 func (s Shape) lacks(f Fault) string {
+	if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
+		return "it cannot happen there"
+	}
 	if f.Role == fault.Agent || f.Role == fault.Coordinator {
 		switch {
 		case !s.Own:

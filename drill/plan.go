@@ -8,6 +8,7 @@ package drill
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
@@ -139,6 +140,9 @@ func Read(file, source string) (*Plan, error) {
 		f.Kind, f.For, f.Process = planned.Kind, time.Duration(planned.ForMS)*time.Millisecond, planned.Process
 		if f.Kind.Lasts() && f.For == 0 {
 			document.Refuse(fmt.Sprintf("faults[%d]: say how long: for: 5s", i), "faults", i, "kind")
+		}
+		if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
+			document.Refuse(fmt.Sprintf("faults[%d]: %s can happen at %s, and not at %s", i, f.Kind, strings.Join(texts(points), " or "), f.Point), "faults", i, "kind")
 		}
 		plan.Faults = append(plan.Faults, f)
 	}

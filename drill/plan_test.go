@@ -63,6 +63,7 @@ func TestMistakesHaveTheirPlace(t *testing.T) {
 		"faults: [{at: ps/0@hold:4}]":                    `plan.yaml:4:15: faults[0].at: no process with the role ps reaches a point "hold" (did you mean "held"?)`,
 		"faults: [{at: server/0@4}]":                     `no process has the role "server"`,
 		"faults: [{at: ps/0@4, kind: stop}]":             "say how long",
+		"faults: [{at: ps/0@held:4, kind: refuse}]":      "refuse can happen at chunk-written or rows-spilled, and not at held",
 		"faults: [{at: ps/0@4, kind: explode}]":          "must be",
 		"fault: [{at: ps/0@4}]":                          `unknown field "fault" (did you mean "faults"?)`,
 		"random: {faults: 2, points: [publish]}":         `there is no point "publish" (did you mean "published"?)`,

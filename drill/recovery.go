@@ -73,6 +73,16 @@ func (o *Observation) recoveries() []Recovery {
 	return all
 }
 
+// VersionAt returns the newest version of which a worker has told up to a time.
+func (o *Observation) VersionAt(at time.Time) (version uint64) {
+	for _, t := range o.Told {
+		if !t.At.After(at) {
+			version = max(version, t.Version)
+		}
+	}
+	return version
+}
+
 // gangAt returns the gang that was in force at a time.
 func (o *Observation) gangAt(at time.Time) *Gang {
 	var found *Gang
@@ -155,16 +165,10 @@ func waitAfter(at time.Time, told []Told) (w wait, ok bool) {
 func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	r := Recovery{Hit: hit}
 	var soonest wait
-	var known uint64 // newest version that some worker has told before
 	var successor *Told
 	for task, told := range byTask {
 		if first := &told[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
 			successor = first
-		}
-		for _, t := range told {
-			if !t.At.After(hit.At) {
-				known = max(known, t.Version)
-			}
 		}
 		if task == hit.Task && hit.Fault.Kind.Ends() {
 			continue
@@ -183,7 +187,7 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 	}
 	if successor != nil && !r.Known {
 		r.Known, soonest = true, wait{resumed: successor.At, next: successor.At}
-		if o.Repeatable {
+		if known := o.VersionAt(hit.At); o.Repeatable {
 			r.Repeated = int(known + 1 - min(successor.Version, known+1))
 		}
 	}

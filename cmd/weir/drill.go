@@ -95,6 +95,9 @@ If a promise was not kept, it looks for the fewest faults that show this, and en
 			}
 			o.file, o.plan, o.story = args[0], plan, cmd.ErrOrStderr()
 			result, err := runDrill(cmd.Context(), o)
+			if err != nil && cmd.Context().Err() != nil {
+				return exitError{exitCancelled, errors.New("interrupted")}
+			}
 			if err != nil {
 				return err
 			}

@@ -258,7 +258,10 @@ func (d *driller) follow(ctx context.Context, faults []*weirv1.Fault, blows []dr
 		return nil, err
 	}
 	if d.cluster != nil {
-		w.o.Hits = append(w.o.Hits, d.cluster.hits(began)...)
+		for _, hit := range d.cluster.hits(began) {
+			hit.Fault.Version = w.o.VersionAt(hit.At) // Agents and coordinators know none.
+			w.o.Hits = append(w.o.Hits, hit)
+		}
 	}
 	slices.SortStableFunc(w.o.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
 	w.o.Stalls, w.o.Pace = d.stalls.since(began), d.pace

@@ -55,6 +55,19 @@ func (k Kind) Lasts() bool {
 // Slows reports whether the process only works more slowly. It still answers, so it keeps its work, and the training waits for it.
 func (k Kind) Slows() bool { return k == Delay || k == Slow || k == Loss }
 
+// Points returns those at which a fault of this kind can happen; nil means all.
+func (k Kind) Points() []Point {
+	switch k {
+	case Refuse:
+		return []Point{ChunkWritten, RowsSpilled}
+	case Lose:
+		return []Point{ChunkWritten}
+	case FlipBit, NaN:
+		return []Point{Pushing}
+	}
+	return nil
+}
+
 // Ends reports whether the process dies.
 func (k Kind) Ends() bool { return k == Kill || k == Memory }
 
