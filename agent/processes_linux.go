@@ -98,7 +98,10 @@ const memoryInterval = 500 * time.Millisecond
 func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	ticker := time.NewTicker(memoryInterval)
 	defer ticker.Stop()
-	kills := kernelKills()
+	var kills uint64 // of the whole machine; a group counts its own
+	if p.group == nil {
+		kills = kernelKills()
+	}
 	programs := make(forkedPrograms)
 	defer func() { use.programs = programs.seconds() }()
 	for {
