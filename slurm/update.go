@@ -63,7 +63,7 @@ func ParseUpdate(words []string, now time.Time) (Update, error) {
 }
 
 func unsupported(word, supported string) error {
-	return fmt.Errorf("Update of this parameter is not supported: %s\nRequest aborted: Weir can update %s", word, supported) //lint:ignore ST1005 Slurm's words
+	return fmt.Errorf("Update of this parameter is not supported: %s\nRequest aborted: Weir can update %s", word, supported)
 }
 
 func parseJobUpdate(jobs string, words []string, now time.Time) (Update, error) {
