@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A preempted training yields (rule Y2): the worker with replica 0 wishes for a checkpoint of the next version and begins no further step, so
+// A preempted training yields (rule PR2): the worker with replica 0 wishes for a checkpoint of the next version and begins no further step, so
 // the others cannot get beyond that version either. When the checkpoint is committed it says so, and all processes are told to end.
 
 // marksPause is the time between two looks at how far the replicas are that still have to catch up.

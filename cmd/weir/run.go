@@ -103,6 +103,9 @@ func printRecord(w io.Writer, run *weirv1.Run) {
 	if run.GetUser() != "" {
 		fmt.Fprintf(w, "user      %s\n", run.GetUser())
 	}
+	if priority := workflow.PriorityName(run.GetPriority()); priority != "normal" {
+		fmt.Fprintf(w, "priority  %s\n", priority)
+	}
 	printLabels(w, run.GetTags(), run.GetNote())
 	fmt.Fprintf(w, "id        %s\n", run.GetId())
 	if workflow.IsJob(run) {

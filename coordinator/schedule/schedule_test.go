@@ -194,7 +194,7 @@ func TestMake(t *testing.T) {
 			"no node",
 			nil,
 			[]schedule.Gang{gang("g", worker, 1, 1)},
-			[]string{"g: no node is connected"},
+			[]string{"g: no node is connected, or all are drained"},
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -32,7 +32,7 @@ func (f *floor) explain(s *shape, nodes []int32, gang *Gang) string {
 func (f *floor) explainNoNode(gang *Gang) string {
 	switch {
 	case len(f.nodes) == 0:
-		return "no node is connected"
+		return "no node is connected, or all are drained"
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.Edition.Has(gang.Edition) }):
 		return fmt.Sprintf("no connected node knows edition %d: install a newer program on the nodes", gang.Edition)
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) }):

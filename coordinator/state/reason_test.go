@@ -36,7 +36,7 @@ func TestStepsSayWhyTheyDoNotGetOn(t *testing.T) {
 	l.must(t, nodeJoined("n1"))
 	l.export(t, "D")
 	l.must(t, nodeLost("n1"))
-	if got := reason(state.Obstacles{}, "D"); got != "no node is connected" {
+	if got := reason(state.Obstacles{}, "D"); got != "no node is connected, or all are drained" {
 		t.Errorf("a deployment without a node: %q", got)
 	}
 }
