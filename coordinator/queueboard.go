@@ -70,10 +70,16 @@ func (b *queueBoard) now() *queueView {
 	return b.view
 }
 
-func (b *queueBoard) ask(answers ...chan<- *queueView) {
+func (b *queueBoard) ask(answer chan<- *queueView) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.asked = append(b.asked, answers...)
+	b.asked = append(b.asked, answer)
+}
+
+func (b *queueBoard) isAsked() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.asked) > 0
 }
 
 func (b *queueBoard) takeQuestions() (asked []chan<- *queueView) {

@@ -14,6 +14,8 @@ import (
 const (
 	// fullPassPause is the time between two passes over a whole queue that is too long for a quick one.
 	fullPassPause = time.Second
+	// askedPassPause is that time while somebody waits to see the queue.
+	askedPassPause = 250 * time.Millisecond
 	// usagePause is the time between two records of past use while work runs. A change of leader forgets as much.
 	usagePause = 2 * time.Minute
 )
@@ -29,9 +31,11 @@ type scheduler struct {
 	room    []schedule.Node
 	hanging []string
 
-	// nextFull is the earliest time for a full pass, which is due if unsure is set.
-	nextFull time.Time
+	// lastFull is the time of the last full pass. Another one is due if unsure is set.
+	lastFull time.Time
 	unsure   bool
+	// asked are those who wait for the next plan that has all gangs.
+	asked []chan<- *queueView
 	// nextRecord is when past use is recorded; zero while there has been none since the last time.
 	nextRecord time.Time
 	// later is when the round under way wants the next one; zero for never.
@@ -63,12 +67,15 @@ func (s *scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 	var lost []*weirv1.TaskStatus
 	var unbegun []state.StepResult
 	mayLive := s.mayLive()
+	s.asked = append(s.asked, s.obstacles.queue.takeQuestions()...) // before the state is read, so that it has the entries of those who ask
 	changed = s.store.watch(aboutRoom, func(m *state.Machine) {
 		demand = s.feed.Read(m, now, mayLive)
 		lost, s.later = m.Stranded(now)
 		unbegun = s.known.unbegun(m, demand.Sources)
 	})
-	asked := s.obstacles.queue.takeQuestions()
+	if s.obstacles.queue.isAsked() { // They may have roused the topic before it was watched.
+		s.wakeAt(now)
+	}
 	s.wakeAt(demand.Later)
 	demand.Tell(s.queue)
 	s.offerNodes(demand, now)
@@ -79,11 +86,9 @@ func (s *scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 		}
 	}
 	if reused := s.reuse(ctx, &s.known, unbegun); reused || len(lost) > 0 {
-		s.obstacles.queue.ask(asked...)
 		return nil, true
 	}
 	plan := s.plan(now)
-	s.publish(plan, s.queue, asked)
 	s.recordUsage(ctx, now)
 	return changed, s.carryOut(ctx, plan, now)
 }
@@ -119,11 +124,14 @@ func (s *scheduler) offerNodes(demand state.Demand, now time.Time) {
 	}
 }
 
-// plan makes a quick pass, or a full one if quick ones have left something out for a while.
+// plan makes a quick pass, or a full one if quick ones have left something out for a while, and posts the plan.
 func (s *scheduler) plan(now time.Time) *schedule.Plan {
-	depth := schedule.Quick
-	if s.unsure && !now.Before(s.nextFull) {
-		depth, s.nextFull = schedule.Full, now.Add(fullPassPause)
+	pause, depth := fullPassPause, schedule.Quick
+	if len(s.asked) > 0 {
+		pause = askedPassPause
+	}
+	if s.unsure && !now.Before(s.lastFull.Add(pause)) {
+		depth, s.lastFull = schedule.Full, now
 	}
 	began := time.Now()
 	plan := s.queue.Pass(now, depth)
@@ -131,10 +139,17 @@ func (s *scheduler) plan(now time.Time) *schedule.Plan {
 	if !plan.Partial {
 		s.metrics.countWaiting(plan.Waiting)
 	}
-	if s.unsure = plan.Unsure && (depth == schedule.Quick || plan.Partial); s.unsure {
-		s.wakeAt(later(s.nextFull, now))
+	s.unsure = plan.Unsure && (depth == schedule.Quick || plan.Partial)
+	if s.unsure {
+		s.wakeAt(later(s.lastFull.Add(pause), now))
 	}
 	s.wakeAt(plan.Later)
+	if plan.Partial && depth == schedule.Quick { // Questions are about the whole queue.
+		s.publish(plan, s.queue, nil)
+	} else {
+		s.publish(plan, s.queue, s.asked)
+		s.asked = nil
+	}
 	return plan
 }
 
@@ -153,7 +168,7 @@ func (s *scheduler) carryOut(ctx context.Context, plan *schedule.Plan, now time.
 		if _, err := s.execute(ctx, state.Preemptions(plan)); err != nil {
 			s.logger.Info("preemptions refused", "error", err)
 		}
-		s.wakeAt(now.Add(retryPause)) // The state passes over those that are out of date, and may then wake no one.
+		s.wakeAt(now.Add(retryPause)) // The entry wakes no pass, since the state may have passed over all of it.
 	}
 	return len(plan.Placements) > 0
 }

@@ -29,13 +29,14 @@ type account struct {
 	name      string
 	allowance *weirv1.Allowance
 	limit     amount
-	// used is what its holders have, and spare what of that is UntilNeeded or Leaving.
-	used, spare amount
+	// used is what its holders have, and going what of that is UntilNeeded or Leaving.
+	used, going amount
 	spares      map[*holder]bool // those UntilNeeded
 	members     int
 
 	// The fields below belong to the pass under way.
 	planned amount            // for gangs that start or have a reservation
+	wanted  amount            // by gangs that wait for room
 	blocked [numMeasures]bool // a gang waits for its limit: later ones do not pass it
 }
 
@@ -43,7 +44,8 @@ type account struct {
 type team struct {
 	account
 	quota amount
-	// kept is what its holders have that cannot be preempted, and promised what the others have that started within the quota.
+	// promised is what its holders have that started within the quota. kept is what no other team can take back: that, and all that cannot
+	// be preempted.
 	kept, promised amount
 	// lately and now are the sums of those of its members.
 	lately, now float64
@@ -69,6 +71,10 @@ type member struct {
 
 func newAccounts() accounts {
 	return accounts{teams: make(map[string]*team), people: make(map[string]*account), members: make(map[[2]string]*member)}
+}
+
+func (a *account) beginPass() {
+	a.planned, a.wanted, a.blocked = amount{}, amount{}, [numMeasures]bool{}
 }
 
 func (a *account) configure(all map[string]*weirv1.Allowance) {
@@ -134,22 +140,25 @@ func (m *member) accounts() [2]*account { return [2]*account{m.person, &m.team.a
 func (m *member) count(h *holder, sign int) {
 	times := int64(sign)
 	m.holders += sign
-	yields := h.Tenure == UntilNeeded || h.Tenure == Leaving
+	going := h.Tenure == UntilNeeded || h.Tenure == Leaving
 	for _, a := range m.accounts() {
 		a.used.add(h.has, times)
-		if yields {
-			a.spare.add(h.has, times)
+		if going {
+			a.going.add(h.has, times)
 		}
-		if delete(a.spares, h); h.Tenure == UntilNeeded && sign > 0 {
+		if h.Tenure == UntilNeeded && sign > 0 {
 			a.spares[h] = true
+		} else {
+			delete(a.spares, h)
 		}
 	}
-	if !yields {
+	if !going {
 		m.used.add(h.has, times)
 	}
-	if h.Tenure == UntilEnd {
+	if !going && (h.Tenure == UntilEnd || h.Guaranteed) {
 		m.team.kept.add(h.has, times)
-	} else if h.Tenure == UntilPreempted && h.Guaranteed {
+	}
+	if !going && h.Guaranteed {
 		m.team.promised.add(h.has, times)
 	}
 }
@@ -168,13 +177,14 @@ func (a *accounts) accrue(now time.Time, halfLife time.Duration) {
 	}
 	for _, t := range a.teams {
 		t.lately, t.now, t.ahead = 0, 0, 0
-		t.planned, t.plannedKept, t.blocked = amount{}, amount{}, [numMeasures]bool{}
+		t.plannedKept = amount{}
+		t.beginPass()
 	}
 	a.queued = a.queued[:0]
 	for key, m := range a.members {
 		m.lately += faded * (m.now - m.lately)
 		m.now, m.ahead = min(m.used.partOf(a.capacity), 1), 0
-		m.person.planned, m.person.blocked = amount{}, [numMeasures]bool{}
+		m.person.beginPass()
 		m.team.lately += exact(m.lately)
 		m.team.now += exact(m.now)
 		if m.gangs > 0 {

@@ -33,7 +33,11 @@ func (p *pass) barred(e *entry, needs amount) bar {
 			if needs[m] > a.limit[m] {
 				return bar{causes[i], m, a.limit[m], true}
 			}
-			if first.cause == 0 && needs[m] > 0 && (a.blocked[m] || a.used[m]+a.planned[m]+needs[m] > a.limit[m]) {
+			taken := a.used[m] + a.planned[m]
+			if e.Kind == Spare { // It would be recalled at once for a gang of its owner that waits.
+				taken += a.wanted[m]
+			}
+			if first.cause == 0 && needs[m] > 0 && (a.blocked[m] || taken+needs[m] > a.limit[m]) {
 				first = bar{cause: causes[i], measure: m, bound: a.limit[m]}
 			}
 		}
@@ -51,7 +55,7 @@ func (p *pass) block(e *entry, b bar) {
 	case b.forGood || e.Kind == Spare:
 		return
 	case b.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA:
-		p.borrows[b.measure] = true
+		p.quotaBlocked[b.measure] = true
 		return
 	case b.cause == weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
 		a = &e.member.team.account
@@ -64,7 +68,7 @@ func (p *pass) block(e *entry, b bar) {
 
 // recallSpares ends spare workers of an account if they alone keep its gang beyond a limit.
 func (p *pass) recallSpares(e *entry, a *account, m measure, needs int64) {
-	over := a.used[m] - a.spare[m] + a.planned[m] + needs - a.limit[m]
+	over := a.used[m] - a.going[m] + a.planned[m] + needs - a.limit[m]
 	if over > 0 {
 		return
 	}
@@ -91,7 +95,7 @@ func (p *pass) overQuota(t *team, needs amount) bar {
 			return found
 		}
 		more := t.borrowed(m, needs[m]) - t.borrowed(m, 0)
-		if first.cause == 0 && more > 0 && (p.borrows[m] || p.borrowed[m]+more > common) {
+		if first.cause == 0 && more > 0 && (p.quotaBlocked[m] || p.borrowed[m]+more > common) {
 			first = found
 		}
 	}
@@ -105,57 +109,55 @@ func (t *team) quotaOf(m measure) int64 {
 	return t.quota[m]
 }
 
-// borrowed returns what the team would have beyond its quota, in work that cannot be preempted, with so much more.
+// borrowed returns what the team would have beyond its quota, in work that cannot be taken back, with so much more.
 func (t *team) borrowed(m measure, more int64) int64 {
 	return max(t.kept[m]+t.plannedKept[m]+more-t.quotaOf(m), 0)
 }
 
-// covers reports whether the quota of a team is about work with these needs, and is not exceeded when the team has so much more.
-func (t *team) covers(needs, more amount) bool {
+// covers reports whether the quota of a team is about work with these needs, and has room for a total.
+func (t *team) covers(needs, total amount) bool {
 	about := false
 	for m := range steps {
-		if t.quota[m] == unbounded || needs[m] == 0 {
-			continue
-		}
-		if about = true; t.used[m]-t.spare[m]+more[m] > t.quota[m] {
-			return false
+		if t.quota[m] != unbounded && needs[m] > 0 {
+			if total[m] > t.quota[m] {
+				return false
+			}
+			about = true
 		}
 	}
 	return about
 }
 
-// protects reports whether the quota of a team keeps a holder from being preempted, when the team has so much more. One that started within
-// the quota stays protected when the team borrows room later. Otherwise it would be preempted, be within the quota again, and take the room back.
-func (t *team) protects(h *holder, more amount) bool {
-	if !h.Guaranteed {
-		return t.covers(h.has, more)
-	}
-	first := t.kept // as if the team had nothing else
-	first.add(t.promised, 1)
-	first.add(t.used, -1)
-	first.add(t.spare, 1)
-	return t.covers(h.has, first) || t.covers(h.has, more)
+// staying returns what the team has that is neither spare nor leaving.
+func (t *team) staying() amount { return t.used.plus(t.going, -1) }
+
+// protects reports whether the quota of a team keeps a holder from being preempted, after others have given so much back. One that started
+// within the quota stays protected when the team borrows room later. Otherwise it would be preempted, be within the quota again, and take the
+// room back.
+func (t *team) protects(h *holder, given amount) bool {
+	return h.Guaranteed && t.covers(h.has, t.promised) || t.covers(h.has, t.staying().plus(given, -1))
 }
 
 // isGuaranteed reports whether a gang is within the quota of its team, after those before it in this pass.
-func (e *entry) isGuaranteed() bool {
-	if e.member == nil || e.member.team.allowance.Quota == nil {
-		return false
-	}
-	more := e.member.team.planned
-	more.add(e.needs, 1)
-	return e.member.team.covers(e.needs, more)
+func (p *pass) isGuaranteed(e *entry) bool {
+	t := e.member.team
+	return p.mayBeGuaranteed(e) && t.covers(e.needs, t.staying().plus(t.planned, 1).plus(e.needs, 1))
+}
+
+// mayBeGuaranteed reports whether a gang could start within the quota of its team if the team had nothing else.
+func (p *pass) mayBeGuaranteed(e *entry) bool {
+	return !e.NotBefore.After(p.now) && p.isPossible(e) && e.member.team.covers(e.needs, e.needs)
 }
 
 // charge counts a gang that starts, or has a reservation, against its limits and quota for the rest of the pass.
-func (p *pass) charge(e *entry, needs amount) {
+func (p *pass) charge(e *entry, standing Standing, needs amount) {
 	if e.member == nil || e.Moves {
 		return
 	}
 	for _, a := range e.member.accounts() {
 		a.planned.add(needs, 1)
 	}
-	if t := e.member.team; !e.Preemptible {
+	if t := e.member.team; !e.Preemptible || standing == Guaranteed {
 		for m := range steps {
 			p.borrowed[m] += t.borrowed(m, needs[m]) - t.borrowed(m, 0)
 		}

@@ -16,21 +16,21 @@ type card struct {
 	has    amount
 	// saved and ends are Unix nanoseconds; ends is 0 without a time limit.
 	saved, ends int64
-	// yields is the lowest priority of a gang that may have its room, as far as its tenure says; numLevels if none may.
-	yields level
-	tenure Tenure
+	// takenBy is the lowest priority of a gang that may have its room, as far as its tenure says; numLevels if none may.
+	takenBy level
+	tenure  Tenure
 }
 
 func cardOf(h *holder) card {
-	c := card{holder: h, serial: h.serial, has: h.has, saved: h.Saved.UnixNano(), tenure: h.Tenure, yields: spare}
+	c := card{holder: h, serial: h.serial, has: h.has, saved: h.Saved.UnixNano(), tenure: h.Tenure, takenBy: spare}
 	if !h.Ends.IsZero() {
 		c.ends = h.Ends.UnixNano()
 	}
 	switch {
 	case h.Tenure == UntilEnd:
-		c.yields = numLevels
+		c.takenBy = numLevels
 	case h.Tenure == UntilPreempted && len(h.BackfilledFor) == 0:
-		c.yields = h.priority + 1
+		c.takenBy = h.priority + 1
 	}
 	return c
 }
@@ -100,7 +100,7 @@ func (p *pass) victims(r *roster, c claim) *lineup {
 		var all []ranked
 		for i := range r.cards {
 			switch one := &r.cards[i]; {
-			case one.yields > reach || one.tenure == UntilEnd:
+			case one.takenBy > reach || one.tenure == UntilEnd:
 			case one.tenure == Leaving:
 				all = append(all, ranked{one, -1})
 			case one.tenure == UntilNeeded:

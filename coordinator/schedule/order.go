@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // Standing is the part of the queue in which a gang stands. The parts come in this order.
@@ -23,9 +24,9 @@ const (
 // line has the gangs of one member and priority, in the order of arrival.
 type line struct {
 	entries []*entry
-	// front is the first one that was turned away for the time being, in the last pass that did so.
-	front     *entry
-	frontPass uint64
+	// front is the first one that waits only for its turn, and frontSince when it became that.
+	front      *entry
+	frontSince time.Time
 }
 
 func byArrival(a, b *entry) int {
@@ -47,6 +48,16 @@ func (l *line) remove(e *entry) {
 		return
 	}
 	l.entries = slices.Delete(l.entries, i, i+1)
+}
+
+// age notes whether a gang of the line waits only for its turn. The first one that does is the front, and ages.
+func (l *line) age(e *entry, inTurn bool, now time.Time) {
+	if l.front != nil && (l.front.line != l || l.front == e && !inTurn) {
+		l.front = nil
+	}
+	if inTurn && (l.front == nil || byArrival(e, l.front) < 0) {
+		l.front, l.frontSince = e, now
+	}
 }
 
 // walk considers all gangs in their order, until the pass has done enough.
@@ -73,18 +84,13 @@ func (p *pass) walk() {
 func (p *pass) overdue() (found []*entry) {
 	for _, m := range p.queued {
 		for priority := low; priority <= high; priority++ {
-			e := m.lines[priority].front
-			if e == nil || e.line != &m.lines[priority] || e.seen == p.passes {
-				continue
-			}
-			if due := e.passedSince.Add(p.settings.patience); due.After(p.now) {
-				p.wake(due)
-			} else {
-				found = append(found, e)
+			l := &m.lines[priority]
+			if l.front != nil && l.front.line == l && l.front.seen != p.passes && !l.frontSince.Add(p.settings.patience).After(p.now) {
+				found = append(found, l.front)
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b *entry) int { return cmp.Or(a.passedSince.Compare(b.passedSince), byArrival(a, b)) })
+	slices.SortFunc(found, func(a, b *entry) int { return cmp.Or(a.line.frontSince.Compare(b.line.frontSince), byArrival(a, b)) })
 	return found
 }
 
@@ -118,7 +124,7 @@ func earlierTeam(a, b *teamTurn) bool {
 // round considers the gangs of one standing and priority. Those for which room was kept come first. Then it is the turn of the team with the
 // lowest score, and in it of the person with the lowest. Each gang counts against their scores as if it ran, so owners take turns.
 func (p *pass) round(standing Standing, priority level) {
-	belongs := func(e *entry) bool { return standing != Guaranteed || e.isGuaranteed() }
+	belongs := func(e *entry) bool { return standing != Guaranteed || p.isGuaranteed(e) }
 	for _, e := range p.firm {
 		if e.seen != p.passes && e.priority == priority && belongs(e) {
 			p.consider(e, standing)
@@ -135,8 +141,10 @@ func (p *pass) round(standing Standing, priority level) {
 		case belongs(e):
 			p.consider(e, standing)
 			next.rest = next.rest[1:]
-		default: // The gangs behind it do not pass it by the quota.
+		case p.mayBeGuaranteed(e): // It waits for the quota, and the gangs behind it do not pass it there.
 			next.rest = nil
+		case p.visit():
+			next.rest = next.rest[1:]
 		}
 		if next.score, team.score = p.scores(m); len(next.rest) > 0 {
 			team.members.fix()

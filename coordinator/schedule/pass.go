@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -22,6 +23,8 @@ const (
 const (
 	// QuickGangs is how deep a quick pass looks.
 	QuickGangs = 1000
+	// quickVisits is how many gangs it comes by at most, with those that wait for a limit or a time.
+	quickVisits = 20_000
 	// quickWork and fullWork are the looks at nodes and holders after which a pass ends, once it has a result, or searches no further for holders
 	// to preempt. A million take some 10 ms.
 	quickWork, fullWork = 1_500_000, 30_000_000
@@ -74,8 +77,8 @@ type pass struct {
 	*floor
 	plan *Plan
 	now  time.Time
-	// gangsLeft and maxWork bound it.
-	gangsLeft, maxWork int
+	// These bound it.
+	gangsLeft, visitsLeft, maxWork int
 
 	holds   []*hold // by node; nil until there is a reservation
 	vacancy *vacancy
@@ -83,10 +86,10 @@ type pass struct {
 	roster  roster
 	settled []card
 	crowds  map[string]map[Seat]int // by kin
-	// borrowed is what all teams have beyond their quotas in work that cannot be preempted. borrows is set where a gang waits for more of that.
-	borrowed  amount
-	borrows   [numMeasures]bool
-	preempted map[*holder]bool
+	// borrowed is what all teams have beyond their quotas in work that cannot be preempted. quotaBlocked is set where a gang waits for more of that.
+	borrowed     amount
+	quotaBlocked [numMeasures]bool
+	preempted    map[*holder]bool
 }
 
 // Pass decides what happens now. It also books past use, so it is called after every change, also while no gang waits.
@@ -98,16 +101,16 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	if len(q.shapes) == 0 {
 		return &Plan{now: now}
 	}
-	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, maxWork: quickWork, crowds: make(map[string]map[Seat]int)}
+	p := &pass{Queue: q, floor: q.floor.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, crowds: make(map[string]map[Seat]int)}
 	p.plan, p.roster.cards = &Plan{now: now, floor: p.floor}, q.cards
 	if depth == Full {
-		p.gangsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
+		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
 	}
 	for _, c := range q.classes {
 		c.least, c.open, c.head = c.least[:0], nil, nil
 	}
 	for _, s := range q.shapes {
-		s.refusedFrom, s.stuck, s.obstacleAt = -1, 0, -1
+		s.refusedFrom, s.crowdedFrom, s.stuck, s.obstacleAt = -1, indefinitely, 0, -1
 		for _, g := range s.groups {
 			s.class.admit(g.each)
 		}
@@ -129,58 +132,81 @@ func (p *pass) wake(at time.Time) {
 	}
 }
 
+// visit reports whether the pass goes on to another gang.
+func (p *pass) visit() bool {
+	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
+	if p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
+		p.plan.Partial, p.plan.Unsure = true, true
+		return false
+	}
+	p.visitsLeft--
+	return true
+}
+
 // consider starts a gang, or notes why it waits.
 func (p *pass) consider(e *entry, standing Standing) {
-	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
-	if p.gangsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
-		p.plan.Partial, p.plan.Unsure = true, true
+	if !p.visit() {
 		return
 	}
 	e.seen = p.passes
 	w := Waiting{Gang: e.Gang, Standing: standing, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
-	inLine := false // It will start when its turn comes.
+	inLine := false // It will start one day, as things are.
 	switch {
 	case e.NotBefore.After(p.now):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_PAUSE
 		p.wake(e.NotBefore)
-	case !p.isPossible(e.shape):
+	case !p.isPossible(e):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
 	default:
-		if e.WholeNodes {
-			copy(e.needs[:steps], e.shape.takes[:])
+		w.bar = p.barred(e, e.needs)
+		if inLine = !w.bar.forGood; inLine && e.member != nil {
+			part := e.needs.partOf(p.capacity)
+			e.member.ahead += part
+			e.member.team.ahead += part
 		}
-		if w.bar = p.barred(e, e.needs); w.bar.cause != 0 {
+		if w.bar.cause != 0 {
 			p.block(e, w.bar)
 		} else if p.contend(e, &w) {
 			return
 		}
-		if inLine = !w.bar.forGood; w.bar.cause != 0 {
-			w.Cause = w.bar.cause
-		}
+		w.Cause = cmp.Or(w.bar.cause, w.Cause)
 	}
-	if e.Kind == Spare {
-		return
+	if e.Kind != Spare {
+		p.turnAway(e, w, inLine)
 	}
-	if inLine && e.line.frontPass != p.passes || e.Kind == Stalled {
-		if e.line.front, e.line.frontPass = e, p.passes; e.passedSince.IsZero() {
-			e.passedSince = p.now
-			p.wake(p.now.Add(p.settings.patience))
+}
+
+// turnAway puts a gang that does not start into the plan.
+func (p *pass) turnAway(e *entry, w Waiting, inLine bool) {
+	// Time at a person's own limit is no injustice.
+	e.line.age(e, inLine && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, p.now)
+	if due := e.line.frontSince.Add(p.settings.patience); e.line.front == e && due.After(p.now) {
+		p.wake(due)
+	}
+	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM || w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
+		for _, a := range e.member.accounts() {
+			a.wanted.add(e.needs, 1)
 		}
 	}
 	if e.Kind == Stalled && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PAUSE {
 		p.dissolve(e)
 	}
-	if w.Firm = e.firm; e.cause != w.Cause {
+	if e.cause != w.Cause {
 		e.cause, p.plan.Changed = w.Cause, append(p.plan.Changed, e.Key)
 	}
+	w.Firm = e.firm
 	p.plan.Waiting = append(p.plan.Waiting, w)
 }
 
-// isPossible reports whether a shape fits when all runs have ended.
-func (p *pass) isPossible(s *shape) bool {
+// isPossible reports whether a gang fits when all runs have ended. One that wants whole nodes needs the smallest that would do from then on.
+func (p *pass) isPossible(e *entry) bool {
+	s := e.shape
 	if s.layout != p.layout {
 		seats, _ := p.fit(s, s.class.nodes, p.emptyOn, preference{})
 		s.possible, s.takes, s.layout = seats != nil, takenBy(seats), p.layout
+	}
+	if s.possible && s.wholeNodes {
+		copy(e.needs[:steps], s.takes[:])
 	}
 	return s.possible
 }
@@ -188,10 +214,6 @@ func (p *pass) isPossible(s *shape) bool {
 // contend reports whether a gang starts. If not, it gets room made or reserved as far as it has a claim, and w says so.
 func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 	p.gangsLeft--
-	if m := e.member; m != nil {
-		part := e.needs.partOf(p.capacity)
-		m.ahead, m.team.ahead = m.ahead+part, m.team.ahead+part
-	}
 	class := e.shape.class
 	if class.head != nil && p.settings.NoBackfill && e.Kind == Start {
 		w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_TURN, class.head
@@ -201,10 +223,10 @@ func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 	if seats, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); seats != nil {
 		return p.start(e, w, seats, false)
 	}
-	if seats := p.findRoom(e, forGood); seats != nil {
+	if seats := p.findRoom(e, indefinitely); seats != nil {
 		return p.start(e, w, seats, false)
 	}
-	if p.holds != nil && borrowsFor(e) != forGood {
+	if p.holds != nil && borrowsFor(e) != indefinitely {
 		if seats := p.findRoom(e, borrowsFor(e)); seats != nil {
 			return p.start(e, w, seats, true)
 		}
@@ -216,7 +238,7 @@ func (p *pass) contend(e *entry, w *Waiting) (started bool) {
 	if seats := p.makeRoom(e, w); seats != nil {
 		return p.start(e, w, seats, false)
 	}
-	if w.Reservation == nil && w.bar.cause == 0 && p.holds != nil {
+	if w.Reservation == nil && w.bar.cause == 0 && p.holds != nil && !p.displaceSpares(e, w) {
 		w.Reservation = p.obstacle(e.shape)
 		if w.Reservation != nil {
 			w.Cause = weirv1.WaitCause_WAIT_CAUSE_TURN
@@ -258,12 +280,15 @@ func (p *pass) openTo(c *class) []int32 {
 
 // dissolve lets a stalled step that finds no room give back what it has. So no two steps wait for each other's room.
 func (p *pass) dissolve(e *entry) {
-	if due := e.passedSince.Add(stallPatience); due.After(p.now) {
+	if e.stalledSince.IsZero() {
+		e.stalledSince = p.now
+	}
+	if due := e.stalledSince.Add(stallPatience); due.After(p.now) {
 		p.wake(due)
 		return
 	}
 	// What it has on nodes that are away is of no use to others, and goes on if they come back.
-	if h := p.preemptible[e.Work()]; h != nil && slices.Max(h.nodes) >= 0 {
+	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.Max(h.nodes) >= 0 {
 		p.preempt(h, e, WhyStalled)
 	}
 }

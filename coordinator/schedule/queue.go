@@ -20,16 +20,16 @@ type Queue struct {
 	classes map[string]*class
 	shapes  map[string]*shape
 	waiting int // gangs
-	// preemptible are the holders UntilPreempted, by key.
-	preemptible map[string]*holder
+	// running are the holders that are the gangs of steps, by key.
+	running map[string]*holder
 
 	accounts
 	// urgent are the gangs that go before all lines: replicas, and what running steps lack.
 	urgent line
 	// firm are gangs for which room was kept, in the order in which that began.
 	firm []*entry
-	// yielding counts the holders that may give room back.
-	yielding struct {
+	// takeable counts the holders that may give room back.
+	takeable struct {
 		atOnce     int // spare and leaving ones
 		byPriority [numLevels]int
 	}
@@ -54,8 +54,8 @@ type entry struct {
 	line     *line   // nil once it has left the queue
 	priority level
 
-	// passedSince is when it was first turned away as the next gang of its line.
-	passedSince time.Time
+	// stalledSince is when a Stalled gang was first turned away.
+	stalledSince time.Time
 	// reserved names the nodes of its last reservation.
 	reserved []string
 	firm     bool
@@ -79,7 +79,7 @@ type holder struct {
 func New() *Queue {
 	return &Queue{
 		settings: settingsOf(nil), floor: newFloor(nil), layout: 1, accounts: newAccounts(),
-		sources: make(map[string]*source), classes: make(map[string]*class), shapes: make(map[string]*shape), preemptible: make(map[string]*holder),
+		sources: make(map[string]*source), classes: make(map[string]*class), shapes: make(map[string]*shape), running: make(map[string]*holder),
 	}
 }
 
@@ -135,22 +135,23 @@ func (q *Queue) Configure(s *weirv1.QueueSettings) {
 // and plans point into them: they must not change. A gang with the key of an earlier one inherits its reservation.
 func (q *Queue) Put(name string, gangs []Gang, holders []Holder) {
 	var now source
-	earlier := make(map[string]*entry)
+	known := make(map[string]*entry)
 	if before := q.sources[name]; before != nil {
 		for _, h := range before.holders {
 			q.release(h)
 		}
 		for _, e := range before.entries {
 			q.dequeue(e)
-			earlier[e.Key] = e
+			known[e.Key] = e
 		}
 	}
 	for i := range gangs {
 		if len(gangs[i].Places) == 0 {
 			continue
 		}
-		e := earlier[gangs[i].Key]
-		if delete(earlier, gangs[i].Key); e == nil || e.Kind != gangs[i].Kind {
+		e := known[gangs[i].Key]
+		delete(known, gangs[i].Key)
+		if e == nil || e.Kind != gangs[i].Kind {
 			e = new(entry)
 		}
 		e.Gang = &gangs[i]
@@ -273,12 +274,14 @@ func (q *Queue) count(h *holder, sign int) {
 	case Lasting:
 		return
 	case UntilNeeded, Leaving:
-		q.yielding.atOnce += sign
+		q.takeable.atOnce += sign
 	case UntilPreempted:
-		q.yielding.byPriority[h.priority] += sign
-		if delete(q.preemptible, h.Key); sign > 0 {
-			q.preemptible[h.Key] = h
-		}
+		q.takeable.byPriority[h.priority] += sign
+	}
+	if h.has[steps] > 0 && sign > 0 {
+		q.running[h.Key] = h
+	} else if q.running[h.Key] == h {
+		delete(q.running, h.Key)
 	}
 	h.member.count(h, sign)
 }

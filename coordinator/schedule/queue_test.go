@@ -200,7 +200,12 @@ func (s *stage) start(g *schedule.Gang, placements []*weirv1.Placement) {
 		h.Held = append(h.Held, schedule.Holding{Node: node, Resources: held[node]})
 	}
 	if h.BackfilledFor != nil {
-		how = ", backfilled before " + strings.Join(h.BackfilledFor, " and ")
+		how = ", backfilled before"
+		for _, name := range slices.Sorted(maps.Keys(s.gangs)) {
+			if other := s.gangs[name]; slices.Contains(h.BackfilledFor, other.Mark()) {
+				how += " " + name
+			}
+		}
 	}
 	s.say("%s starts on %s%s", g.Name, strings.Join(nodes, " "), how)
 	s.hold(h)

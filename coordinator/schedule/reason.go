@@ -162,7 +162,7 @@ func (p *Plan) endless(w *Waiting) string {
 			continue
 		}
 		for _, t := range p.floor.held[n] {
-			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Work())) {
+			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
 				names = append(names, nameFor(w.Team, t.Name, t.Team))
 			}
 		}

@@ -31,8 +31,8 @@ type hold struct {
 	extra Resources
 }
 
-// forGood is how long a gang holds room that neither has a time limit nor can be preempted.
-const forGood = time.Duration(math.MaxInt64)
+// indefinitely is how long a gang holds room that neither has a time limit nor can be preempted.
+const indefinitely = time.Duration(math.MaxInt64)
 
 // borrowsFor returns how long a gang would keep reserved room from the gang that it is for.
 func borrowsFor(e *entry) time.Duration {
@@ -42,12 +42,12 @@ func borrowsFor(e *entry) time.Duration {
 	case e.Takes > 0:
 		return e.Takes
 	}
-	return forGood
+	return indefinitely
 }
 
 // lends reports whether the reserved room may be used for so long.
 func (r *Reservation) lends(now time.Time, borrows time.Duration) bool {
-	return !r.Imminent && (borrows == 0 || borrows != forGood && !r.Start.IsZero() && borrows <= r.Start.Sub(now))
+	return !r.Imminent && (borrows == 0 || borrows != indefinitely && !r.Start.IsZero() && borrows <= r.Start.Sub(now))
 }
 
 // roomFor returns what a gang can have of a node now, if it borrows for so long.
@@ -118,6 +118,9 @@ func (w *way) beats(last *way) bool {
 func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 	s := e.shape
 	c := claim{entry: e, standing: w.Standing, head: s.class.head == nil && e.Kind != Repair}
+	if c.head {
+		c.mark = e.Mark()
+	}
 	stuck := uint32(1) << (int(w.Standing)*int(numLevels) + int(e.priority))
 	if !c.head && (!p.mayPreempt(c) || s.stuck&stuck != 0 && e.reserved == nil) {
 		e.reserved = nil
@@ -136,7 +139,7 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 	}
 	if best == nil {
 		s.stuck, e.reserved = s.stuck|stuck, nil
-		if c.head && p.holds != nil { // Its nodes are reserved for the head of another class. Its own class waits behind it.
+		if c.head && p.holds != nil { // Its nodes are reserved for the head of another class. No later gang becomes a head.
 			s.class.head = p.anyReservation(s.class.nodes)
 		}
 		return nil
@@ -145,7 +148,7 @@ func (p *pass) makeRoom(e *entry, w *Waiting) []seating {
 		return best.seats
 	}
 	if needs, allowed := p.allows(e, w, best.seats); allowed {
-		p.charge(e, needs)
+		p.charge(e, w.Standing, needs)
 		p.reserve(e, w, best)
 	}
 	return nil
@@ -221,10 +224,7 @@ func (p *pass) findWay(c claim, nodes []int32, holders *roster, settled []card) 
 		p.vacancy = newVacancy(p.floor)
 	}
 	v, prefer := p.vacancy, p.preferenceOf(c.entry)
-	v.open(nodes)
-	v.want(c.shape)
-	p.searches++
-	if w := p.byPreemption(c, p.victims(holders, c), prefer); w != nil || !c.head {
+	if w := p.byPreemption(c, nodes, p.victims(holders, c), prefer); w != nil || !c.head {
 		return w
 	}
 

@@ -115,6 +115,9 @@ func (r Resources) lack(o Resources) (most int64) {
 	return most
 }
 
+// isOverdrawn reports whether some amount is below 0.
+func (r Resources) isOverdrawn() bool { return r.atMost(r) != r }
+
 func (r Resources) hasDevices() bool { return r.GPUs != 0 || r.others != "" }
 
 // Devices yields the numbers of devices that are not 0: GPUs, then other kinds in their order.

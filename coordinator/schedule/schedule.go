@@ -10,6 +10,8 @@ package schedule
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -109,6 +111,12 @@ func (g *Gang) Work() string {
 	first, rest, _ := strings.Cut(g.Key, "/")
 	second, _, _ := strings.Cut(rest, "/")
 	return g.Key[:min(len(first)+1+len(second), len(g.Key))]
+}
+
+// Mark stands for its work in the records of others, who must not learn what that is.
+func (g *Gang) Mark() string {
+	sum := sha256.Sum256([]byte(g.Work()))
+	return hex.EncodeToString(sum[:8])
 }
 
 func (g *Gang) kin() string { return cmp.Or(g.Kin, g.Work()) }

@@ -118,6 +118,11 @@ func (a *amount) add(b amount, times int64) {
 	}
 }
 
+func (a amount) plus(b amount, times int64) amount {
+	a.add(b, times)
+	return a
+}
+
 // partOf returns the largest part that a has of any resource of the whole: its dominant share.
 // Source: Ghodsi et al. 2011, Dominant Resource Fairness.
 func (a amount) partOf(whole amount) (part float64) {

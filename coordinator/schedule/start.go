@@ -30,7 +30,7 @@ func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) boo
 	if !allowed {
 		return false
 	}
-	p.charge(e, needs)
+	p.charge(e, w.Standing, needs)
 	p.settle(e, seats)
 	places := largestFirst(e.Places)
 	for _, seat := range seats {
@@ -38,7 +38,7 @@ func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) boo
 		for i, place := range places[:seat.count] {
 			placement := &weirv1.Placement{TaskId: place.TaskID, Node: p.nodes[seat.node].Name, Overdue: w.Standing == Overdue, Guaranteed: w.Standing == Guaranteed}
 			if backfilled && e.Kind == Start && p.holds[seat.node] != nil {
-				placement.BackfilledFor = []string{p.holds[seat.node].For.Work()}
+				placement.BackfilledFor = []string{p.holds[seat.node].For.Mark()}
 			}
 			if i == 0 && rest != (Resources{}) {
 				placement.Rest = rest.Proto()

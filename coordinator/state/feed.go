@@ -144,7 +144,7 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	gang.Name, gang.Person, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
 	gang.Arrival, gang.Since = schedule.Arrival{Run: run.Number, Step: index}, step.QueuedAt.AsTime()
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
-	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step)
+	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.dissolvable(step)
 	if gang.Kind == schedule.Start {
 		gang.Takes = longest(run, step)
 	}
@@ -263,6 +263,7 @@ func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 	for _, p := range plan.Preemptions {
 		id, _ := ParseTaskID(p.Holder.TaskID) // it is that of a task of the state
 		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
+		one.Stalled = p.Why == schedule.WhyStalled
 		if p.Holder.Tenure == schedule.UntilNeeded {
 			one.TaskId, one.Reason = p.Holder.TaskID, "spare "+describePlace(id)+" is preempted "+p.Reason()
 		}

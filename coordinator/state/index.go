@@ -364,7 +364,7 @@ func (x *index) changes(entry *weirv1.Entry) Changes {
 		c.Nodes[command.ChangeNode.GetNode()], c.Room, c.NodeList = true, true, true
 	case *weirv1.Entry_QueueSettings:
 		c.Room, c.QueueSettings = true, true
-	case *weirv1.Entry_SetPriority, *weirv1.Entry_Preempt:
+	case *weirv1.Entry_SetPriority, *weirv1.Entry_Scale, *weirv1.Entry_ChangeJobs: // Holders may have become preemptible.
 		c.Room = true
 	case *weirv1.Entry_PutSchedule, *weirv1.Entry_ChangeSchedule, *weirv1.Entry_ScheduleInstant, *weirv1.Entry_ScheduleFailure:
 		c.Schedules = true

@@ -31,6 +31,11 @@ func (m *Machine) preemptible(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND })
 }
 
+// dissolvable reports whether a step that cannot go on may be queued again, whatever it says of preemption.
+func (m *Machine) dissolvable(step *weirv1.Step) bool {
+	return m.Has(RulePreempt) && trains(step) && knowsCopies(step)
+}
+
 // knowsCopies reports whether no process of a training is of a release without copies. Those cannot yield either.
 func knowsCopies(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && t.CpuClass != "" && !t.Copies })
@@ -71,7 +76,7 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		case step == nil || !active(step) || step.Attempt != p.Attempt || step.Yield != nil:
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
-		case c.preemptible(step) && holdsRoom(step):
+		case (c.preemptible(step) || p.Stalled && c.dissolvable(step)) && holdsRoom(step):
 			problems = errors.Join(problems, c.preemptStep(run, step, orElse(p.Reason, step.Name+" is preempted")))
 		}
 	}

@@ -2351,7 +2351,7 @@ type Placement struct {
 	// Id of the task that will run there; it names run, step, attempt, role, index and incarnation.
 	TaskId string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Node   string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// It starts on room that is reserved for these steps ("<run>/<step>") or deployments, and gives it back to them. Since format 5, as what follows.
+	// It starts on room that is reserved for other steps or deployments, and gives it back to them. These are digests of their keys. Since format 5, as what follows.
 	BackfilledFor []string `protobuf:"bytes,190,rep,name=backfilled_for,json=backfilledFor,proto3" json:"backfilled_for,omitempty"`
 	// It has waited so long that no priority preempts it.
 	Overdue bool `protobuf:"varint,191,opt,name=overdue,proto3" json:"overdue,omitempty"`

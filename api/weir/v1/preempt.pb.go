@@ -78,7 +78,9 @@ type Preemption struct {
 	// A spare worker, which ends and leaves its place empty. Without it all processes end, and the step is queued again.
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// A sentence for an event of the run, such as "train is preempted for run 7 big, which has a higher priority".
-	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	// It is a training that cannot go on, and finds no room for what it lacks. Then it need not be preemptible.
+	Stalled       bool `protobuf:"varint,6,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +150,13 @@ func (x *Preemption) GetReason() string {
 	return ""
 }
 
+func (x *Preemption) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
 // Yield is the time in which a preempted training commits its last checkpoint.
 type Yield struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -200,14 +209,15 @@ const file_weir_v1_preempt_proto_rawDesc = "" +
 	"\n" +
 	"\x15weir/v1/preempt.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"D\n" +
 	"\vPreemptions\x125\n" +
-	"\vpreemptions\x18\x01 \x03(\v2\x13.weir.v1.PreemptionR\vpreemptions\"\x82\x01\n" +
+	"\vpreemptions\x18\x01 \x03(\v2\x13.weir.v1.PreemptionR\vpreemptions\"\x9c\x01\n" +
 	"\n" +
 	"Preemption\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x17\n" +
 	"\atask_id\x18\x04 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"9\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x18\n" +
+	"\astalled\x18\x06 \x01(\bR\astalled\"9\n" +
 	"\x05Yield\x120\n" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05untilB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
