@@ -41,6 +41,9 @@ func (s *controlService) ListQueue(ctx context.Context, request *weirv1.ListQueu
 		return nil, err
 	}
 	plan, limit := view.whole.Plan, cmp.Or(int(min(request.GetLimit(), maxListed)), maxShown)
+	if t.store.teams == nil {
+		plan = plan.Unveiled()
+	}
 	response := &weirv1.ListQueueResponse{Total: uint32(len(plan.Waiting))}
 	t.store.view(func(m *state.Machine) {
 		for i := range plan.Waiting {
@@ -142,6 +145,23 @@ func (s *controlService) SetPriority(ctx context.Context, request *weirv1.SetPri
 	if _, err = t.changeRun(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: wanted}}); err != nil {
 		return nil, err
 	}
-	run, err = t.changedRun(run.Id)
-	return &weirv1.SetPriorityResponse{Run: run}, err
+	if run, err = t.changedRun(run.Id); err != nil {
+		return nil, err
+	}
+	return &weirv1.SetPriorityResponse{Run: run, Granted: t.granted(run)}, nil
+}
+
+// granted returns the priority that a run has in the queue. One that is not in the state yet is of the caller's team.
+func (t *term) granted(run *weirv1.Run) (priority weirv1.Priority) {
+	t.store.view(func(m *state.Machine) {
+		priority = schedule.Granted(m.QueueSettings(), t.teamOf(run), run.User, run.Priority)
+	})
+	return priority
+}
+
+func (t *term) teamOf(run *weirv1.Run) string {
+	if run.Number == 0 {
+		return cmp.Or(run.Team, t.team, access.DefaultTeam)
+	}
+	return cmp.Or(run.Team, access.DefaultTeam)
 }

@@ -18,6 +18,8 @@ const (
 	askedPassPause = 250 * time.Millisecond
 	// usagePause is the time between two records of past use while work runs. A change of leader forgets as much.
 	usagePause = 2 * time.Minute
+	// headPause is how long a gang is a head before that is recorded. Most start sooner.
+	headPause = 500 * time.Millisecond
 )
 
 // scheduler is the leader's loop around a schedule.Queue: it feeds it, lets it plan, and proposes the plans. One goroutine owns it.
@@ -27,9 +29,8 @@ type scheduler struct {
 	feed  *state.Feed
 	known results
 
-	// room are the nodes that take new processes, and hanging the names of those among them that have not been heard for a moment.
-	room    []schedule.Node
-	hanging []string
+	// room are the nodes that take new processes.
+	room []schedule.Node
 
 	// lastFull is the time of the last full pass. Another one is due if unsure is set.
 	lastFull time.Time
@@ -38,6 +39,9 @@ type scheduler struct {
 	asked []chan<- *queueView
 	// nextRecord is when past use is recorded; zero while there has been none since the last time.
 	nextRecord time.Time
+	// heads are those of the last pass, as they have been since headsSince; zero once they are recorded.
+	heads      []string
+	headsSince time.Time
 	// later is when the round under way wants the next one; zero for never.
 	later time.Time
 }
@@ -90,6 +94,7 @@ func (s *scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 	}
 	plan := s.plan(now)
 	s.recordUsage(ctx, now)
+	s.recordHeads(ctx, now)
 	return changed, s.carryOut(ctx, plan, now)
 }
 
@@ -99,28 +104,23 @@ func (s *scheduler) wakeAt(at time.Time) {
 	}
 }
 
-// offerNodes tells the queue of the nodes whose agents answer, if these are others than before.
+// offerNodes tells the queue of the nodes, and which of their agents do not answer.
 func (s *scheduler) offerNodes(demand state.Demand, now time.Time) {
 	if demand.NewNodes {
 		s.room = demand.Nodes
+		s.queue.SetNodes(s.room)
 	}
-	var hanging []string
-	if s.queue.Wants() {
-		for _, node := range s.room {
-			if s.hangs(node) {
-				hanging = append(hanging, node.Name)
-			}
+	if !s.queue.Wants() {
+		return
+	}
+	var silent []string
+	for _, node := range s.room {
+		if s.hangs(node) {
+			silent = append(silent, node.Name)
 		}
 	}
-	if len(hanging) > 0 {
+	if s.queue.SetSilent(silent); len(silent) > 0 {
 		s.wakeAt(now.Add(shortSilence))
-	}
-	if demand.NewNodes || !slices.Equal(hanging, s.hanging) {
-		s.hanging = hanging
-		s.queue.SetNodes(slices.DeleteFunc(slices.Clone(s.room), func(node schedule.Node) bool {
-			_, hangs := slices.BinarySearch(hanging, node.Name)
-			return hangs
-		}))
 	}
 }
 
@@ -177,16 +177,38 @@ func (s *scheduler) carryOut(ctx context.Context, plan *schedule.Plan, now time.
 func (s *scheduler) recordUsage(ctx context.Context, now time.Time) {
 	if !s.nextRecord.IsZero() && !now.Before(s.nextRecord) {
 		s.nextRecord = time.Time{}
-		if s.has(state.RuleQueue) {
-			if _, err := s.execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Usage{Usage: s.queue.Usage()}}); err != nil {
-				s.logger.Info("past use is not recorded", "error", err)
-			}
-		}
+		s.record(ctx, &weirv1.Entry{Command: &weirv1.Entry_Usage{Usage: s.queue.Usage()}})
 	}
 	if s.nextRecord.IsZero() && s.queue.InUse() {
 		s.nextRecord = now.Add(usagePause)
 	}
 	s.wakeAt(s.nextRecord)
+}
+
+// recordHeads lets the next leader know for whom room has been kept.
+func (s *scheduler) recordHeads(ctx context.Context, now time.Time) {
+	heads := s.queue.Heads()
+	if !slices.Equal(heads.Gangs, s.heads) {
+		s.heads, s.headsSince = heads.Gangs, now
+	}
+	if len(s.heads) == 0 || s.headsSince.IsZero() { // Those that have started need not be taken off the record.
+		return
+	}
+	if due := s.headsSince.Add(headPause); due.After(now) {
+		s.wakeAt(due)
+		return
+	}
+	s.headsSince = time.Time{}
+	s.record(ctx, &weirv1.Entry{Command: &weirv1.Entry_Heads{Heads: heads}})
+}
+
+func (s *scheduler) record(ctx context.Context, entry *weirv1.Entry) {
+	if !s.has(state.RuleQueue) {
+		return
+	}
+	if _, err := s.execute(ctx, entry); err != nil && ctx.Err() == nil {
+		s.logger.Info("the queue is not recorded for the next leader", "error", err)
+	}
 }
 
 // followQueue returns a feed that hears of every entry until stop is called. Its reader holds the lock of view.

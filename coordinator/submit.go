@@ -216,19 +216,22 @@ func (t *term) edition() (e edition.Edition) {
 	return e
 }
 
-// possible refuses a run with a gang that the connected nodes could never hold. Without nodes nobody knows. It warns of labels that no node has:
+// possible refuses a run with a gang that the nodes could never hold. Without nodes nobody knows. It warns of labels that no node has:
 // one may come that has them.
 func (t *term) possible(run *weirv1.Run) (warnings []string, err error) {
 	var nodes []schedule.Node
 	var settings *weirv1.QueueSettings
 	t.store.view(func(m *state.Machine) { nodes, settings = m.Room(), m.QueueSettings() })
+	if granted := t.granted(run); granted < run.Priority {
+		warnings = append(warnings, fmt.Sprintf("it gets the priority %s: the settings of the queue allow its owner no more", workflow.PriorityName(granted)))
+	}
 	if len(nodes) == 0 {
-		return nil, nil
+		return warnings, nil
 	}
 	for _, step := range run.Steps {
 		gang := schedule.Gang{
 			Key: step.Name, Numerics: run.Numerics, Edition: edition.Edition(run.Edition), Where: step.Where, PerNode: int(step.PerNode),
-			Team: cmp.Or(run.Team, t.team, access.DefaultTeam), Person: run.User,
+			Team: t.teamOf(run), Person: run.User,
 		}
 		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Meets(node.Record, step.Where) }) {
 			warnings = append(warnings, fmt.Sprintf("step %s waits until a node has the labels %s: none that is connected has them", step.Name, schedule.DescribeWhere(step.Where)))
@@ -245,9 +248,16 @@ func (t *term) possible(run *weirv1.Run) (warnings []string, err error) {
 		if beyond := schedule.BeyondLimit(settings, &gang); beyond != "" && step.Operator != "deploy" {
 			warnings = append(warnings, fmt.Sprintf("step %s waits until an admin raises a limit: %s", step.Name, beyond))
 		}
-		if err := schedule.Possible(nodes, gang); err != nil {
+		err := schedule.Possible(nodes, gang)
+		if err == nil {
+			continue
+		}
+		var all []schedule.Node
+		t.store.view(func(m *state.Machine) { all = m.AllNodes() })
+		if schedule.Possible(all, gang) != nil {
 			return warnings, fmt.Errorf("step %s can never run on this cluster: %w", step.Name, err)
 		}
+		warnings = append(warnings, fmt.Sprintf("step %s waits until nodes are back that are drained or away: see 'weir node ls'", step.Name))
 	}
 	return warnings, nil
 }

@@ -109,7 +109,7 @@ func describeStart(g *weirv1.QueuedGang, now time.Time) string {
 	if left := g.Expected.AsTime().Sub(now); left >= time.Second {
 		return "in " + formatDuration(left)
 	}
-	return "now"
+	return "soon"
 }
 
 func newQueueWhyCommand() *cobra.Command {
@@ -177,7 +177,7 @@ func tellNotQueued(ctx context.Context, client weirv1.ControlClient, name string
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Run %d does not wait for nodes. %s\n", run.GetNumber(), oneLine(explained.GetSentence()))
+	fmt.Fprintf(w, "Run %d has no step in the queue: %s\n", run.GetNumber(), oneLine(explained.GetSentence()))
 	const told = 5
 	var decisions []*weirv1.Event
 	for _, event := range run.GetEvents() {
@@ -208,7 +208,11 @@ priority goes first and preempts trainings of a lower one.`,
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d has the priority %s\n", response.GetRun().GetNumber(), args[1])
+				bounded := ""
+				if response.Granted != priority {
+					bounded = ": the settings of the queue allow its owner no more"
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d has the priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
 				return err
 			})
 		},
@@ -275,7 +279,7 @@ at once for what waits. Work that runs beyond a new limit goes on.
   half_life: 7d     # after this time past use counts half
   patience: 1d      # a person's next step goes before all priorities after this time
   teams:
-    vision: {weight: 2, quota: {gpus: 16}, limit: {gpus: 32}}
+    vision: {weight: 2, quota: {gpus: 16, cpu: 128, memory: 1TiB}, limit: {gpus: 32}}
   people:
     "*": {limit: {cpu: 256, memory: 1TiB, steps: 100}, highest_priority: normal}
     ann: {highest_priority: high}

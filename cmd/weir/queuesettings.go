@@ -76,12 +76,18 @@ func readQueueSettings(path string) (*weirv1.QueueSettings, error) {
 func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, error) {
 	var file queueFile
 	content = bytes.ReplaceAll(bytes.TrimPrefix(content, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
-	if err := yaml.UnmarshalWithOptions(content, &file, yaml.Strict()); err != nil {
+	decoder := yaml.NewDecoder(bytes.NewReader(content), yaml.Strict())
+	if err := decoder.Decode(&file); errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%s is empty: to go back to the defaults, write {} into it", name)
+	} else if err != nil {
 		if mistake, placed := errors.AsType[yaml.Error](err); placed && mistake.GetToken() != nil {
 			at := mistake.GetToken().Position
 			return nil, fmt.Errorf("%s:%d:%d: %s\n%s", name, at.Line, at.Column, mistake.GetMessage(), queueFileFields)
 		}
 		return nil, fmt.Errorf("%s: %w\n%s", name, err, queueFileFields)
+	}
+	if !errors.Is(decoder.Decode(new(any)), io.EOF) {
+		return nil, fmt.Errorf("%s has a second document after ---: write all settings into one", name)
 	}
 	r := &settingsReader{name: name}
 	settings := &weirv1.QueueSettings{

@@ -36,6 +36,8 @@ func TestQueueSettingsAreReadAsTheyAreShown(t *testing.T) {
 func TestMistakesInQueueSettingsHaveTheirPlace(t *testing.T) {
 	for text, want := range map[string]string{
 		"halflife: 7d":                            `q:1:1: unknown field "halflife"`,
+		"# nothing\n":                             "q is empty",
+		"order: fair\n---\norder: arrival":        "q has a second document",
 		"half_life: 7":                            "q:1:12: half_life must be a time such as",
 		"order: [fair]":                           "q:1:8: order must be fair or arrival",
 		"teams:\n  a: {limit: {gpu: 1}}":          `q:2:15: unknown field "gpu"`,

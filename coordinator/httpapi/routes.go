@@ -75,6 +75,7 @@ var routes = []route{
 	{"DELETE", "/deployments/{name}", "DeleteDeployment", "Ends a deployment."},
 	{"GET", "/queue", "ListQueue", "Lists what waits for nodes, in order, with reasons and expected starts."},
 	{"GET", "/queue/shares", "ShowShares", "Tells what teams and people may have of the cluster, and what they use."},
+	{"GET", "/queue/settings", "ShowShares", "Tells how the cluster is shared."},
 	{"PUT", "/queue/settings", "SetQueueSettings", "Says how the cluster is shared: weights, quotas and limits."},
 	{"POST", "/runs/{run}/priority", "SetPriority", "Gives a run another priority."},
 	{"GET", "/nodes", "ListNodes", "Lists the machines that run tasks."},

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // accounts know what teams and people may have, have, and have had.
@@ -131,7 +130,7 @@ func (a *accounts) memberOf(teamName, person string, s *settings) *member {
 
 // bound returns the priority that a member gets who asks for one.
 func (m *member) bound(asked weirv1.Priority) level {
-	return min(levelOf(asked), levelOf(m.team.allowance.HighestPriority), levelOf(m.person.allowance.HighestPriority))
+	return granted(asked, m.team.allowance, m.person.allowance)
 }
 
 func (m *member) accounts() [2]*account { return [2]*account{m.person, &m.team.account} }
@@ -220,26 +219,6 @@ func (a *accounts) sortedMembers() []*member {
 	return slices.SortedFunc(maps.Values(a.members), func(x, y *member) int {
 		return cmp.Or(cmp.Compare(x.team.name, y.team.name), cmp.Compare(x.person.name, y.person.name))
 	})
-}
-
-// Usage returns past use as of the last pass, for the next leader.
-func (q *Queue) Usage() *weirv1.Usage {
-	usage := &weirv1.Usage{Time: timestamppb.New(q.accrued)}
-	for _, m := range q.sortedMembers() {
-		if m.lately >= forgotten {
-			usage.People = append(usage.People, &weirv1.PersonUsage{Team: m.team.name, Person: m.person.name, Part: m.lately})
-		}
-	}
-	return usage
-}
-
-// Recall gives a new queue the past use that another one has recorded. For the time since then it knows of none.
-func (q *Queue) Recall(usage *weirv1.Usage) {
-	for _, u := range usage.GetPeople() {
-		if u.GetPart() > 0 && u.GetPart() <= 1 {
-			q.memberOf(u.Team, u.Person, &q.settings).lately, q.accrued = u.Part, usage.Time.AsTime()
-		}
-	}
 }
 
 // Shares returns each team, followed by its people, as of the last pass.

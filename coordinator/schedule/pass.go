@@ -50,8 +50,9 @@ type Plan struct {
 	// Later is when time alone may change the plan; zero if never.
 	Later time.Time
 
-	now   time.Time
-	floor *floor
+	now      time.Time
+	floor    *floor
+	unveiled bool
 }
 
 // Waiting is a gang that does not start.
@@ -120,6 +121,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 			p.borrowed[m] += t.borrowed(m, 0)
 		}
 	}
+	p.closeSilent()
 	p.candidates = q.floor.candidates
 	p.walk()
 	q.floor.candidates, p.candidates = p.candidates, nil
@@ -288,7 +290,8 @@ func (p *pass) dissolve(e *entry) {
 		return
 	}
 	// What it has on nodes that are away is of no use to others, and goes on if they come back.
-	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.Max(h.nodes) >= 0 {
+	answers := func(n int32) bool { return n >= 0 && !slices.Contains(p.silent, p.nodes[n].Name) }
+	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.ContainsFunc(h.nodes, answers) {
 		p.preempt(h, e, WhyStalled)
 	}
 }

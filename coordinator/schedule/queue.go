@@ -13,6 +13,7 @@ type Queue struct {
 	settings settings
 	floor    *floor
 	index    map[string]int32 // of nodes, by name
+	silent   []string
 	// layout grows whenever the nodes or their lasting holders change.
 	layout uint64
 
@@ -113,6 +114,9 @@ func (q *Queue) SetNodes(nodes []Node) {
 		c.survey(q.floor)
 	}
 }
+
+// SetSilent names the nodes that have not been heard for a moment. Nothing starts there, but reservations count on them: most answer again at once.
+func (q *Queue) SetSilent(names []string) { q.silent = names }
 
 // Configure puts settings into force; nil are the defaults. They must not change afterwards.
 func (q *Queue) Configure(s *weirv1.QueueSettings) {
@@ -239,7 +243,7 @@ func (q *Queue) release(h *holder) {
 	for i, n := range h.nodes {
 		if n >= 0 {
 			q.floor.held[n] = slices.DeleteFunc(slices.Clone(q.floor.held[n]), func(t tenant) bool { return t.holder == h })
-			q.occupy(h, n, h.Held[i].Resources, -1)
+			q.book(h, n, h.Held[i].Resources, -1)
 		}
 	}
 }
@@ -255,11 +259,11 @@ func (q *Queue) moveIn(h *holder) {
 		}
 		h.nodes = append(h.nodes, n)
 		q.floor.held[n] = append(slices.Clip(q.floor.held[n]), tenant{h, holding.Resources})
-		q.occupy(h, n, holding.Resources, 1)
+		q.book(h, n, holding.Resources, 1)
 	}
 }
 
-func (q *Queue) occupy(h *holder, n int32, r Resources, sign int64) {
+func (q *Queue) book(h *holder, n int32, r Resources, sign int64) {
 	q.floor.free[n] = q.floor.free[n].plusTimes(r, -sign)
 	if h.Tenure == Lasting {
 		q.floor.lasting[n] = q.floor.lasting[n].plusTimes(r, sign)

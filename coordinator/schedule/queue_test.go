@@ -24,8 +24,10 @@ var rewrite = flag.Bool("rewrite", false, "write what the queue answers to testd
 //
 //	nodes NAME=CPU…                         all nodes
 //	settings TEXT                           a QueueSettings in the text format of protocol buffers
-//	submit NAME TEAM/PERSON NxCPU [WORD…]   a gang of N processes: low, high, training, timeout=D, spare, repair, stalled
+//	submit NAME TEAM/PERSON NxCPU [WORD…]   a gang of N processes: low, high, training, timeout=D, grace=D, spare, repair, stalled
 //	end NAME…                               holders are gone, or gangs cancelled; a preempted gang is queued again
+//	silent [NAME…]                          nodes that do not answer
+//	leader                                  a new queue goes on from what this one has recorded
 //	after D                                 time passes
 //	pass                                    plans are carried out until the queue is at rest
 //	why NAME                                grounds, advice and the expected start
@@ -62,12 +64,14 @@ var curtain = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
 type stage struct {
 	*testing.T
-	queue   *schedule.Queue
-	plan    *schedule.Plan
-	now     time.Time
-	gangs   map[string]schedule.Gang
-	holders map[string]schedule.Holder
-	text    strings.Builder
+	queue    *schedule.Queue
+	plan     *schedule.Plan
+	now      time.Time
+	nodes    []schedule.Node
+	settings *weirv1.QueueSettings
+	gangs    map[string]schedule.Gang
+	holders  map[string]schedule.Holder
+	text     strings.Builder
 }
 
 func (s *stage) say(format string, values ...any) { fmt.Fprintf(&s.text, "\t"+format+"\n", values...) }
@@ -99,6 +103,7 @@ func (s *stage) play(words []string) {
 			name, cores, _ := strings.Cut(word, "=")
 			nodes = append(nodes, schedule.Node{Name: name, Capacity: s.cpu(cores)})
 		}
+		s.nodes = nodes
 		s.queue.SetNodes(nodes)
 	case "settings":
 		settings := new(weirv1.QueueSettings)
@@ -108,6 +113,7 @@ func (s *stage) play(words []string) {
 		if err := schedule.CheckSettings(settings); err != nil {
 			s.say("refused: %v", err)
 		} else {
+			s.settings = settings
 			s.queue.Configure(settings)
 		}
 	case "submit":
@@ -121,6 +127,20 @@ func (s *stage) play(words []string) {
 			}
 			delete(s.holders, name)
 		}
+	case "silent":
+		s.queue.SetSilent(rest)
+	case "leader":
+		next := schedule.New()
+		next.SetNodes(s.nodes)
+		next.Configure(s.settings)
+		for _, w := range s.plan.Waiting {
+			next.Put(w.Key, []schedule.Gang{*w.Gang}, nil)
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.holders)) {
+			next.Put(name, nil, []schedule.Holder{s.holders[name]})
+		}
+		next.Recall(s.queue.Usage(), s.queue.Heads())
+		s.queue = next
 	case "after":
 		s.now = s.now.Add(s.duration(rest[0]))
 	case "pass":
@@ -151,6 +171,8 @@ func (s *stage) submit(name, owner, size string, words []string) {
 			g.Kind, g.Preemptible = kind, true
 		} else if timeout, has := strings.CutPrefix(word, "timeout="); has {
 			g.Takes = s.duration(timeout)
+		} else if grace, has := strings.CutPrefix(word, "grace="); has {
+			g.Grace = s.duration(grace)
 		} else {
 			g.Priority = weirv1.Priority(weirv1.Priority_value["PRIORITY_"+strings.ToUpper(word)])
 		}
@@ -223,7 +245,7 @@ func TestPastUseOutlivesTheQueue(t *testing.T) {
 	}
 	next := schedule.New()
 	next.Configure(nil)
-	next.Recall(s.queue.Usage())
+	next.Recall(s.queue.Usage(), nil)
 	next.Pass(s.now.Add(schedule.DefaultHalfLife), schedule.Quick)
 	// Half of the cluster for one half-life is a quarter, and after another one without use an eighth.
 	if shares := next.Shares(); len(shares) != 2 || shares[1].Person != "ann" || fmt.Sprintf("%.6f", shares[1].Lately) != "0.125000" {

@@ -11,12 +11,28 @@ import (
 	"github.com/weir-ml/weir/internal/plain"
 )
 
-// Sentences are made when somebody asks, from the floor as the pass has left it. None names work of another team than the gang's.
+// Sentences are made when somebody asks, from the floor as the pass has left it. They name work of the gang's own team alone, unless the plan is
+// unveiled.
+
+// Unveiled returns the plan for somebody who may know the work of all teams.
+func (p *Plan) Unveiled() *Plan {
+	open := *p
+	open.unveiled = true
+	return &open
+}
+
+// viewer returns the team whose work the sentences about a gang may name.
+func (p *Plan) viewer(w *Waiting) string {
+	if p.unveiled {
+		return Everybody
+	}
+	return w.Team
+}
 
 // Reason says in a sentence why a gang of the plan waits.
 func (p *Plan) Reason(w *Waiting) string {
 	shortage := func() string {
-		return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang), "the room that is free is reserved for work before it")
+		return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang, p.viewer(w)), "the room that is free is reserved for work before it")
 	}
 	switch w.Cause {
 	case weirv1.WaitCause_WAIT_CAUSE_PAUSE:
@@ -27,7 +43,7 @@ func (p *Plan) Reason(w *Waiting) string {
 		return fmt.Sprintf("it is next: %s being cleared for it", describeNodes(w.Reservation.Nodes))
 	case weirv1.WaitCause_WAIT_CAUSE_TURN:
 		first := w.Reservation.For
-		return fmt.Sprintf("the room that it could use is reserved for %s, which is before it in the queue", nameFor(w.Team, first.Name, first.Team))
+		return fmt.Sprintf("the room that it could use is reserved for %s, which is before it in the queue", nameFor(p.viewer(w), first.Name, first.Team))
 	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT:
 		return w.limitReason(cmp.Or(w.Person, "its owner"))
 	case weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
@@ -145,10 +161,10 @@ func (p *Plan) Advice(w *Waiting) (advice []string) {
 	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
 		advice = append(advice, "'weir queue shares' shows limits and what is in use. An admin changes them by 'weir queue set'.")
 	case weirv1.WaitCause_WAIT_CAUSE_NODES:
-		advice = append(advice, "It would not fit even if all runs ended: ask for less, or add nodes. It holds up no other work meanwhile.")
+		advice = append(advice, "It would not fit even if all runs ended: ask for less, or see by 'weir node ls' whether nodes are drained or away. It holds up no other work meanwhile.")
 	case weirv1.WaitCause_WAIT_CAUSE_RESERVATION:
 		if w.Reservation.Start.IsZero() {
-			advice = append(advice, "It waits for work that has no timeout: "+p.endless(w)+".")
+			advice = append(advice, "It waits for work that it may not preempt, and that has no timeout: "+p.endless(w)+".")
 		}
 	}
 	return advice
@@ -163,7 +179,7 @@ func (p *Plan) endless(w *Waiting) string {
 		}
 		for _, t := range p.floor.held[n] {
 			if t.Ends.IsZero() && (t.Tenure == UntilEnd || t.Tenure == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
-				names = append(names, nameFor(w.Team, t.Name, t.Team))
+				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
 			}
 		}
 	}

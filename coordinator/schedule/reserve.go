@@ -34,10 +34,13 @@ type hold struct {
 // indefinitely is how long a gang holds room that neither has a time limit nor can be preempted.
 const indefinitely = time.Duration(math.MaxInt64)
 
+// maxBackfillGrace is the longest that a head waits for a backfilled gang to leave.
+const maxBackfillGrace = time.Minute
+
 // borrowsFor returns how long a gang would keep reserved room from the gang that it is for.
 func borrowsFor(e *entry) time.Duration {
 	switch {
-	case e.Preemptible && (e.Kind == Start || e.Kind == Spare):
+	case e.Kind == Spare || e.Kind == Start && e.Preemptible && e.Grace <= maxBackfillGrace:
 		return 0
 	case e.Takes > 0:
 		return e.Takes

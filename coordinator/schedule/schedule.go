@@ -94,6 +94,8 @@ type Gang struct {
 	Takes time.Duration
 	// Preemptible is set if it can give its room back before its end.
 	Preemptible bool
+	// Grace is how long it may take for that, if its step says so.
+	Grace time.Duration
 }
 
 // Arrival is the number of a run, and the index of a step in it.
@@ -214,7 +216,7 @@ func Possible(nodes []Node, gang Gang) error {
 	f := newFloor(nodes)
 	s := newShape(&gang, newClass(&gang, f))
 	if seats, _ := f.fit(s, s.class.nodes, f.freeOn, preference{}); seats == nil {
-		return fmt.Errorf("%s, with nothing else running", f.explain(s, s.class.nodes, &gang))
+		return fmt.Errorf("%s, with nothing else running", f.explain(s, s.class.nodes, &gang, gang.Team))
 	}
 	return nil
 }

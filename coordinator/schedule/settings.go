@@ -195,6 +195,15 @@ func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
 	return warnings
 }
 
+// Granted returns the priority that a person in a team gets who asks for one.
+func Granted(s *weirv1.QueueSettings, team, person string, asked weirv1.Priority) weirv1.Priority {
+	return granted(asked, AllowanceOf(s.GetTeams(), team), AllowanceOf(s.GetPeople(), person)).priority()
+}
+
+func granted(asked weirv1.Priority, team, person *weirv1.Allowance) level {
+	return min(levelOf(asked), levelOf(team.HighestPriority), levelOf(person.HighestPriority))
+}
+
 // BeyondLimit says which limit a gang exceeds by itself; empty if none.
 func BeyondLimit(s *weirv1.QueueSettings, gang *Gang) string {
 	needs := amountOf(gang.Needs())

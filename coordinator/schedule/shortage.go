@@ -9,7 +9,7 @@ import (
 )
 
 // explain says why a gang does not fit on the nodes of its class, and who has what it lacks. It is empty if the gang fits.
-func (f *floor) explain(s *shape, nodes []int32, gang *Gang) string {
+func (f *floor) explain(s *shape, nodes []int32, gang *Gang, viewer string) string {
 	if len(nodes) == 0 {
 		return f.explainNoNode(gang)
 	}
@@ -22,7 +22,7 @@ func (f *floor) explain(s *shape, nodes []int32, gang *Gang) string {
 	before.Places = places[:placed]
 	seats, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
 	taken := needsOf(seats)
-	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, places[placed].Resources, gang)
+	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, places[placed].Resources, gang, viewer)
 	if len(places) > 1 {
 		reason = fmt.Sprintf("%d of %d processes fit; the next %s", placed, len(places), reason)
 	}
@@ -44,7 +44,7 @@ func (f *floor) explainNoNode(gang *Gang) string {
 }
 
 // shortage says what one process lacks.
-func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resources, gang *Gang) string {
+func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resources, gang *Gang, viewer string) string {
 	for kind, count := range need.Devices() {
 		most := slices.MaxFunc(nodes, func(a, b int32) int {
 			return cmp.Or(cmp.Compare(room(a).DevicesOf(kind), room(b).DevicesOf(kind)),
@@ -59,7 +59,7 @@ func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resourc
 			free = "no node has one"
 		}
 		format := func(n int64) string { return FormatDevices(kind, n) }
-		return fmt.Sprintf("needs %s, %s", format(count), free) + f.holders(nodes, gang.Team, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+		return fmt.Sprintf("needs %s, %s", format(count), free) + f.holders(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
 	}
 	var largest Resources // that one process could get
 	for _, n := range nodes {
@@ -73,12 +73,12 @@ func (f *floor) shortage(nodes []int32, room func(int32) Resources, need Resourc
 	switch {
 	case need.MemoryBytes > largest.MemoryBytes:
 		return fmt.Sprintf("needs %s, %s free on the largest node", formatBytes(need.MemoryBytes), formatBytes(largest.MemoryBytes)) +
-			f.holders(nodes, gang.Team, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
+			f.holders(nodes, viewer, func(r Resources) int64 { return r.MemoryBytes }, formatBytes)
 	case need.CPUMillis > largest.CPUMillis:
 		return fmt.Sprintf("needs %s, %s free on the largest node", formatCPU(need.CPUMillis), formatCPU(largest.CPUMillis)) +
-			f.holders(nodes, gang.Team, cpuOf, formatCPU)
+			f.holders(nodes, viewer, cpuOf, formatCPU)
 	case gang.WholeNodes:
-		return "needs a node on which no other run has a process" + f.holders(nodes, gang.Team, cpuOf, formatCPU)
+		return "needs a node on which no other run has a process" + f.holders(nodes, viewer, cpuOf, formatCPU)
 	case gang.PerNode > 0:
 		return fmt.Sprintf("needs %s on a node that has fewer than %d of them", need, gang.PerNode)
 	}
@@ -95,7 +95,7 @@ const (
 
 // nameFor returns how work is called before a team.
 func nameFor(team, name, owner string) string {
-	if owner != team && owner != "" {
+	if owner != team && owner != "" && team != Everybody {
 		return OthersWork
 	}
 	return name

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"slices"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -56,20 +57,39 @@ func (p *pass) start(e *entry, w *Waiting, seats []seating, backfilled bool) boo
 
 // settle makes a gang a holder for the rest of the pass, so that reservations count on its end.
 func (p *pass) settle(e *entry, seats []seating) {
-	p.serial++
-	h := &holder{Holder: &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}, serial: p.serial}
+	h := &Holder{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
 	if e.Takes > 0 {
 		h.Ends = p.now.Add(e.Takes)
 	}
 	if e.serves() {
 		h.Tenure = Lasting
 	}
+	p.occupy(h, seats, borrowsFor(e))
+}
+
+// closeSilent gives what is free on silent nodes to a holder whose end is not known.
+func (p *pass) closeSilent() {
+	var seats []seating
+	for _, name := range p.silent {
+		if n, known := p.index[name]; known {
+			seats = append(seats, seating{node: n, takes: p.free[n].atMost(p.free[n])})
+		}
+	}
+	if len(seats) > 0 {
+		p.occupy(&Holder{Name: "a node that does not answer", Started: p.now}, seats, indefinitely)
+	}
+}
+
+// occupy adds a holder to the floor of the pass.
+func (p *pass) occupy(told *Holder, seats []seating, borrows time.Duration) {
+	p.serial++
+	h := &holder{Holder: told, serial: p.serial}
 	for _, seat := range seats {
-		p.take(seat, borrowsFor(e))
+		p.take(seat, borrows)
 		h.nodes, h.Held = append(h.nodes, seat.node), append(h.Held, Holding{p.nodes[seat.node].Name, seat.takes})
 		p.held[seat.node] = append(slices.Clip(p.held[seat.node]), tenant{h, seat.takes})
 	}
-	if !e.serves() {
+	if h.Tenure != Lasting {
 		p.settled = append(p.settled, cardOf(h))
 	}
 }

@@ -44,6 +44,7 @@ type Demand struct {
 	settings    *weirv1.QueueSettings
 	newSettings bool
 	usage       *weirv1.Usage
+	heads       *weirv1.Heads
 }
 
 // Source is all that a run or a deployment waits for and holds.
@@ -59,10 +60,10 @@ func (d *Demand) Tell(q *schedule.Queue) {
 	if d.newSettings {
 		q.Configure(d.settings)
 	}
-	q.Recall(d.usage)
 	for _, s := range d.Sources {
 		q.Put(s.Name, s.Gangs, s.Holders)
 	}
+	q.Recall(d.usage, d.heads)
 }
 
 // Read returns what has changed since the last call. inTouch is as for Deserted.
@@ -70,7 +71,7 @@ func (f *Feed) Read(m *Machine, now time.Time, inTouch func(taskID string) bool)
 	x := m.fresh()
 	if !f.begun {
 		*f = Feed{begun: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
-		d.usage = m.state.Usage
+		d.usage, d.heads = m.state.Usage, m.state.Heads
 	}
 	if f.all {
 		for _, run := range m.state.Runs {
@@ -146,7 +147,7 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
 	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.dissolvable(step)
 	if gang.Kind == schedule.Start {
-		gang.Takes = longest(run, step)
+		gang.Takes, gang.Grace = longest(run, step), milliseconds(step.GraceMs)
 	}
 	if gang.Places[0].Role == weirv1.Role_ROLE_WORKER {
 		gang.Near = nearData(run, step)

@@ -105,10 +105,15 @@ func (m *Machine) Connected() (names []string) {
 }
 
 // Room returns the nodes that take new processes, as the scheduler sees them. They do not change with the state.
-func (m *Machine) Room() []schedule.Node {
+func (m *Machine) Room() []schedule.Node { return m.room(false) }
+
+// AllNodes is Room with the nodes that are drained or away.
+func (m *Machine) AllNodes() []schedule.Node { return m.room(true) }
+
+func (m *Machine) room(all bool) []schedule.Node {
 	room := make([]schedule.Node, 0, len(m.state.Nodes))
 	for _, node := range m.state.Nodes {
-		if isLeaving(node) {
+		if isLeaving(node) && !all {
 			continue
 		}
 		room = append(room, schedule.Node{

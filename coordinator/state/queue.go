@@ -16,6 +16,8 @@ func (c change) executeQueue(entry *weirv1.Entry) (runID string, known bool, err
 		c.state.QueueSettings = command.QueueSettings
 	case *weirv1.Entry_Usage:
 		c.state.Usage = command.Usage
+	case *weirv1.Entry_Heads:
+		c.state.Heads = command.Heads
 	case *weirv1.Entry_SetPriority:
 		return command.SetPriority.GetRun(), true, c.setPriority(command.SetPriority)
 	default:

@@ -103,17 +103,18 @@ func TestTheQueueTellsOrderReasonsAndStarts(t *testing.T) {
 	})
 }
 
-func TestTheNextLeaderKnowsSettingsPastUseAndWhatWasBackfilled(t *testing.T) {
+func TestTheNextLeaderKnowsSettingsPastUseTheHeadAndWhatWasBackfilled(t *testing.T) {
 	onCores(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		settings := &weirv1.QueueSettings{People: map[string]*weirv1.Allowance{"eve": {Limit: &weirv1.Amount{Steps: new(uint64(0))}}}}
 		if _, err := client.Control().SetQueueSettings(c.t.Context(), &weirv1.SetQueueSettingsRequest{Settings: settings}); err != nil {
 			t.Fatal(err)
 		}
 		c.submitAs(client, "ann", sleeper(1, 3, 150*time.Second))
-		head := c.submitAs(client, "bob", sleeper(1, 4, time.Second))
+		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second))
 		c.queue(client, "") // Room is kept for it now.
 		c.submitAs(client, "kim", sleeper(1, 1, time.Hour, "preemptible: true"))
 		limited := c.submitAs(client, "eve", sleeper(1, 1, time.Second))
+		c.submitAs(client, "newcomer", sleeper(1, 4, time.Hour))
 		time.Sleep(130 * time.Second) // virtual
 		c.stop(c.leader())
 		if waited := c.waited(client, head); waited > 152*time.Second {

@@ -87,6 +87,7 @@ type Entry struct {
 	//	*Entry_ShareName
 	//	*Entry_QueueSettings
 	//	*Entry_Usage
+	//	*Entry_Heads
 	//	*Entry_SetPriority
 	//	*Entry_Copy
 	//	*Entry_Late
@@ -590,6 +591,15 @@ func (x *Entry) GetUsage() *Usage {
 	return nil
 }
 
+func (x *Entry) GetHeads() *Heads {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_Heads); ok {
+			return x.Heads
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetSetPriority() *SetPriorityRequest {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_SetPriority); ok {
@@ -843,6 +853,10 @@ type Entry_Usage struct {
 	Usage *Usage `protobuf:"bytes,191,opt,name=usage,proto3,oneof"`
 }
 
+type Entry_Heads struct {
+	Heads *Heads `protobuf:"bytes,193,opt,name=heads,proto3,oneof"`
+}
+
 type Entry_SetPriority struct {
 	SetPriority *SetPriorityRequest `protobuf:"bytes,192,opt,name=set_priority,json=setPriority,proto3,oneof"`
 }
@@ -954,6 +968,8 @@ func (*Entry_ShareName) isEntry_Command() {}
 func (*Entry_QueueSettings) isEntry_Command() {}
 
 func (*Entry_Usage) isEntry_Command() {}
+
+func (*Entry_Heads) isEntry_Command() {}
 
 func (*Entry_SetPriority) isEntry_Command() {}
 
@@ -2644,6 +2660,7 @@ type ClusterState struct {
 	// Since format 5.
 	QueueSettings *QueueSettings `protobuf:"bytes,190,opt,name=queue_settings,json=queueSettings,proto3" json:"queue_settings,omitempty"`
 	Usage         *Usage         `protobuf:"bytes,191,opt,name=usage,proto3" json:"usage,omitempty"`
+	Heads         *Heads         `protobuf:"bytes,192,opt,name=heads,proto3" json:"heads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2814,6 +2831,13 @@ func (x *ClusterState) GetQueueSettings() *QueueSettings {
 func (x *ClusterState) GetUsage() *Usage {
 	if x != nil {
 		return x.Usage
+	}
+	return nil
+}
+
+func (x *ClusterState) GetHeads() *Heads {
+	if x != nil {
+		return x.Heads
 	}
 	return nil
 }
@@ -3592,7 +3616,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\xb0\x17\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x15weir/v1/secrets.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\xd9\x17\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3658,7 +3682,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"share_name\x18\x83\x01 \x01(\v2\x19.weir.v1.ShareNameRequestH\x00R\tshareName\x12@\n" +
 	"\x0equeue_settings\x18\xbe\x01 \x01(\v2\x16.weir.v1.QueueSettingsH\x00R\rqueueSettings\x12'\n" +
-	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageH\x00R\x05usage\x12A\n" +
+	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageH\x00R\x05usage\x12'\n" +
+	"\x05heads\x18\xc1\x01 \x01(\v2\x0e.weir.v1.HeadsH\x00R\x05heads\x12A\n" +
 	"\fset_priority\x18\xc0\x01 \x01(\v2\x1b.weir.v1.SetPriorityRequestH\x00R\vsetPriority\x12*\n" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12(\n" +
 	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04late\x127\n" +
@@ -3790,7 +3815,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aserving\x18\x04 \x01(\v2\x16.weir.v1.ServingStatusH\x00R\aserving\x12\x1b\n" +
 	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\n" +
 	"\n" +
-	"\bdelivery\"\x8d\a\n" +
+	"\bdelivery\"\xb4\a\n" +
 	"\fClusterState\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12 \n" +
@@ -3812,7 +3837,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x05pools\x18\x14 \x03(\v2\x13.weir.v1.DeploymentR\x05pools\x12'\n" +
 	"\x06access\x18x \x01(\v2\x0f.weir.v1.AccessR\x06access\x12>\n" +
 	"\x0equeue_settings\x18\xbe\x01 \x01(\v2\x16.weir.v1.QueueSettingsR\rqueueSettings\x12%\n" +
-	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageR\x05usage\"\xfa\x01\n" +
+	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageR\x05usage\x12%\n" +
+	"\x05heads\x18\xc0\x01 \x01(\v2\x0e.weir.v1.HeadsR\x05heads\"\xfa\x01\n" +
 	"\x04Base\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -3972,28 +3998,29 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*ShareNameRequest)(nil),        // 62: weir.v1.ShareNameRequest
 	(*QueueSettings)(nil),           // 63: weir.v1.QueueSettings
 	(*Usage)(nil),                   // 64: weir.v1.Usage
-	(*SetPriorityRequest)(nil),      // 65: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 66: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 67: weir.v1.TaskLate
-	(*JobsChange)(nil),              // 68: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 69: weir.v1.Preemptions
-	(*Coordinator)(nil),             // 70: weir.v1.Coordinator
-	(*ChangeDeploymentRequest)(nil), // 71: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 72: weir.v1.Step
-	(*InputFile)(nil),               // 73: weir.v1.InputFile
-	(*Content)(nil),                 // 74: weir.v1.Content
-	(*Resources)(nil),               // 75: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 76: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 77: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 78: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 79: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 80: weir.v1.ModelVersion
-	(*Access)(nil),                  // 81: weir.v1.Access
-	(RunState)(0),                   // 82: weir.v1.RunState
-	(*LoggedData)(nil),              // 83: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 84: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 85: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 86: weir.v1.LoggedMetric
+	(*Heads)(nil),                   // 65: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 66: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 67: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 68: weir.v1.TaskLate
+	(*JobsChange)(nil),              // 69: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 70: weir.v1.Preemptions
+	(*Coordinator)(nil),             // 71: weir.v1.Coordinator
+	(*ChangeDeploymentRequest)(nil), // 72: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 73: weir.v1.Step
+	(*InputFile)(nil),               // 74: weir.v1.InputFile
+	(*Content)(nil),                 // 75: weir.v1.Content
+	(*Resources)(nil),               // 76: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 77: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 78: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 79: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 80: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 81: weir.v1.ModelVersion
+	(*Access)(nil),                  // 82: weir.v1.Access
+	(RunState)(0),                   // 83: weir.v1.RunState
+	(*LoggedData)(nil),              // 84: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 85: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 86: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 87: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4041,71 +4068,73 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	62,  // 42: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
 	63,  // 43: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
 	64,  // 44: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	65,  // 45: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	66,  // 46: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	67,  // 47: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	68,  // 48: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	69,  // 49: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	70,  // 50: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 51: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	3,   // 52: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	71,  // 53: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 54: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 55: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 56: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 57: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 58: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	70,  // 59: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	72,  // 60: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 61: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	73,  // 62: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	74,  // 63: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	75,  // 64: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 65: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 66: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 67: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	75,  // 68: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	75,  // 69: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 70: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	76,  // 71: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	77,  // 72: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	78,  // 73: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 74: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	79,  // 75: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	80,  // 76: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 77: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 78: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 79: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	79,  // 80: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	70,  // 81: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 82: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 83: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 84: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 85: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	79,  // 86: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	81,  // 87: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	63,  // 88: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	64,  // 89: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	39,  // 90: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 91: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 92: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	82,  // 93: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 94: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 95: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 96: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 97: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	83,  // 98: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	84,  // 99: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 100: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	85,  // 101: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 102: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 103: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	86,  // 104: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	105, // [105:105] is the sub-list for method output_type
-	105, // [105:105] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	65,  // 45: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	66,  // 46: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	67,  // 47: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	68,  // 48: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	69,  // 49: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	70,  // 50: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	71,  // 51: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 52: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	3,   // 53: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	72,  // 54: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 55: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 56: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 57: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 58: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 59: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	71,  // 60: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	73,  // 61: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 62: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	74,  // 63: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	75,  // 64: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	76,  // 65: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 66: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 67: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 68: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	76,  // 69: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	76,  // 70: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 71: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	77,  // 72: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	78,  // 73: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	79,  // 74: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 75: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	80,  // 76: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	81,  // 77: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 78: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 79: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 80: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	80,  // 81: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	71,  // 82: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 83: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 84: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 85: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 86: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	80,  // 87: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	82,  // 88: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	63,  // 89: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	64,  // 90: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	65,  // 91: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	39,  // 92: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 93: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 94: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	83,  // 95: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 96: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 97: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 98: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 99: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	84,  // 100: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	85,  // 101: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 102: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	86,  // 103: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 104: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 105: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	87,  // 106: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4175,6 +4204,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_ShareName)(nil),
 		(*Entry_QueueSettings)(nil),
 		(*Entry_Usage)(nil),
+		(*Entry_Heads)(nil),
 		(*Entry_SetPriority)(nil),
 		(*Entry_Copy)(nil),
 		(*Entry_Late)(nil),

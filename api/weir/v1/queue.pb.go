@@ -342,6 +342,7 @@ type Usage struct {
 	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	// By team, then by person.
 	People        []*PersonUsage `protobuf:"bytes,2,rep,name=people,proto3" json:"people,omitempty"`
+	Fronts        []*Front       `protobuf:"bytes,3,rep,name=fronts,proto3" json:"fronts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +391,112 @@ func (x *Usage) GetPeople() []*PersonUsage {
 	return nil
 }
 
+func (x *Usage) GetFronts() []*Front {
+	if x != nil {
+		return x.Fronts
+	}
+	return nil
+}
+
+// Front is the next gang of a person and priority, which ages.
+type Front struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "<run>/<step>".
+	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Front) Reset() {
+	*x = Front{}
+	mi := &file_weir_v1_queue_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Front) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Front) ProtoMessage() {}
+
+func (x *Front) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_queue_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Front.ProtoReflect.Descriptor instead.
+func (*Front) Descriptor() ([]byte, []int) {
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Front) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *Front) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+// Heads are the gangs for which room has been kept, as "<run>/<step>". The next leader lets them keep their places. Since format 5.
+type Heads struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gangs         []string               `protobuf:"bytes,1,rep,name=gangs,proto3" json:"gangs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Heads) Reset() {
+	*x = Heads{}
+	mi := &file_weir_v1_queue_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Heads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Heads) ProtoMessage() {}
+
+func (x *Heads) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_queue_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Heads.ProtoReflect.Descriptor instead.
+func (*Heads) Descriptor() ([]byte, []int) {
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Heads) GetGangs() []string {
+	if x != nil {
+		return x.Gangs
+	}
+	return nil
+}
+
 type PersonUsage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Team   string                 `protobuf:"bytes,1,opt,name=team,proto3" json:"team,omitempty"`
@@ -402,7 +509,7 @@ type PersonUsage struct {
 
 func (x *PersonUsage) Reset() {
 	*x = PersonUsage{}
-	mi := &file_weir_v1_queue_proto_msgTypes[4]
+	mi := &file_weir_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +521,7 @@ func (x *PersonUsage) String() string {
 func (*PersonUsage) ProtoMessage() {}
 
 func (x *PersonUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[4]
+	mi := &file_weir_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +534,7 @@ func (x *PersonUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PersonUsage.ProtoReflect.Descriptor instead.
 func (*PersonUsage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PersonUsage) GetTeam() string {
@@ -466,7 +573,7 @@ type ListQueueRequest struct {
 
 func (x *ListQueueRequest) Reset() {
 	*x = ListQueueRequest{}
-	mi := &file_weir_v1_queue_proto_msgTypes[5]
+	mi := &file_weir_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +585,7 @@ func (x *ListQueueRequest) String() string {
 func (*ListQueueRequest) ProtoMessage() {}
 
 func (x *ListQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[5]
+	mi := &file_weir_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +598,7 @@ func (x *ListQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueueRequest.ProtoReflect.Descriptor instead.
 func (*ListQueueRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListQueueRequest) GetLimit() uint32 {
@@ -535,7 +642,7 @@ type ListQueueResponse struct {
 
 func (x *ListQueueResponse) Reset() {
 	*x = ListQueueResponse{}
-	mi := &file_weir_v1_queue_proto_msgTypes[6]
+	mi := &file_weir_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +654,7 @@ func (x *ListQueueResponse) String() string {
 func (*ListQueueResponse) ProtoMessage() {}
 
 func (x *ListQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[6]
+	mi := &file_weir_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +667,7 @@ func (x *ListQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueueResponse.ProtoReflect.Descriptor instead.
 func (*ListQueueResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListQueueResponse) GetGangs() []*QueuedGang {
@@ -619,7 +726,7 @@ type QueuedGang struct {
 
 func (x *QueuedGang) Reset() {
 	*x = QueuedGang{}
-	mi := &file_weir_v1_queue_proto_msgTypes[7]
+	mi := &file_weir_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +738,7 @@ func (x *QueuedGang) String() string {
 func (*QueuedGang) ProtoMessage() {}
 
 func (x *QueuedGang) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[7]
+	mi := &file_weir_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +751,7 @@ func (x *QueuedGang) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedGang.ProtoReflect.Descriptor instead.
 func (*QueuedGang) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *QueuedGang) GetPosition() uint32 {
@@ -781,7 +888,7 @@ type ShowSharesRequest struct {
 
 func (x *ShowSharesRequest) Reset() {
 	*x = ShowSharesRequest{}
-	mi := &file_weir_v1_queue_proto_msgTypes[8]
+	mi := &file_weir_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +900,7 @@ func (x *ShowSharesRequest) String() string {
 func (*ShowSharesRequest) ProtoMessage() {}
 
 func (x *ShowSharesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[8]
+	mi := &file_weir_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +913,7 @@ func (x *ShowSharesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSharesRequest.ProtoReflect.Descriptor instead.
 func (*ShowSharesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 type ShowSharesResponse struct {
@@ -821,7 +928,7 @@ type ShowSharesResponse struct {
 
 func (x *ShowSharesResponse) Reset() {
 	*x = ShowSharesResponse{}
-	mi := &file_weir_v1_queue_proto_msgTypes[9]
+	mi := &file_weir_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +940,7 @@ func (x *ShowSharesResponse) String() string {
 func (*ShowSharesResponse) ProtoMessage() {}
 
 func (x *ShowSharesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[9]
+	mi := &file_weir_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +953,7 @@ func (x *ShowSharesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSharesResponse.ProtoReflect.Descriptor instead.
 func (*ShowSharesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShowSharesResponse) GetSettings() *QueueSettings {
@@ -883,7 +990,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_weir_v1_queue_proto_msgTypes[10]
+	mi := &file_weir_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1002,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[10]
+	mi := &file_weir_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1015,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Share) GetTeam() string {
@@ -978,7 +1085,7 @@ type SetQueueSettingsRequest struct {
 
 func (x *SetQueueSettingsRequest) Reset() {
 	*x = SetQueueSettingsRequest{}
-	mi := &file_weir_v1_queue_proto_msgTypes[11]
+	mi := &file_weir_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1097,7 @@ func (x *SetQueueSettingsRequest) String() string {
 func (*SetQueueSettingsRequest) ProtoMessage() {}
 
 func (x *SetQueueSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[11]
+	mi := &file_weir_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1110,7 @@ func (x *SetQueueSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueueSettingsRequest.ProtoReflect.Descriptor instead.
 func (*SetQueueSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetQueueSettingsRequest) GetRequestId() string {
@@ -1030,7 +1137,7 @@ type SetQueueSettingsResponse struct {
 
 func (x *SetQueueSettingsResponse) Reset() {
 	*x = SetQueueSettingsResponse{}
-	mi := &file_weir_v1_queue_proto_msgTypes[12]
+	mi := &file_weir_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1149,7 @@ func (x *SetQueueSettingsResponse) String() string {
 func (*SetQueueSettingsResponse) ProtoMessage() {}
 
 func (x *SetQueueSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[12]
+	mi := &file_weir_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1162,7 @@ func (x *SetQueueSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueueSettingsResponse.ProtoReflect.Descriptor instead.
 func (*SetQueueSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetQueueSettingsResponse) GetWarnings() []string {
@@ -1078,7 +1185,7 @@ type SetPriorityRequest struct {
 
 func (x *SetPriorityRequest) Reset() {
 	*x = SetPriorityRequest{}
-	mi := &file_weir_v1_queue_proto_msgTypes[13]
+	mi := &file_weir_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1197,7 @@ func (x *SetPriorityRequest) String() string {
 func (*SetPriorityRequest) ProtoMessage() {}
 
 func (x *SetPriorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[13]
+	mi := &file_weir_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1210,7 @@ func (x *SetPriorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPriorityRequest.ProtoReflect.Descriptor instead.
 func (*SetPriorityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetPriorityRequest) GetRequestId() string {
@@ -1128,15 +1235,17 @@ func (x *SetPriorityRequest) GetPriority() Priority {
 }
 
 type SetPriorityResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Run           *Run                   `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Run   *Run                   `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// It is lower than the one of the request if the settings of the queue allow no more.
+	Granted       Priority `protobuf:"varint,2,opt,name=granted,proto3,enum=weir.v1.Priority" json:"granted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetPriorityResponse) Reset() {
 	*x = SetPriorityResponse{}
-	mi := &file_weir_v1_queue_proto_msgTypes[14]
+	mi := &file_weir_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1257,7 @@ func (x *SetPriorityResponse) String() string {
 func (*SetPriorityResponse) ProtoMessage() {}
 
 func (x *SetPriorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_queue_proto_msgTypes[14]
+	mi := &file_weir_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1270,7 @@ func (x *SetPriorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPriorityResponse.ProtoReflect.Descriptor instead.
 func (*SetPriorityResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetPriorityResponse) GetRun() *Run {
@@ -1169,6 +1278,13 @@ func (x *SetPriorityResponse) GetRun() *Run {
 		return x.Run
 	}
 	return nil
+}
+
+func (x *SetPriorityResponse) GetGranted() Priority {
+	if x != nil {
+		return x.Granted
+	}
+	return Priority_PRIORITY_UNSPECIFIED
 }
 
 var File_weir_v1_queue_proto protoreflect.FileDescriptor
@@ -1206,10 +1322,16 @@ const file_weir_v1_queue_proto_rawDesc = "" +
 	"\v_cpu_millisB\x0f\n" +
 	"\r_memory_bytesB\a\n" +
 	"\x05_gpusB\b\n" +
-	"\x06_steps\"e\n" +
+	"\x06_steps\"\x8d\x01\n" +
 	"\x05Usage\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12,\n" +
-	"\x06people\x18\x02 \x03(\v2\x14.weir.v1.PersonUsageR\x06people\"M\n" +
+	"\x06people\x18\x02 \x03(\v2\x14.weir.v1.PersonUsageR\x06people\x12&\n" +
+	"\x06fronts\x18\x03 \x03(\v2\x0e.weir.v1.FrontR\x06fronts\"M\n" +
+	"\x05Front\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x1d\n" +
+	"\x05Heads\x12\x14\n" +
+	"\x05gangs\x18\x01 \x03(\tR\x05gangs\"M\n" +
 	"\vPersonUsage\x12\x12\n" +
 	"\x04team\x18\x01 \x01(\tR\x04team\x12\x16\n" +
 	"\x06person\x18\x02 \x01(\tR\x06person\x12\x12\n" +
@@ -1269,9 +1391,10 @@ const file_weir_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12-\n" +
-	"\bpriority\x18\x03 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\"5\n" +
+	"\bpriority\x18\x03 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\"b\n" +
 	"\x13SetPriorityResponse\x12\x1e\n" +
-	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run*\x82\x02\n" +
+	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\x12+\n" +
+	"\agranted\x18\x02 \x01(\x0e2\x11.weir.v1.PriorityR\agranted*\x82\x02\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16WAIT_CAUSE_RESERVATION\x10\x01\x12\x19\n" +
@@ -1297,62 +1420,67 @@ func file_weir_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_weir_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_weir_v1_queue_proto_goTypes = []any{
 	(WaitCause)(0),                   // 0: weir.v1.WaitCause
 	(*QueueSettings)(nil),            // 1: weir.v1.QueueSettings
 	(*Allowance)(nil),                // 2: weir.v1.Allowance
 	(*Amount)(nil),                   // 3: weir.v1.Amount
 	(*Usage)(nil),                    // 4: weir.v1.Usage
-	(*PersonUsage)(nil),              // 5: weir.v1.PersonUsage
-	(*ListQueueRequest)(nil),         // 6: weir.v1.ListQueueRequest
-	(*ListQueueResponse)(nil),        // 7: weir.v1.ListQueueResponse
-	(*QueuedGang)(nil),               // 8: weir.v1.QueuedGang
-	(*ShowSharesRequest)(nil),        // 9: weir.v1.ShowSharesRequest
-	(*ShowSharesResponse)(nil),       // 10: weir.v1.ShowSharesResponse
-	(*Share)(nil),                    // 11: weir.v1.Share
-	(*SetQueueSettingsRequest)(nil),  // 12: weir.v1.SetQueueSettingsRequest
-	(*SetQueueSettingsResponse)(nil), // 13: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityRequest)(nil),       // 14: weir.v1.SetPriorityRequest
-	(*SetPriorityResponse)(nil),      // 15: weir.v1.SetPriorityResponse
-	nil,                              // 16: weir.v1.QueueSettings.TeamsEntry
-	nil,                              // 17: weir.v1.QueueSettings.PeopleEntry
-	(*durationpb.Duration)(nil),      // 18: google.protobuf.Duration
-	(Priority)(0),                    // 19: weir.v1.Priority
-	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
-	(*Resources)(nil),                // 21: weir.v1.Resources
-	(*Run)(nil),                      // 22: weir.v1.Run
+	(*Front)(nil),                    // 5: weir.v1.Front
+	(*Heads)(nil),                    // 6: weir.v1.Heads
+	(*PersonUsage)(nil),              // 7: weir.v1.PersonUsage
+	(*ListQueueRequest)(nil),         // 8: weir.v1.ListQueueRequest
+	(*ListQueueResponse)(nil),        // 9: weir.v1.ListQueueResponse
+	(*QueuedGang)(nil),               // 10: weir.v1.QueuedGang
+	(*ShowSharesRequest)(nil),        // 11: weir.v1.ShowSharesRequest
+	(*ShowSharesResponse)(nil),       // 12: weir.v1.ShowSharesResponse
+	(*Share)(nil),                    // 13: weir.v1.Share
+	(*SetQueueSettingsRequest)(nil),  // 14: weir.v1.SetQueueSettingsRequest
+	(*SetQueueSettingsResponse)(nil), // 15: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityRequest)(nil),       // 16: weir.v1.SetPriorityRequest
+	(*SetPriorityResponse)(nil),      // 17: weir.v1.SetPriorityResponse
+	nil,                              // 18: weir.v1.QueueSettings.TeamsEntry
+	nil,                              // 19: weir.v1.QueueSettings.PeopleEntry
+	(*durationpb.Duration)(nil),      // 20: google.protobuf.Duration
+	(Priority)(0),                    // 21: weir.v1.Priority
+	(*timestamppb.Timestamp)(nil),    // 22: google.protobuf.Timestamp
+	(*Resources)(nil),                // 23: weir.v1.Resources
+	(*Run)(nil),                      // 24: weir.v1.Run
 }
 var file_weir_v1_queue_proto_depIdxs = []int32{
-	18, // 0: weir.v1.QueueSettings.half_life:type_name -> google.protobuf.Duration
-	18, // 1: weir.v1.QueueSettings.patience:type_name -> google.protobuf.Duration
-	16, // 2: weir.v1.QueueSettings.teams:type_name -> weir.v1.QueueSettings.TeamsEntry
-	17, // 3: weir.v1.QueueSettings.people:type_name -> weir.v1.QueueSettings.PeopleEntry
+	20, // 0: weir.v1.QueueSettings.half_life:type_name -> google.protobuf.Duration
+	20, // 1: weir.v1.QueueSettings.patience:type_name -> google.protobuf.Duration
+	18, // 2: weir.v1.QueueSettings.teams:type_name -> weir.v1.QueueSettings.TeamsEntry
+	19, // 3: weir.v1.QueueSettings.people:type_name -> weir.v1.QueueSettings.PeopleEntry
 	3,  // 4: weir.v1.Allowance.quota:type_name -> weir.v1.Amount
 	3,  // 5: weir.v1.Allowance.limit:type_name -> weir.v1.Amount
-	19, // 6: weir.v1.Allowance.highest_priority:type_name -> weir.v1.Priority
-	20, // 7: weir.v1.Usage.time:type_name -> google.protobuf.Timestamp
-	5,  // 8: weir.v1.Usage.people:type_name -> weir.v1.PersonUsage
-	8,  // 9: weir.v1.ListQueueResponse.gangs:type_name -> weir.v1.QueuedGang
-	19, // 10: weir.v1.QueuedGang.priority:type_name -> weir.v1.Priority
-	20, // 11: weir.v1.QueuedGang.since:type_name -> google.protobuf.Timestamp
-	21, // 12: weir.v1.QueuedGang.needs:type_name -> weir.v1.Resources
-	0,  // 13: weir.v1.QueuedGang.cause:type_name -> weir.v1.WaitCause
-	20, // 14: weir.v1.QueuedGang.expected:type_name -> google.protobuf.Timestamp
-	1,  // 15: weir.v1.ShowSharesResponse.settings:type_name -> weir.v1.QueueSettings
-	11, // 16: weir.v1.ShowSharesResponse.shares:type_name -> weir.v1.Share
-	2,  // 17: weir.v1.Share.allowance:type_name -> weir.v1.Allowance
-	3,  // 18: weir.v1.Share.used:type_name -> weir.v1.Amount
-	1,  // 19: weir.v1.SetQueueSettingsRequest.settings:type_name -> weir.v1.QueueSettings
-	19, // 20: weir.v1.SetPriorityRequest.priority:type_name -> weir.v1.Priority
-	22, // 21: weir.v1.SetPriorityResponse.run:type_name -> weir.v1.Run
-	2,  // 22: weir.v1.QueueSettings.TeamsEntry.value:type_name -> weir.v1.Allowance
-	2,  // 23: weir.v1.QueueSettings.PeopleEntry.value:type_name -> weir.v1.Allowance
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	21, // 6: weir.v1.Allowance.highest_priority:type_name -> weir.v1.Priority
+	22, // 7: weir.v1.Usage.time:type_name -> google.protobuf.Timestamp
+	7,  // 8: weir.v1.Usage.people:type_name -> weir.v1.PersonUsage
+	5,  // 9: weir.v1.Usage.fronts:type_name -> weir.v1.Front
+	22, // 10: weir.v1.Front.since:type_name -> google.protobuf.Timestamp
+	10, // 11: weir.v1.ListQueueResponse.gangs:type_name -> weir.v1.QueuedGang
+	21, // 12: weir.v1.QueuedGang.priority:type_name -> weir.v1.Priority
+	22, // 13: weir.v1.QueuedGang.since:type_name -> google.protobuf.Timestamp
+	23, // 14: weir.v1.QueuedGang.needs:type_name -> weir.v1.Resources
+	0,  // 15: weir.v1.QueuedGang.cause:type_name -> weir.v1.WaitCause
+	22, // 16: weir.v1.QueuedGang.expected:type_name -> google.protobuf.Timestamp
+	1,  // 17: weir.v1.ShowSharesResponse.settings:type_name -> weir.v1.QueueSettings
+	13, // 18: weir.v1.ShowSharesResponse.shares:type_name -> weir.v1.Share
+	2,  // 19: weir.v1.Share.allowance:type_name -> weir.v1.Allowance
+	3,  // 20: weir.v1.Share.used:type_name -> weir.v1.Amount
+	1,  // 21: weir.v1.SetQueueSettingsRequest.settings:type_name -> weir.v1.QueueSettings
+	21, // 22: weir.v1.SetPriorityRequest.priority:type_name -> weir.v1.Priority
+	24, // 23: weir.v1.SetPriorityResponse.run:type_name -> weir.v1.Run
+	21, // 24: weir.v1.SetPriorityResponse.granted:type_name -> weir.v1.Priority
+	2,  // 25: weir.v1.QueueSettings.TeamsEntry.value:type_name -> weir.v1.Allowance
+	2,  // 26: weir.v1.QueueSettings.PeopleEntry.value:type_name -> weir.v1.Allowance
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_queue_proto_init() }
@@ -1368,7 +1496,7 @@ func file_weir_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_queue_proto_rawDesc), len(file_weir_v1_queue_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
