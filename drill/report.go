@@ -119,7 +119,11 @@ func (r *Result) Write(out io.Writer) error {
 			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(own, 0.5)), round(quantile(own, 0.99)))
 	}
 	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", amount(report.MaxStepsRepeated, "step"), amount(report.Rollbacks, "return"))
-	fmt.Fprintf(out, "updates        %d lost, %d counted twice\n", report.Lost, report.Duplicated)
+	counted := uint64(0)
+	for _, o := range r.Observed {
+		counted += o.Count.Counted
+	}
+	fmt.Fprintf(out, "updates        %d counted, %d lost, %d counted twice\n", counted, report.Lost, report.Duplicated)
 	if report.ETTR > 0 {
 		fmt.Fprintf(out, "productive     %.1f %% of the time\n", 100*report.ETTR)
 	}

@@ -356,8 +356,9 @@ func (w *drilled) isWhole() bool {
 	return true
 }
 
-// missedAfter is how long a process may take to reach the point at which it was told to fail.
-const missedAfter = 5 * time.Second
+// missedAfter is how long a process may take to reach the point at which it was told to fail. The next blow waits: the fault stays planned, and might
+// take the last copy later. Points of checkpoints come once a minute at least.
+const missedAfter = 90 * time.Second
 
 // isReady reports whether the last blow is over, and it is time for the next.
 func (w *drilled) isReady() bool {

@@ -11,3 +11,4 @@ random:
   kinds: [kill, stop, delay, partition, slow, loss]
   roles: [ps, ps, worker, worker, coordinator, agent]
   for: 2s
+expect: {next_step: 5s} # A leader or a node may die together with a process, and its successor takes one to two seconds.

@@ -85,3 +85,14 @@ func TestDrillEveryPoint(t *testing.T) {
 	}
 	t.Logf("\n%s", &text)
 }
+
+// TestDrillWithoutCommonSteps ends a hundred processes in each of the modes whose bits depend on time. Each gradient must count once.
+func TestDrillWithoutCommonSteps(t *testing.T) {
+	onlyInSoak(t)
+	for _, mode := range []string{"train.mode: async", "train.mode: ssp, train.staleness: 3"} {
+		report, told := drilled(t, "rides.yaml", 150, 1, "set: {train.copies: 2, "+mode+"}\nrandom: {faults: 100}")
+		if report.Faults < 90 || report.Rollbacks > 0 || report.Lost > 0 || report.Duplicated > 0 {
+			t.Errorf("%s: %+v\n%s", mode, report, told)
+		}
+	}
+}
