@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package agent
 
 import (
@@ -245,7 +247,7 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 		l.Stdin, task.input, err = os.Pipe()
 	}
 	if inherited = append(inherited, l.Stdin); err != nil {
-		return inherited, fmt.Errorf("Could not open stdin file: %w", err) //nolint:staticcheck // Slurm's words
+		return inherited, fmt.Errorf("Could not open stdin file: %w", err)
 	}
 	for i, pattern := range []string{p.start.Output, p.start.Error} {
 		if i == 1 && pattern != "" && pattern == p.start.Output {
@@ -254,7 +256,7 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 		}
 		to, err := p.receiver(task, pattern, i == 1)
 		if err != nil {
-			return inherited, fmt.Errorf("Could not open output file: %w", err) //nolint:staticcheck // Slurm's words
+			return inherited, fmt.Errorf("Could not open output file: %w", err)
 		}
 		end, wait, err := carry(to)
 		if err != nil {

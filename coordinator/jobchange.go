@@ -198,8 +198,9 @@ func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Ru
 // delaysOthers reports whether a change lets a job keep its nodes for longer than the queue was told. As in Slurm, that takes an operator.
 func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	before, after := state.TimeLimit(run), state.LimitAfter(run, change)
-	begun := slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || begun && before > 0 && (after == 0 || after > before)
+	longer := before > 0 && (after == 0 || after > before)
+	stays := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (longer || stays)
 }
 
 // commitJobs commits a change. Jobs that have left the state come back to be requeued, and so do their arrays.

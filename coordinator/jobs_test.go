@@ -98,6 +98,7 @@ func TestJobsOfTeams(t *testing.T) {
 		ada, bob := c.person("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.person("bob", "vision", weirv1.Right_RIGHT_SUBMITTER)
 		olga, eve := c.person("olga", "vision", weirv1.Right_RIGHT_OPERATOR), c.person("eve", "speech", weirv1.Right_RIGHT_ADMIN)
 		request := batchJob(nil)
+		request.Spec.Requeue = proto.Bool(true)
 		request.Spec.Export, request.Environment = "ALL,KEY="+value, [][]byte{[]byte("KEY=" + value), []byte("WEIR_TOKEN=hers")}
 		must(t)(ada.SubmitJob(c.ctx, request))
 
@@ -143,6 +144,7 @@ func TestJobsOfTeams(t *testing.T) {
 			"a colleague cancels it":      {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
 			"another team cancels it":     {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
 			"its owner gives it longer":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner keeps its room":    {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: proto.Bool(false)}), weirv1.JobRefusal_CAUSE_DENIED},
 			"its owner gives it less":     {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
 			"an operator gives it longer": {c.change(olga, 1, longer), 0},
 		} {

@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package main
 
 import (
@@ -96,7 +98,7 @@ func runWithin(call *slurmCall, words []string, folder string, ticket launch.Tic
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGTERM)
 	defer signal.Stop(signals)
 	if err := command.Start(); err != nil {
-		return exitFailed, fmt.Errorf("Unable to exec command %q: %w", words[0], errors.Unwrap(err)) //nolint:staticcheck // Slurm's words
+		return exitFailed, fmt.Errorf("Unable to exec command %q: %w", words[0], errors.Unwrap(err))
 	}
 	exited := make(chan struct{})
 	go func() { // ends before runWithin does

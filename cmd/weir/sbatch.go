@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package main
 
 import (
@@ -75,13 +77,13 @@ func readScript(call *slurmCall) (script []byte, name string, err error) {
 	from, name := call.stdin, "sbatch"
 	switch {
 	case call.Has("wrap") && len(call.Args) > 0:
-		return nil, "", errors.New("Script arguments not permitted with --wrap option") //nolint:staticcheck // Slurm's words
+		return nil, "", errors.New("Script arguments not permitted with --wrap option")
 	case call.Has("wrap"):
 		return batch.Wrap(call.Value("wrap")), "wrap", nil
 	case len(call.Args) > 0 && call.Args[0] != "-":
 		file, err := os.Open(call.Args[0])
 		if err != nil {
-			return nil, "", fmt.Errorf("Unable to open file %s", call.Args[0]) //nolint:staticcheck // Slurm's words
+			return nil, "", fmt.Errorf("Unable to open file %s", call.Args[0])
 		}
 		defer file.Close() // was only read
 		from, name = file, strings.ToValidUTF8(filepath.Base(call.Args[0]), "?")

@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package main
 
 import (
@@ -106,7 +108,7 @@ func joinJob(ctx context.Context, call *slurmCall, request *batch.Request, step 
 		step.Request.Tasks = 0
 	}
 	if had, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !typed.Has("jobid") && request.Spec.MemoryPerNode > had {
-		return launch.Ticket{}, fmt.Errorf("Unable to create step for job %d: Memory specification can not be satisfied", id) //nolint:staticcheck // Slurm's words
+		return launch.Ticket{}, fmt.Errorf("Unable to create step for job %d: Memory specification can not be satisfied", id)
 	}
 	step.Limit = time.Duration(request.Spec.TimeLimitMs) * time.Millisecond
 	if ticket, ok := ownTicket(); ok && ticket.Job == id {
@@ -124,13 +126,13 @@ func joinJob(ctx context.Context, call *slurmCall, request *batch.Request, step 
 	case last.GetJob().GetSpec().GetKind() == weirv1.JobKind_JOB_KIND_WORKFLOW:
 		err = errors.New("it is a workflow, which takes no steps of srun")
 	case state == weirv1.JobState_JOB_STATE_PENDING:
-		err = errors.New("Job is pending execution") //nolint:staticcheck // Slurm's words, as those below
+		err = errors.New("Job is pending execution")
 	case state == weirv1.JobState_JOB_STATE_RUNNING || state == weirv1.JobState_JOB_STATE_SUSPENDED:
-		err = errors.New("Access/permission denied") //nolint:staticcheck // see above
+		err = errors.New("Access/permission denied")
 	default:
-		err = errors.New("Job/step already completing or completed") //nolint:staticcheck // see above
+		err = errors.New("Job/step already completing or completed")
 	}
-	return launch.Ticket{}, fmt.Errorf("Unable to confirm allocation for job %d: %v", id, err) //nolint:staticcheck,errorlint // Its exit code is not that of srun.
+	return launch.Ticket{}, fmt.Errorf("Unable to confirm allocation for job %d: %v", id, err) // Its exit code is not that of srun.
 }
 
 // stepOf returns the step that the options ask for. closeFiles is called after its end, also after an error.
@@ -197,7 +199,7 @@ func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err er
 		step.Stdin, step.Start.Input = nil, spec.Input
 	default:
 		if step.Stdin, err = open(spec.Input, os.O_RDONLY); err != nil {
-			return files, fmt.Errorf("Could not open stdin file: %w", err) //nolint:staticcheck // Slurm's words
+			return files, fmt.Errorf("Could not open stdin file: %w", err)
 		}
 	}
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
@@ -215,7 +217,7 @@ func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err er
 			*stream.pattern = stream.name
 		default:
 			if *stream.writer, err = open(stream.name, flags); err != nil {
-				return files, fmt.Errorf("Could not open output file: %w", err) //nolint:staticcheck // Slurm's words
+				return files, fmt.Errorf("Could not open output file: %w", err)
 			}
 		}
 	}

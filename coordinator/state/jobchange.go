@@ -16,12 +16,17 @@ import (
 // keptSignals is how many signals a job remembers for a node that has not heard of them yet.
 const keptSignals = 16
 
+// HasStarted reports whether a run has begun, or has been given nodes for that.
+func HasStarted(run *weirv1.Run) bool {
+	return hasBegun(run) || slices.ContainsFunc(run.Steps, holdsRoom)
+}
+
 // Refusal returns why a change does not fit a job as it is, or 0. A change of a whole array concerns those of its tasks that it fits.
 func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
 	verb, job := change.GetVerb(), run.Job
 	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
-	begun := hasBegun(run) || slices.ContainsFunc(run.Steps, holdsRoom)
+	begun, limits := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
 	switch {
 	case requeues && !mayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
@@ -31,6 +36,8 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 		return weirv1.JobRefusal_CAUSE_ENDED
 	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
+	case limits && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
+		return weirv1.JobRefusal_CAUSE_DISABLED // The step would keep its own.
 	case job.GetArray() != nil:
 		return 0
 	case !begun && (needsProcess || requeues):

@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package batch
 
 import (
@@ -16,18 +18,18 @@ const MaxScriptBytes = 4 << 20
 func CheckScript(script []byte) error {
 	switch {
 	case len(script) == 0:
-		return errors.New("Batch script is empty!") //nolint:staticcheck // Slurm's words, as those below
+		return errors.New("Batch script is empty!")
 	case len(script) > MaxScriptBytes:
-		return fmt.Errorf("Batch script has more than %d bytes: keep data in files of their own", MaxScriptBytes) //nolint:staticcheck // see above
+		return fmt.Errorf("Batch script has more than %d bytes: keep data in files of their own", MaxScriptBytes)
 	case len(bytes.TrimSpace(script)) == 0:
-		return errors.New("Batch script contains only whitespace!") //nolint:staticcheck // see above
+		return errors.New("Batch script contains only whitespace!")
 	case !bytes.HasPrefix(script, []byte("#!")):
-		return errors.New("This does not look like a batch script.  The first\n" + //nolint:staticcheck // see above
+		return errors.New("This does not look like a batch script.  The first\n" +
 			"line must start with #! followed by the path to an interpreter.\nFor instance: #!/bin/sh")
 	case bytes.IndexByte(script, 0) >= 0:
-		return errors.New("The Slurm controller does not allow scripts that\ncontain a NULL character '\\0'.") //nolint:staticcheck // see above
+		return errors.New("The Slurm controller does not allow scripts that\ncontain a NULL character '\\0'.")
 	case bytes.Contains(script, []byte("\r\n")):
-		return errors.New("Batch script contains DOS line breaks (\\r\\n)\ninstead of expected UNIX line breaks (\\n).") //nolint:staticcheck // see above
+		return errors.New("Batch script contains DOS line breaks (\\r\\n)\ninstead of expected UNIX line breaks (\\n).")
 	}
 	return nil
 }

@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package batch
 
 import (
@@ -101,7 +103,7 @@ func (u *Usage) shape(step *weirv1.StepRequest) (nodes, tasks uint32, candidates
 		}
 	}
 	if all := len(u.layout.Nodes); int(step.GetNodes()) > all {
-		return 0, 0, nil, fmt.Errorf("Only allocated %d nodes asked for %d", all, step.Nodes) //nolint:staticcheck // Slurm's words
+		return 0, 0, nil, fmt.Errorf("Only allocated %d nodes asked for %d", all, step.Nodes)
 	}
 	if len(candidates) == 0 {
 		return 0, 0, nil, Rejection{Reason: NotAvailable}

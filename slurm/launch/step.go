@@ -1,3 +1,5 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
 package launch
 
 import (
@@ -50,7 +52,7 @@ type Step struct {
 }
 
 // ErrInterrupted says that a step was given up before it had its CPUs.
-var ErrInterrupted = errors.New("Cancelled pending job step") //nolint:staticcheck // Slurm's words
+var ErrInterrupted = errors.New("Cancelled pending job step")
 
 // ExitCode returns that of srun for the end of a step.
 func ExitCode(end *weirv1.JobStep) int {
@@ -71,7 +73,7 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	defer cancel()
 	opened, grant, err := j.open(ctx, step)
 	if err != nil {
-		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err) //nolint:staticcheck // Slurm's words
+		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err)
 	}
 	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, news: make(chan news), lines: make(map[outlet]*Lines)}
 	start := proto.CloneOf(step.Start)
@@ -84,7 +86,7 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	}
 	if starting.Wait(); cmp.Or(problems...) != nil {
 		closeStep(opened, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
-		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(problems...)) //nolint:staticcheck // Slurm's words
+		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(problems...))
 	}
 	for i := range grant.Nodes {
 		receiving.Go(func() { r.receive(ctx, i) })
