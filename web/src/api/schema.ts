@@ -380,6 +380,58 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists runs as Slurm's commands show them. */
+        get: operations["listJobs"];
+        put?: never;
+        /** Submits a batch script. */
+        post: operations["submitJob"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/jobs/{id}/watch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Sends a job whenever its state changes, until it has ended. */
+        get: operations["watchJobID"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/jobs/change": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Cancels, signals, holds, releases, requeues, suspends, resumes or updates jobs. */
+        post: operations["changeJobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/join-tokens": {
         parameters: {
             query?: never;
@@ -652,6 +704,58 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queue": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists what waits for nodes, in order, with reasons and expected starts. */
+        get: operations["listQueue"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queue/settings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Tells how the cluster is shared. */
+        get: operations["showShares"];
+        /** Says how the cluster is shared: weights, quotas and limits. */
+        put: operations["setQueueSettings"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queue/shares": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Tells what teams and people may have of the cluster, and what they use. */
+        get: operations["showShares"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/runs": {
         parameters: {
             query?: never;
@@ -868,6 +972,23 @@ export interface paths {
         get: operations["listPointsRUN"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/runs/{run}/priority": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Gives a run another priority. */
+        post: operations["setPriorityRUN"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1200,7 +1321,7 @@ export interface components {
         Advice: {
             /** @description The same as a command line. */
             command?: string;
-            /** @description One of: "retry", "submit", "cancel", "log", "compare", "run", "deploy", "predict", "wait". */
+            /** @description One of: "retry", "submit", "cancel", "log", "compare", "run", "deploy", "predict", "wait", "command". */
             kind?: string;
             line?: number;
             /** @description The same as a request to this interface; unset if there is none. */
@@ -1218,6 +1339,28 @@ export interface components {
             method?: string;
             path?: string;
         };
+        /** @description Allowance is what a team or a person may have. */
+        Allowance: {
+            /**
+             * @description Runs that ask for more get this one.
+             * @enum {string}
+             */
+            highest_priority?: "unspecified" | "low" | "normal" | "high";
+            /** @description The most that may be in use at once. */
+            limit?: components["schemas"]["Amount"];
+            /** @description Guaranteed to a team, and lent to others while the team does not use it. */
+            quota?: components["schemas"]["Amount"];
+            /** @description Share of a busy cluster, in proportion to that of others; 0 means 1. */
+            weight?: number | string;
+        };
+        /** @description Amount bounds what work takes together. It says nothing of what is unset. */
+        Amount: {
+            cpu_millis?: number;
+            gpus?: number;
+            memory_bytes?: number;
+            /** @description Steps that have processes; for limits only. */
+            steps?: number;
+        };
         /** @description Assignment says who carries what in a gang. */
         Assignment: {
             /** @description Who has copies of each partition. Then the indices of a server are the partitions whose primary it is. Empty in a gang with a process of an earlier release: there each change of the servers takes all partitions back to a checkpoint. Since format 5. */
@@ -1228,6 +1371,8 @@ export interface components {
             /** @description Grows when all partitions go back to a checkpoint. */
             lineage?: number;
             partitions?: number;
+            /** @description The sum of Task.preemptions of all members. */
+            preemptions?: number;
             replicas?: number;
             /** @description Where this lineage begins; unset means version 0, the initialised model. */
             restore?: components["schemas"]["Checkpoint"];
@@ -1325,6 +1470,15 @@ export interface components {
             /** @description See DeploymentNote.change. */
             change?: number;
             deployment?: components["schemas"]["Deployment"];
+        };
+        ChangeJobsRequest: {
+            change?: components["schemas"]["JobChange"];
+            jobs?: components["schemas"]["JobID"][];
+            request_id?: string;
+        };
+        ChangeJobsResponse: {
+            /** @description One for each job that stays as it was. All others were changed. */
+            refusals?: components["schemas"]["JobRefusal"][];
         };
         ChangeScheduleRequest: {
             /** @enum {string} */
@@ -1535,6 +1689,8 @@ export interface components {
         Copies: {
             /** @description Of the entry that changed them last. */
             fence?: components["schemas"]["Fence"];
+            /** @description Set if the primary was still joining when the last listed copy was lost: the fence of the copies at that time. It goes on only if the lost primary had vouched for it under that fence. Otherwise it reports itself lost. */
+            inherited?: components["schemas"]["Fence"];
             /** @description One that follows, and does not count before it has everything. */
             joining?: number;
             /** @description Places in Assignment.servers. The first is the primary, with which workers speak. */
@@ -1815,6 +1971,8 @@ export interface components {
              */
             deadline?: string;
             node?: string;
+            /** @description Why, for others who look at the node. */
+            reason?: string;
         };
         DrainNodeResponse: {
             /** @description With what is still on it. */
@@ -1833,7 +1991,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted";
             /** @description One sentence for people. */
             message?: string;
             pid?: number;
@@ -2130,6 +2288,311 @@ export interface components {
             /** @description A first workflow, as 'weir init' writes it; empty if none fits. */
             workflow?: string;
         };
+        /** @description Job is a run as Slurm's commands show it. Tasks of an array that wait alike are one Job, and so are those that were cancelled before they had a run. */
+        Job: {
+            /** @description For tasks of an array: its id, and their indices ascending. */
+            array_id?: number;
+            array_indices?: number[];
+            array_throttle?: number;
+            cancelled_by?: string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            cpu_seconds?: number | string;
+            cpus?: number;
+            /** @description What it still waits for, such as "afterok:12(unfulfilled)". */
+            dependency?: string;
+            /** @description The same in a sentence, or what went wrong; may be empty. */
+            detail?: string;
+            /** @description Time for which it has run, without suspensions. */
+            elapsed_ms?: number;
+            /**
+             * Format: date-time
+             * @description When it may begin, or could; unset while it is held or depends on others.
+             */
+            eligible_at?: string;
+            /** Format: date-time */
+            ended_at?: string;
+            error?: string;
+            /** @description See JobStep. */
+            exit_code?: number;
+            /**
+             * Format: date-time
+             * @description Of a job that waits, where the scheduler knows: when it is expected to start, and its place in the queue from 1.
+             */
+            expected_at?: string;
+            gpus?: number;
+            held?: boolean;
+            id?: number;
+            /** @description Absolute paths, with their patterns filled in as far as they are known. */
+            input?: string;
+            memory_bytes?: number;
+            /** @description What it has, or will get. */
+            node_count?: number;
+            /** @description The first one runs the script. Empty while it waits. */
+            nodes?: string[];
+            /** @description See JobReport. */
+            note?: string;
+            /**
+             * @description How a job that is COMPLETING has ended; else the same as state. Accounting shows this one.
+             * @enum {string}
+             */
+            outcome?: "unspecified" | "pending" | "running" | "suspended" | "completing" | "completed" | "failed" | "cancelled" | "timeout" | "node_fail" | "out_of_memory";
+            output?: string;
+            peak_memory_bytes?: number;
+            position?: number;
+            /** @description Slurm's quality of service: "low", "normal" or "high". */
+            priority?: string;
+            /** @description Slurm's word for why it waits or has ended: "None", "Resources", "Priority", "Dependency", "DependencyNeverSatisfied", "JobHeldUser", "BeginTime", "JobArrayTaskLimit", "NonZeroExitCode", "TimeLimit" and others. */
+            reason?: string;
+            restarts?: number;
+            run_id?: string;
+            signal?: number;
+            /** @description As it was submitted or updated, without the script. Of a workflow: kind, name and time limit. */
+            spec?: components["schemas"]["JobSpec"];
+            /** Format: date-time */
+            started_at?: string;
+            /** @enum {string} */
+            state?: "unspecified" | "pending" | "running" | "suspended" | "completing" | "completed" | "failed" | "cancelled" | "timeout" | "node_fail" | "out_of_memory";
+            /** @description Only where they are asked for: the script first. */
+            steps?: components["schemas"]["JobStep"][];
+            /** Format: date-time */
+            submitted_at?: string;
+            /** Format: date-time */
+            suspended_at?: string;
+            tasks?: number;
+            /** @description Slurm's account. */
+            team?: string;
+            user?: string;
+        };
+        /** @description JobArray is the state of an array. Its tasks become runs shortly before they can start. Sets of indices have a bit for each, the lowest bit of the first byte for 0. */
+        JobArray: {
+            /** @description Its dependencies of the kind aftercorr. One that has failed will allow no more tasks than it does now. */
+            corresponding?: components["schemas"]["JobDependency"][];
+            count?: number;
+            /** @description The highest exit code so far. */
+            exit_code?: number;
+            max?: number;
+            min?: number;
+            stride?: number;
+            /** @description How many may run at once; 0 means all. */
+            throttle?: number;
+        };
+        JobArrayTask: {
+            /** @description Somebody has changed it apart from the others. */
+            apart?: boolean;
+            /** @description See JobArray. */
+            count?: number;
+            index?: number;
+            /** @description Number of the array's run. */
+            job?: number;
+            max?: number;
+            min?: number;
+            /** @description See JobArray. */
+            parked?: boolean;
+            stride?: number;
+        };
+        /** @description JobChange is what happens to jobs. */
+        JobChange: {
+            array_throttle?: number;
+            /** Format: date-time */
+            begin?: string;
+            comment?: string;
+            /** @description Empty for none. */
+            dependency?: string;
+            /** @description Is added to the limit that the job has. */
+            more_time_ms?: number;
+            name?: string;
+            /** @description "low", "normal" or "high". */
+            priority?: string;
+            requeue?: boolean;
+            /** @description For SIGNAL. A job step is cancelled by SIGKILL for it. */
+            signal?: components["schemas"]["JobSignal"];
+            /** @description 0 for none. */
+            time_limit_ms?: number;
+            /** @enum {string} */
+            verb?: "unspecified" | "cancel" | "signal" | "hold" | "release" | "requeue" | "requeue_hold" | "suspend" | "resume" | "update";
+        };
+        /** @description JobControl is what the state keeps of a run as a job. */
+        JobControl: {
+            any_dependency?: boolean;
+            /** @description Set in the run that stands for an array. */
+            array?: components["schemas"]["JobArray"];
+            /** Format: date-time */
+            begin?: string;
+            cancelled_by?: string;
+            /** @description What it still waits for: all of them, or one with any_dependency. */
+            dependencies?: components["schemas"]["JobDependency"][];
+            /**
+             * Format: date-time
+             * @description When nothing but the queue kept it waiting any more.
+             */
+            eligible_at?: string;
+            held?: boolean;
+            kill_on_invalid_dependency?: boolean;
+            /** @enum {string} */
+            kind?: "unspecified" | "batch" | "interactive" | "workflow";
+            /** @description Its name as a job, if that is not Run.workflow. */
+            name?: string;
+            /** @description What its first node has said since its last start. */
+            report?: components["schemas"]["JobReport"];
+            /** @description The last signals that were sent since its last start. */
+            signals?: components["schemas"]["JobSignal"][];
+            /** Format: date-time */
+            suspended_at?: string;
+            /** @description Time for which it was suspended before, since its last start. */
+            suspended_ms?: number;
+            /** @description Set in a run that is a task of one. */
+            task?: components["schemas"]["JobArrayTask"];
+        };
+        JobDependency: {
+            /** @description It can never be met. */
+            failed?: boolean;
+            /** @description One task of that array. */
+            index?: number;
+            job?: number;
+            /** @description "after", "afterok", "afternotok", "afterany", "aftercorr" or "singleton". */
+            kind?: string;
+            /** @description It is met. Only entries have such ones: the job that they name may have left the state. */
+            met?: boolean;
+            /** @description For after: so long after its start. */
+            minutes?: number;
+        };
+        /** @description JobID names a job, a whole array, or some tasks of one. */
+        JobID: {
+            id?: number;
+            indices?: number[];
+        };
+        JobRefusal: {
+            /** @enum {string} */
+            cause?: "unspecified" | "unknown_job" | "denied" | "ended" | "pending" | "not_pending" | "not_suspended" | "suspended" | "disabled" | "dependency";
+            job?: components["schemas"]["JobID"];
+            /** @description Slurm's words for it, such as "Invalid job id specified". */
+            message?: string;
+        };
+        /** @description JobReport is what the first node of a job says of it. */
+        JobReport: {
+            /** @description host:port at which it starts job steps. */
+            address?: string;
+            /** @description What is not as the submitter may expect, such as a folder that the node lacks. */
+            note?: string;
+            /** @description Grows with every report. */
+            number?: number;
+            /** @description Step.preemptions at the start that it is about. */
+            restarts?: number;
+            /** @description The job steps that have changed last, by number. */
+            steps?: components["schemas"]["JobStep"][];
+        };
+        /** @description JobSignal is a signal for the processes of a job. */
+        JobSignal: {
+            /** @description Such as "SIGUSR1". */
+            name?: string;
+            /** @description Counts the signals of a job, from 1. Set by the coordinators. */
+            number?: number;
+            /** @description For one job step alone. */
+            step?: number;
+            /** @enum {string} */
+            target?: "unspecified" | "batch" | "all";
+        };
+        /** @description JobSpec is what a job runs, and with what. Zero means that the submitter has not said. */
+        JobSpec: {
+            /** @description It has all memory of its nodes. */
+            all_memory?: boolean;
+            /** @description The files are not emptied first. */
+            append?: boolean;
+            /** @description The path of the script as it was submitted, or the program of srun; and its arguments. */
+            command?: string[];
+            comment?: string;
+            /** @description Labels of the nodes, such as "h100&zone=a". */
+            constraint?: string;
+            cpus_per_gpu?: number;
+            cpus_per_task?: number;
+            /** @description Absolute paths, and the host on which it was submitted. */
+            directory?: string;
+            /** @description Set by the coordinators: the exported variables are an encrypted object in the blob store, whose key follows from the salt. */
+            environment_digest?: string;
+            error?: string;
+            excluded_nodes?: string[];
+            /** @description It has its nodes for itself. */
+            exclusive?: boolean;
+            /** @description The argument of --export, for the job's own srun. The coordinators keep its names, without values. */
+            export?: string;
+            /** @description GPUs of the whole job, and of each task, such as "4" or "h100:4". */
+            gpus?: string;
+            gpus_per_task?: string;
+            /** @description Devices of each node, such as "gpu:h100:2,fpga:1". */
+            gres?: string;
+            /** @description Paths with patterns such as %j, from directory. Without error both streams go to output. */
+            input?: string;
+            /** @enum {string} */
+            kind?: "unspecified" | "batch" | "interactive" | "workflow";
+            memory_per_cpu?: number;
+            /** @description In the place of memory_per_node, and of the CPUs of its tasks. */
+            memory_per_gpu?: number;
+            /** @description At most one of the two, in bytes. */
+            memory_per_node?: number;
+            /** @description The least CPUs on each node. */
+            min_cpus?: number;
+            name?: string;
+            nodes?: number;
+            /** @description Of the script of a workflow's step: what its log says of the options that have no effect there. */
+            notes?: string[];
+            output?: string;
+            /** @description Its tasks share a CPU on each node. */
+            overcommit?: boolean;
+            /** @description One or several, divided by commas: values of the label "partition" of nodes. Empty for the default partition, which has all nodes. */
+            partition?: string;
+            /** @description Whether it may begin again. Unset means yes after the loss of a node; true lets the scheduler preempt it, too. */
+            requeue?: boolean;
+            required_nodes?: string[];
+            script_digest?: string;
+            submit_directory?: string;
+            submit_host?: string;
+            tasks?: number;
+            tasks_per_node?: number;
+            time_limit_ms?: number;
+            /** @description Permissions that its files do not get. */
+            umask?: number;
+            /** @description Set by the coordinators: it was submitted with the secret of the cluster, so its user is a label and has no rights of their own. */
+            vouched?: boolean;
+            /** @description Is sent warning_ms before the time limit. */
+            warning?: components["schemas"]["JobSignal"];
+            warning_ms?: number;
+        };
+        /** @description JobStep is a call of srun within a job, or its script. */
+        JobStep: {
+            /** @description It is the script, which Slurm calls "batch". Then number means nothing. */
+            batch?: boolean;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            cpu_seconds?: number | string;
+            cpus?: number;
+            /** Format: date-time */
+            ended_at?: string;
+            /** @description One of the two is 0. signal is a number as Linux has it. */
+            exit_code?: number;
+            name?: string;
+            nodes?: string[];
+            /** @description Counts from 0. */
+            number?: number;
+            /** @description Of its largest task. */
+            peak_memory_bytes?: number;
+            signal?: number;
+            /** Format: date-time */
+            started_at?: string;
+            /** @enum {string} */
+            state?: "unspecified" | "pending" | "running" | "suspended" | "completing" | "completed" | "failed" | "cancelled" | "timeout" | "node_fail" | "out_of_memory";
+            tasks?: number;
+        };
+        /** @description JobTerms say when a run may begin. */
+        JobTerms: {
+            /** Format: date-time */
+            begin?: string;
+            /** @description Such as "afterok:12:13,singleton". */
+            dependency?: string;
+            held?: boolean;
+            /** @description It is cancelled when its dependency can never be met. */
+            kill_on_invalid_dependency?: boolean;
+            /** @description For a workflow: its name as a job. */
+            name?: string;
+        };
         LabelNodeRequest: {
             /** @description An empty value takes a label away. */
             labels?: {
@@ -2209,6 +2672,12 @@ export interface components {
             /** @description How many there are, those before and behind the ones above included. */
             total?: number;
         };
+        ListJobsResponse: {
+            /** @description By id ascending. */
+            jobs?: components["schemas"]["Job"][];
+            /** @description For the next request; 0 after the last page. */
+            next?: number;
+        };
         /** @description ListLoadResponse has curves. All of them have a value for each interval. */
         ListLoadResponse: {
             interval?: number;
@@ -2240,6 +2709,13 @@ export interface components {
             step?: string;
             /** @description All steps of the run that have told something. */
             steps?: string[];
+        };
+        ListQueueResponse: {
+            /** @description In the order in which they get room. Those of other teams are left out. */
+            gangs?: components["schemas"]["QueuedGang"][];
+            /** @description How many match the request, and how many wait in all. */
+            matching?: number;
+            total?: number;
         };
         ListRunsResponse: {
             /** @description What the filter names and no run has, for people. */
@@ -2513,11 +2989,14 @@ export interface components {
             /** Format: date-time */
             connected_at?: string;
             cpu_class?: string;
+            /** @description Why it is drained, and who has said so. Since format 5. */
+            drain_reason?: string;
             /**
              * Format: date-time
              * @description Since when it is drained: it gets nothing new, and what it has goes on elsewhere. Since format 3, as the next one.
              */
             drained_at?: string;
+            drained_by?: string;
             /**
              * Format: date-time
              * @description Until when commands may go on there; unset if they have all the time that they need.
@@ -2735,6 +3214,65 @@ export interface components {
             replaced?: boolean;
             schedule?: components["schemas"]["Schedule"];
         };
+        /** @description QueuedGang is a step or a deployment that waits for nodes. */
+        QueuedGang: {
+            advice?: string[];
+            /** @enum {string} */
+            cause?: "unspecified" | "reservation" | "preemption" | "room" | "turn" | "person_limit" | "team_limit" | "quota" | "nodes" | "pause";
+            deployment?: string;
+            /**
+             * Format: date-time
+             * @description When it will probably start, by time limits and by the pace of trainings; unset if that is not known.
+             */
+            expected?: string;
+            /** @description Only in answers about one run: why it has this position, and what would let it start sooner. */
+            grounds?: string[];
+            /** @description For people: "run 7 train" or "deployment digits". */
+            name?: string;
+            needs?: components["schemas"]["Resources"];
+            person?: string;
+            /** @description From 1. */
+            position?: number;
+            /** @enum {string} */
+            priority?: "unspecified" | "low" | "normal" | "high";
+            /** @description How many processes it lacks, and what they need together. */
+            processes?: number;
+            /** @description The cause in a sentence. */
+            reason?: string;
+            /** @description Nodes that are reserved for it. */
+            reserved?: string[];
+            /** @description Number of the run and name of its step, or name of the deployment. */
+            run?: number;
+            /** Format: date-time */
+            since?: string;
+            step?: string;
+            team?: string;
+            workflow?: string;
+        };
+        /** @description QueueSettings say how a cluster is shared. Zero values are the defaults. Since format 5. */
+        QueueSettings: {
+            /** @description Gangs of one priority go in the order of submission, whatever their owners have used. */
+            by_arrival?: boolean;
+            /**
+             * @description After this time past use counts half; a week by default.
+             * @example 30s
+             */
+            half_life?: string;
+            /** @description No gang passes one that waits for the same nodes. */
+            no_backfill?: boolean;
+            /**
+             * @description A person's next gang that has waited this long goes before all priorities; a day by default.
+             * @example 30s
+             */
+            patience?: string;
+            people?: {
+                [key: string]: components["schemas"]["Allowance"];
+            };
+            /** @description By name. "*" stands for each one that is not named. */
+            teams?: {
+                [key: string]: components["schemas"]["Allowance"];
+            };
+        };
         ReadAuditResponse: {
             /** @description Says where the trail was cut or changed; empty if it is whole as far as it was read. */
             damage?: string;
@@ -2912,6 +3450,8 @@ export interface components {
             inputs?: {
                 [key: string]: unknown;
             };
+            /** @description Set once Slurm's commands have made or changed it. Since format 5. */
+            job?: components["schemas"]["JobControl"];
             /** @description What programs have logged to it. */
             logged?: components["schemas"]["Logged"];
             /** @description What the names in its spec meant when it began. Retries go by them. */
@@ -2931,6 +3471,8 @@ export interface components {
             packs?: boolean;
             /** @description All fields from here on came with format 3. "<run>/<step>/<index>" if a step of another run has started it. */
             parent?: string;
+            /** @enum {string} */
+            priority?: "unspecified" | "low" | "normal" | "high";
             /** @description Of the request that made it. */
             request_id?: string;
             /** @description What the workflow hands on: texts with references by name, and once it has succeeded their values as JSON. */
@@ -3043,6 +3585,8 @@ export interface components {
             workflow?: string;
         };
         ScaleRunRequest: {
+            /** @description With workers, which is then the least number: the training grows into idle room up to this one. */
+            most_workers?: number;
             request_id?: string;
             run?: string;
             servers?: number;
@@ -3153,6 +3697,33 @@ export interface components {
             /** @description What the alias named before; 0 for nothing. */
             previous?: number;
         };
+        SetPriorityRequest: {
+            /**
+             * @description For the run and those that it starts.
+             * @enum {string}
+             */
+            priority?: "unspecified" | "low" | "normal" | "high";
+            request_id?: string;
+            /** @description In the log it is the id. */
+            run?: string;
+        };
+        SetPriorityResponse: {
+            /**
+             * @description It is lower than the one of the request if the settings of the queue allow no more.
+             * @enum {string}
+             */
+            granted?: "unspecified" | "low" | "normal" | "high";
+            run?: components["schemas"]["Run"];
+        };
+        SetQueueSettingsRequest: {
+            request_id?: string;
+            /** @description They replace all that there are. */
+            settings?: components["schemas"]["QueueSettings"];
+        };
+        SetQueueSettingsResponse: {
+            /** @description What may not be meant, such as quotas beyond what the nodes have. */
+            warnings?: string[];
+        };
         SetSecretRequest: {
             /** @description Upper-case letters, digits and "_" by custom, since a step finds it as a variable of this name. */
             name?: string;
@@ -3161,6 +3732,21 @@ export interface components {
         SetSecretResponse: {
             /** @description There was one of this name before. */
             replaced?: boolean;
+        };
+        /** @description Share is what a team, or a person in it, has and has had. */
+        Share: {
+            allowance?: components["schemas"]["Allowance"];
+            /** @description Parts of the cluster, from 0 to 1: lately, by the half-life, and now. Each counts CPU, memory or GPUs, whichever part is largest. */
+            lately?: number | string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            now?: number | string;
+            /** @description Empty for the whole team. */
+            person?: string;
+            /** @description The mean of both, divided by the weight. The lowest goes first. */
+            score?: number | string;
+            team?: string;
+            used?: components["schemas"]["Amount"];
+            waiting?: number;
         };
         ShowClusterResponse: {
             coordinators?: components["schemas"]["Coordinator"][];
@@ -3200,6 +3786,12 @@ export interface components {
             /** @description The version that answers, then the one that is tried. */
             versions?: components["schemas"]["RecordFigures"][];
         };
+        ShowSharesResponse: {
+            /** @description Without teams that the caller does not see, and their people. */
+            settings?: components["schemas"]["QueueSettings"];
+            /** @description Each team by name, followed by its people. */
+            shares?: components["schemas"]["Share"][];
+        };
         ShowTimesResponse: {
             /**
              * Format: date-time
@@ -3228,7 +3820,7 @@ export interface components {
             end?: string;
             /** @description Why. */
             reason?: string;
-            /** @description How the try ended: "succeeded", "failed", "cancelled" or "skipped"; empty while it goes on, and for what did not work. */
+            /** @description How the try ended: "succeeded", "failed", "cancelled" or "skipped", or "preempted" if it goes on later; empty while it goes on, and for what did not work. */
             result?: string;
             /** @description "waited" for room, for the pause after a failed try, or for its processes; "worked"; "rested", see ShowTimesResponse.rests. */
             what?: string;
@@ -3271,6 +3863,8 @@ export interface components {
             grace_ms?: number;
             /** @description The gang. */
             groups?: components["schemas"]["TaskGroup"][];
+            /** @description Set for a batch script or an allocation: the step has one process on each of its nodes. Since format 5. */
+            job?: components["schemas"]["JobSpec"];
             /** @description Only in answers about one run: where the time of a training went. */
             ledger?: components["schemas"]["Ledger"];
             max_attempts?: number;
@@ -3291,6 +3885,12 @@ export interface components {
             outputs?: {
                 [key: string]: unknown;
             };
+            /** @description At most so many of its processes share a node; 0 for any number. Since format 5, as the next one. */
+            per_node?: number;
+            /** @description Whether it may be preempted. Unset means yes for Weir's own operators, and no for commands. */
+            preemptible?: boolean;
+            /** @description How often it has given all its room back and was queued again. Since format 5, as what follows. */
+            preemptions?: number;
             /** Format: date-time */
             queued_at?: string;
             /** @description Those of after whose outputs the step reads as well. Of all others in needs it reads outputs. */
@@ -3309,6 +3909,8 @@ export interface components {
             skipped_incarnations?: number;
             /** Format: date-time */
             started_at?: string;
+            /** @description The training lacked processes when it was preempted. So it starts again with as few as it can, and the others follow. */
+            starts_short?: boolean;
             /** @enum {string} */
             state?: "unspecified" | "waiting" | "queued" | "running" | "succeeded" | "failed" | "skipped" | "cancelled";
             /** @description Current incarnation of every place in the gang. */
@@ -3319,6 +3921,12 @@ export interface components {
             when?: string;
             /** @description Nodes on which its processes may run. */
             where?: components["schemas"]["Where"][];
+            /** @description No other work runs on its nodes. The first of its processes on a node holds all that the others leave. */
+            whole_nodes?: boolean;
+            /** @description How long this try has run before it was preempted. That counts towards its timeout. */
+            worked_ms?: number;
+            /** @description Set while a preempted training commits its last checkpoint. */
+            yield?: components["schemas"]["Yield"];
         };
         StepTimes: {
             marks?: components["schemas"]["Mark"][];
@@ -3335,12 +3943,31 @@ export interface components {
             problem?: string;
             total_bytes?: number;
         };
+        SubmitJobRequest: {
+            /** @description Indices of an array, such as "0-9:2%4". */
+            array?: string;
+            /** @description "low", "normal" or "high"; empty for normal. */
+            priority?: string;
+            /** @description See SubmitRunRequest. */
+            request_id?: string;
+            spec?: components["schemas"]["JobSpec"];
+            terms?: components["schemas"]["JobTerms"];
+            /** @description Checks the job and submits nothing. */
+            test_only?: boolean;
+        };
+        SubmitJobResponse: {
+            /** @description With test_only it has the id that is next, and the nodes on which it could start now. */
+            job?: components["schemas"]["Job"];
+            warnings?: string[];
+        };
         SubmitRunRequest: {
             /** @description Runs also steps that would do the same again. Only exports and deployments stay as they are. */
             anew?: boolean;
             /** @description Another run, or a registered workflow such as train@3, from which the spec was made. What the request leaves out comes from there: the spec itself, files, code and other workflows. Unlike "like" it takes over no results. */
             base?: string;
             code?: components["schemas"]["CodeFolder"][];
+            /** @description Makes the run a drill of this step. It then has only that step and those that it needs, so nothing is exported or deployed. It counts as the workflow "NAME-drill", so it starts no other run. */
+            drill?: string;
             faults?: components["schemas"]["Fault"][];
             files?: components["schemas"]["InputFile"][];
             /** @description See Run.fresh. */
@@ -3354,6 +3981,11 @@ export interface components {
             note?: string;
             /** @description See Run. */
             own_folders?: boolean;
+            /**
+             * @description In the place of the one that the spec has.
+             * @enum {string}
+             */
+            priority?: "unspecified" | "low" | "normal" | "high";
             /** @description Chosen by the client; a repeated request has one effect. */
             request_id?: string;
             /** @description Settings that differ from those in the spec, as in RetryRunRequest. */
@@ -3366,6 +3998,8 @@ export interface components {
             tags?: {
                 [key: string]: string;
             };
+            /** @description When it may begin; unset for at once. */
+            terms?: components["schemas"]["JobTerms"];
             /** @description For runs of a schedule: the login name of whoever made it. Otherwise the client says it with the call. */
             user?: string;
             /** @description Texts of the workflow files that the spec names, and of those that these name, by their path from the folder of the spec. */
@@ -3382,6 +4016,8 @@ export interface components {
         Task: {
             /** @description host:port of its data plane or its predictions; empty until it joined. */
             address?: string;
+            /** @description As its Placement said. Since format 5. */
+            backfilled_for?: string[];
             /** @description See TaskHello. Since format 5. */
             copies?: boolean;
             /** @description Instruction set its kernels use: "avx512", "avx2" or "portable". */
@@ -3394,6 +4030,7 @@ export interface components {
             frames?: boolean;
             /** @description Parameter servers: it has no memory for more copies of partitions. */
             full?: boolean;
+            guaranteed?: boolean;
             /** @description "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/1/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>". Also the prefix of its log below "logs/". */
             id?: string;
             /** @description Counts the processes that had this place, from 1. */
@@ -3414,9 +4051,14 @@ export interface components {
             outputs?: {
                 [key: string]: unknown;
             };
+            overdue?: boolean;
             pid?: number;
             /** Format: date-time */
             placed_at?: string;
+            /** @description It was told to end, so that other work gets its room. Since format 5, as the next one. */
+            preempted?: boolean;
+            /** @description How many processes before it in this place were preempted. The others were lost. */
+            preemptions?: number;
             resources?: components["schemas"]["Resources"];
             /** @enum {string} */
             role?: "unspecified" | "worker" | "ps" | "serve" | "command";
@@ -3428,6 +4070,8 @@ export interface components {
         /** @description TaskGroup asks for processes of one role. */
         TaskGroup: {
             count?: number;
+            /** @description Workers of a training that grows into idle room: how many it takes at most. Count is then the least number. Since format 5. */
+            most?: number;
             /** @description Of each task. */
             resources?: components["schemas"]["Resources"];
             /** @enum {string} */
@@ -3611,6 +4255,12 @@ export interface components {
             /** @description Data sets or workflows have other versions or aliases than before. */
             versions?: boolean;
         };
+        WatchJobResponse: {
+            /** @description For the owner of a job that runs: where its first node starts job steps, and the key that opens its nodes. */
+            address?: string;
+            /** @description Of an array: the whole, with the highest exit code of its tasks. */
+            job?: components["schemas"]["Job"];
+        };
         WatchRunResponse: {
             progress?: components["schemas"]["Progress"][];
             run?: components["schemas"]["Run"];
@@ -3635,6 +4285,14 @@ export interface components {
             step?: string;
             /** @description Team to which it belongs; empty for shared processes, and for what others have. */
             team?: string;
+        };
+        /** @description Yield is the time in which a preempted training commits its last checkpoint. */
+        Yield: {
+            /**
+             * Format: date-time
+             * @description Its processes end then, with or without that checkpoint.
+             */
+            until?: string;
         };
     };
     responses: never;
@@ -4461,6 +5119,145 @@ export interface operations {
             };
         };
     };
+    listJobs: {
+        parameters: {
+            query?: {
+                /** @description From the last response, for the jobs that follow. */
+                after?: number;
+                /** @description Also jobs that have ended at this time or later. Unset: only those that have not ended, or are COMPLETING. */
+                ended_since?: string;
+                /** @description Also the scripts, in spec. */
+                scripts?: boolean;
+                steps?: boolean;
+                /** @description Only jobs that were submitted until then. */
+                submitted_until?: string;
+                /** @description Empty for those of everybody. */
+                users?: string[];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListJobsResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    submitJob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["SubmitJobRequest"];
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SubmitJobResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    watchJobID: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One JSON object after the other: as lines, or as data of server-sent events for those who accept text/event-stream. The last event is end, or error. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": components["schemas"]["WatchJobResponse"];
+                    "text/event-stream": string;
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    changeJobs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ChangeJobsRequest"];
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangeJobsResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     createJoinToken: {
         parameters: {
             query?: never;
@@ -5019,6 +5816,134 @@ export interface operations {
             };
         };
     };
+    listQueue: {
+        parameters: {
+            query?: {
+                /** @description At most so many gangs; 0 means 200. */
+                limit?: number;
+                /** @description Only those of this person, or of this team. */
+                person?: string;
+                /** @description Only the gangs of this run, and of the runs that it has started. */
+                run?: string;
+                team?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListQueueResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    showShares: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ShowSharesResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    setQueueSettings: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["SetQueueSettingsRequest"];
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SetQueueSettingsResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    showShares: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ShowSharesResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     listRuns: {
         parameters: {
             query?: {
@@ -5519,6 +6444,42 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ListPointsResponse"];
+                };
+            };
+            /** @description What was wrong. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    setPriorityRUN: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description In the log it is the id. */
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["SetPriorityRequest"];
+            };
+        };
+        responses: {
+            /** @description The answer. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SetPriorityResponse"];
                 };
             };
             /** @description What was wrong. */
