@@ -159,7 +159,8 @@ func parseNodeUpdate(list string, words []string) (Update, error) {
 	update := Update{Nodes: nodes, Drain: &weirv1.DrainNodeRequest{Reason: reason}}
 	switch Keyword(state, "drain", "down", "resume", "undrain", "idle") {
 	case "":
-		return Update{}, fmt.Errorf("Invalid input: State=%s\nRequest aborted\nValid states are: DRAIN DOWN RESUME UNDRAIN IDLE", state) //lint:ignore ST1005 Slurm's words
+		//lint:ignore ST1005 Slurm's words
+		return Update{}, fmt.Errorf("Invalid input: State=%s\nRequest aborted\nValid states are: DRAIN DOWN RESUME UNDRAIN IDLE", state)
 	case "down": // Its jobs end now.
 		update.Drain.Deadline = durationpb.New(0)
 	case "resume", "undrain", "idle":

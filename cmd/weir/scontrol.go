@@ -150,7 +150,7 @@ func showJobs(ctx context.Context, client weirv1.ControlClient, call *slurmCall,
 	}
 	filter := format.Filter{IDs: ids}
 	request := filter.Request(show.View)
-	request.EndedSince, request.Steps = timestamppb.New(show.View.Now.Add(-format.MinJobAge)), steps
+	request.EndedSince, request.Steps = timestamppb.New(show.View.Now.Add(-format.MinJobAge)), true
 	jobs, err := listJobs(ctx, client, request)
 	if err != nil {
 		return "", err

@@ -205,6 +205,14 @@ func (j job) sharing() string {
 // waitStatus joins exit code and signal as wait(2) does.
 func (j job) waitStatus() int32 { return j.GetExitCode()<<8 | j.GetSignal() }
 
+// scriptExit is how its script has ended. For a job that was cancelled or timed out, scontrol shows this where sacct has 0:0.
+func (j job) scriptExit() (code, signal int32) {
+	if steps := j.GetSteps(); len(steps) > 0 && steps[0].GetBatch() && (j.outcome() == "TIMEOUT" || j.outcome() == "CANCELLED") {
+		return steps[0].GetExitCode(), steps[0].GetSignal()
+	}
+	return j.GetExitCode(), j.GetSignal()
+}
+
 // derivedExit is the worst end of its calls of srun.
 func (j job) derivedExit() (code, signal int32) {
 	for _, step := range j.GetSteps() {

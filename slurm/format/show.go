@@ -68,7 +68,7 @@ func (j job) stateBlock() (b block) {
 	b.addf("UserId=%s GroupId=%s(65534) MCS_label=N/A", v.person(j.GetUser()), orNull(j.GetTeam()))
 	b.addf("Priority=%d Nice=0 Account=%s QOS=%s", j.priority(), orNull(j.GetTeam()), j.qos())
 	b.addf("JobState=%s Reason=%s Dependency=%s", stateName(j.GetState()), j.reason(), orNull(j.GetDependency()))
-	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", bit(j.requeues()), j.GetRestarts(), bit(j.isBatch()), exitCode(j.GetExitCode(), j.GetSignal()))
+	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", bit(j.requeues()), j.GetRestarts(), bit(j.isBatch()), exitCode(j.scriptExit()))
 	b.addf("RunTime=%s TimeLimit=%s TimeMin=N/A", slurm.FormatDuration(j.elapsed()), j.limitAs(slurm.FormatDuration(j.limit())))
 	b.addf("SubmitTime=%s EligibleTime=%s", v.moment(timeOf(j.GetSubmittedAt()), "Unknown"), v.moment(timeOf(j.GetEligibleAt()), "Unknown"))
 	b.addf("StartTime=%s EndTime=%s Deadline=N/A", v.moment(j.start(), "Unknown"), v.moment(j.end(), "Unknown"))
