@@ -210,9 +210,13 @@ func (s session) run(t *testing.T, environment []string) string {
 	if err != nil {
 		t.Errorf("the session ends with: %v", err)
 	}
+	printed = stepWaits.ReplaceAll(printed, nil)
 	names, _ := os.ReadFile(filepath.Join(folder, ".names")) // none without a job
 	return maskIDs(strings.ReplaceAll(string(printed), folder, "$PWD"), strings.Fields(string(names)))
 }
+
+// stepWaits are lines that Slurm adds on a busy machine, when it has not yet noticed the end of the step before.
+var stepWaits = regexp.MustCompile(`(?m)^srun: (Job \d+ step creation (temporarily|still) disabled|Step created for job).*\n`)
 
 // idInContext finds the numbers that may be ids of jobs. Small ids look like any count, so the word before them decides.
 var idInContext = regexp.MustCompile(`(?i)((?:job|id|step|ok|any)[ =:]|slurm-)(\d+)`)
