@@ -9,7 +9,10 @@ import (
 	"github.com/weir-ml/weir/internal/planted"
 )
 
-// TestPlantedBugsAreFound plants one mistake after the other. Each must break an invariant within a thousand seeds.
+// mostSeeds is far more than the rarest bug needs, which about one seed in 500 finds. Any change of the scheduler gives each seed another schedule.
+const mostSeeds = 5000
+
+// TestPlantedBugsAreFound plants one mistake after the other. Each must break an invariant.
 func TestPlantedBugsAreFound(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
 	o := Options{Kind: -1, truths: newTruths()}
@@ -20,7 +23,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 				t.Logf("bug %d, seed %d: %.160s", bug, seed, r.Violation)
 				break
 			}
-			if seed == 1000 {
+			if seed == mostSeeds {
 				t.Errorf("bug %d is not found", bug)
 				break
 			}

@@ -127,7 +127,7 @@ func newWorld(seed uint64, o Options) *world {
 	w.truth = o.truths[kind]
 	w.model = w.truth.model
 	w.checker = newChecker(w.model)
-	workers, copies := 1+w.random.Uint32N(4), w.random.IntN(3)
+	workers, copies := 1+w.random.Uint32N(4), w.random.IntN(4)
 	if w.calm {
 		workers, copies = 2, 2
 	}
