@@ -174,6 +174,7 @@ func (c *client) next(e *worker.Event) {
 	case out.Done && out.Join && c.help == nil: // It has other replicas from now on.
 		c.version = c.machine.Version()
 		c.acknowledged()
+		c.checkWish()
 		c.read(c, c.version)
 		c.begin()
 	case out.Done:
@@ -343,6 +344,7 @@ func (c *client) complete() {
 	c.version = c.machine.Version()
 	replicas := worker.Carried(c.gang, c.id)
 	c.acknowledged()
+	c.checkWish()
 	c.read(c, c.version)
 	if c.version >= c.steps {
 		if c.ended = true; c.model.async && slices.Contains(replicas, 0) {
@@ -375,6 +377,15 @@ func (c *client) acknowledged() {
 			for p := range c.acked {
 				c.acked[p][r] = max(c.acked[p][r], c.version)
 			}
+		}
+	}
+}
+
+// checkWish forgets a wish for the version just read unless all partitions have frozen it. A former worker's contribution without the wish may have come first.
+func (c *client) checkWish() {
+	for p := range c.model.partitions {
+		if !c.model.async && c.wished == c.version && c.machine.Answer(p).Flags&training.FlagFreeze == 0 {
+			c.wished = 0
 		}
 	}
 }
