@@ -180,6 +180,7 @@ type drilled struct {
 	full       int // the most copies that all partitions had
 
 	version uint64
+	wholeAt uint64    // version at which it was whole again; 0 while it is not
 	moved   time.Time // when that changed
 	reached []reachedPoint
 	log     []string // of its processes, each line with its time first
@@ -370,7 +371,13 @@ func (w *drilled) isReady() bool {
 		w.since = time.Now()
 		w.due = w.since.Add(max(last.Lasts(), w.plan.Every()))
 	}
-	return !time.Now().Before(w.due) && w.isWhole() && (w.left[0].OnTasks() || w.version >= w.left[0].Version())
+	if !w.isWhole() {
+		w.wholeAt = 0
+		return false
+	}
+	w.wholeAt = cmp.Or(w.wholeAt, w.version)
+	wentOn := len(w.dealt) == 0 || w.version > w.wholeAt // Three deaths in one place without news of progress are a crash loop, and end the try.
+	return wentOn && !time.Now().Before(w.due) && (w.left[0].OnTasks() || w.version >= w.left[0].Version())
 }
 
 // deal tells processes of the next blow once the training is whole.
@@ -412,7 +419,7 @@ func (w *drilled) deal(ctx context.Context) error {
 		}
 	}
 	w.left, w.dealt = w.left[1:], append(w.dealt, blow)
-	w.since, w.struck = time.Time{}, struck
+	w.since, w.struck, w.wholeAt = time.Time{}, struck, 0
 	return nil
 }
 
