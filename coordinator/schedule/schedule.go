@@ -98,13 +98,17 @@ type Gang struct {
 	Grace time.Duration
 }
 
-// Arrival is the number of a run, and the index of a step in it.
+// Arrival is when a gang counts as submitted. Of those that arrive at once, the number of the run and the index of the step decide.
 type Arrival struct {
-	Run  uint64
-	Step int
+	UnixNano int64
+	Run      uint64
+	Step     int
 }
 
 func (a Arrival) compare(b Arrival) int {
+	if a.UnixNano != b.UnixNano {
+		return cmp.Compare(a.UnixNano, b.UnixNano)
+	}
 	return cmp.Or(cmp.Compare(a.Run, b.Run), cmp.Compare(a.Step, b.Step))
 }
 

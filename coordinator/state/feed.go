@@ -3,6 +3,8 @@ package state
 import (
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -143,7 +145,7 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
 	step := run.Steps[index]
 	gang.Name, gang.Person, gang.Priority = WorkName(run, step.Name), run.User, run.Priority
-	gang.Arrival, gang.Since = schedule.Arrival{Run: run.Number, Step: index}, step.QueuedAt.AsTime()
+	gang.Arrival, gang.Since = arrivalOf(run, index), step.QueuedAt.AsTime()
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
 	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.dissolvable(step)
 	if gang.Kind == schedule.Start {
@@ -153,6 +155,21 @@ func (m *Machine) described(run *weirv1.Run, gang schedule.Gang) schedule.Gang {
 		gang.Near = nearData(run, step)
 	}
 	return gang
+}
+
+// siblingGap is how far apart gangs count as arriving that one run queues side by side.
+const siblingGap = time.Hour
+
+// arrivalOf returns when a step counts as submitted: with its run, and later for each sibling before it. Siblings are steps that need the same,
+// and the runs of one loop. So a sweep takes turns with the other runs of its owner.
+func arrivalOf(run *weirv1.Run, index int) schedule.Arrival {
+	siblings, _ := strconv.Atoi(run.Parent[strings.LastIndex(run.Parent, "/")+1:]) // 0 without a parent
+	for _, earlier := range run.Steps[:index] {
+		if slices.Equal(earlier.Needs, run.Steps[index].Needs) {
+			siblings++
+		}
+	}
+	return schedule.Arrival{UnixNano: run.SubmittedAt.AsTime().Add(time.Duration(siblings) * siblingGap).UnixNano(), Run: run.Number, Step: index}
 }
 
 // longest returns how long a step can hold room from its start on; 0 if it has no time limit.

@@ -63,13 +63,15 @@ func TestALargeRunGetsItsTurnThoughSmallOnesKeepComing(t *testing.T) {
 	})
 }
 
-func TestAShortJobDoesNotWaitForAllTrialsOfAnotherPerson(t *testing.T) {
-	onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
-		c.submitAs(client, "ann", sleeper(20, 2, 10*time.Second))
-		if waited := c.waited(client, c.submitAs(client, "bob", sleeper(1, 2, time.Second))); waited > 11*time.Second {
-			t.Errorf("it has waited %v, and a trial takes 10s", waited)
-		}
-	})
+func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
+	for _, person := range []string{"bob", "ann"} {
+		onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
+			c.submitAs(client, "ann", sleeper(20, 2, 10*time.Second))
+			if waited := c.waited(client, c.submitAs(client, person, sleeper(1, 2, time.Second))); waited > 11*time.Second {
+				t.Errorf("that of %s has waited %v, and a trial of ann takes 10s", person, waited)
+			}
+		})
+	}
 }
 
 func TestTheQueueTellsOrderReasonsAndStarts(t *testing.T) {
