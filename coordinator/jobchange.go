@@ -18,8 +18,12 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// targetsAtOnce is how many jobs one entry changes.
-const targetsAtOnce = 500
+const (
+	// targetsAtOnce is how many jobs one entry changes.
+	targetsAtOnce = 500
+	// maxChangedJobs bounds the ids of a request.
+	maxChangedJobs = 1000
+)
 
 // refusalWords are Slurm's.
 var refusalWords = map[weirv1.JobRefusal_Cause]string{
@@ -56,11 +60,19 @@ func (t *term) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 	if err := checkJobChange(request.GetChange()); err != nil {
 		return nil, rejected(err)
 	}
+	if len(request.GetJobs()) > maxChangedJobs {
+		return nil, status.Errorf(codes.InvalidArgument, "a change is of at most %d jobs: send the others in a second one", maxChangedJobs)
+	}
 	if err := t.read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, err
 	}
 	c := &jobChanges{term: t, change: request.Change, targets: make(map[string][]*weirv1.JobTarget)}
+	whole := make(map[uint64]bool) // An id without indices may stand for many tasks, so it counts once.
 	for _, id := range request.GetJobs() {
+		if whole[id.GetId()] {
+			continue
+		}
+		whole[id.GetId()] = len(id.GetIndices()) == 0
 		if err := c.find(ctx, id); err != nil {
 			return nil, err
 		}
@@ -71,10 +83,10 @@ func (t *term) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 		if entry.Dependencies, entry.AnyDependency, err = t.readDependency(ctx, c.change.GetDependency(), team); err != nil {
 			return nil, err
 		}
-		for entry.Targets = range slices.Chunk(targets, targetsAtOnce) {
+		for i, some := range slices.Collect(slices.Chunk(targets, targetsAtOnce)) {
 			requestID := ""
-			if request.GetRequestId() != "" {
-				requestID = request.RequestId + "/" + entry.Targets[0].RunId
+			if entry.Targets = some; request.GetRequestId() != "" {
+				requestID = fmt.Sprintf("%s/%s/%d", request.RequestId, some[0].RunId, i) // An array may be the first of several chunks.
 			}
 			if err := t.commitJobs(ctx, requestID, entry); err != nil {
 				return nil, err

@@ -192,10 +192,20 @@ func (t *term) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 		}
 	}
 	if len(spec.Script) > inlineScriptBytes {
-		if spec.ScriptDigest, err = t.jobFiles.keep(ctx, objects, spec.Script); err != nil {
+		if spec.ScriptDigest, err = t.storeScript(ctx, spec.Script); err != nil {
 			return fmt.Errorf("store the script: %w", err)
 		}
 		spec.Script = nil
 	}
 	return nil
+}
+
+// storeScript stores a script as content that the team of the caller has brought, and returns its digest.
+func (t *term) storeScript(ctx context.Context, script []byte) (string, error) {
+	if t.severalTeams() && !t.holdings.has(object.Digest(script), callerTeam(ctx)) {
+		if err := t.takeContent(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{script}}); err != nil {
+			return "", err
+		}
+	}
+	return t.jobFiles.keep(ctx, object.In(t.blobs), script)
 }

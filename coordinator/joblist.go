@@ -26,6 +26,8 @@ const (
 	jobsAtOnce = 2000
 	// maxJobUsers bounds those of a request.
 	maxJobUsers = 1000
+	// maxListedJobs bounds the ids of a request. No argument of a command has room for so many.
+	maxListedJobs = 100_000
 )
 
 // withNumbered calls f with the run of a number, wherever it is, and reports whether there is one. f must neither change nor keep it.
@@ -115,6 +117,9 @@ func (s *controlService) ListJobs(ctx context.Context, request *weirv1.ListJobsR
 	t := callOf(ctx).term
 	if len(request.GetUsers()) > maxJobUsers {
 		return nil, status.Errorf(codes.InvalidArgument, "a list is of at most %d users", maxJobUsers)
+	}
+	if len(request.GetJobs()) > maxListedJobs {
+		return nil, status.Errorf(codes.InvalidArgument, "a list is of at most %d jobs by their ids: ask for the others in a second one", maxListedJobs)
 	}
 	if err := t.read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, err
@@ -207,16 +212,20 @@ func (t *term) collectJobs(ctx context.Context, page *jobPage) error {
 
 // collectNamedJobs finds the jobs that a request names, and the tasks of those that are arrays.
 func (t *term) collectNamedJobs(ctx context.Context, page *jobPage) error {
-	wanted := make(map[uint64]batch.Indices) // empty for all tasks
+	wanted := make(map[uint64][]uint32) // empty for all tasks
 	for _, id := range page.Jobs {
 		before, named := wanted[id.GetId()]
 		if wanted[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!named || len(before) > 0) {
-			wanted[id.Id] = before.WithAll(id.Indices)
+			wanted[id.Id] = append(before, id.Indices...)
 		}
 	}
 	var tasks []string
 	for number, indices := range wanted {
-		unwanted := func(index uint32) bool { return len(indices) > 0 && !indices.Has(index) }
+		slices.Sort(indices)
+		unwanted := func(index uint32) bool {
+			_, named := slices.BinarySearch(indices, index)
+			return len(indices) > 0 && !named
+		}
 		if _, err := t.withNumbered(ctx, number, func(m *state.Machine, run *weirv1.Run) {
 			array := run.Job.GetArray()
 			if array == nil && len(indices) > 0 {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -24,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/memnet"
 	"github.com/weir-ml/weir/internal/object"
 	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/slurm/batch"
 )
 
 // jobCluster is three coordinators, whose logs and blob store lie below one folder.
@@ -172,6 +174,58 @@ func TestJobsOfTeams(t *testing.T) {
 		}
 		if _, err := itself.ListJobs(c.ctx, &weirv1.ListJobsRequest{}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("after its end it lists jobs: %v", err)
+		}
+	})
+}
+
+func TestJobNamesNoContentAndItsScriptIsOfItsTeam(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startJobCluster(t)
+		ada, eve := c.person("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.person("eve", "speech", weirv1.Right_RIGHT_SUBMITTER)
+		dan := c.person("dan", "default", weirv1.Right_RIGHT_SUBMITTER)
+		long := batchJob(nil)
+		long.Spec.Script = append(long.Spec.Script, bytes.Repeat([]byte("#"), batch.MaxScriptBytes-len(long.Spec.Script))...)
+		must(t)(ada.SubmitJob(c.ctx, long))
+		digest := object.Digest(long.Spec.Script)
+		for name, who := range map[string]weirv1.ControlClient{"ada": ada, "dan": dan} {
+			found := must(t)(who.FindObjects(c.ctx, &weirv1.FindObjectsRequest{Digests: []string{digest}})).(*weirv1.FindObjectsResponse)
+			if has := len(found.Missing) == 0; has != (name == "ada") {
+				t.Errorf("%s has the script: %t", name, has)
+			}
+		}
+		request := batchJob(nil)
+		request.Environment = [][]byte{[]byte("KEY=" + digest)}
+		if _, err := eve.SubmitJob(c.ctx, request); err != nil {
+			t.Errorf("a variable is looked up as a digest: %v", err)
+		}
+	})
+}
+
+func TestRequestsThatNameManyJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startJobCluster(t)
+		root, array := c.client("secret").Control(), batchJob(&weirv1.JobTerms{Held: true})
+		array.Array = "0-599"
+		must(t)(root.SubmitJob(c.ctx, array))
+		cancel := &weirv1.ChangeJobsRequest{RequestId: "r", Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}}
+		for index := range uint32(600) {
+			cancel.Jobs = append(cancel.Jobs, &weirv1.JobID{Id: 1, Indices: []uint32{index}})
+		}
+		must(t)(root.ChangeJobs(c.ctx, cancel))
+		if left := must(t)(root.ListJobs(c.ctx, &weirv1.ListJobsRequest{})).(*weirv1.ListJobsResponse).Jobs; len(left) > 0 {
+			t.Errorf("%d tasks are not cancelled", len(left[0].ArrayIndices))
+		}
+
+		some := &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1, Indices: []uint32{9, batch.MaxIndex}}, {Id: 1, Indices: []uint32{2}}}}
+		if found := must(t)(root.ListJobs(c.ctx, some)).(*weirv1.ListJobsResponse).Jobs; len(found) != 1 || !slices.Equal(found[0].ArrayIndices, []uint32{2, 9}) {
+			t.Errorf("two tasks are listed as %v", found)
+		}
+
+		cancel.Jobs = slices.Repeat([]*weirv1.JobID{{Id: 1}}, 100_001)
+		_, ofChange := root.ChangeJobs(c.ctx, cancel)
+		_, ofList := root.ListJobs(c.ctx, &weirv1.ListJobsRequest{Jobs: cancel.Jobs})
+		if status.Code(ofChange) != codes.InvalidArgument || status.Code(ofList) != codes.InvalidArgument {
+			t.Errorf("too many are changed: %v, and listed: %v", ofChange, ofList)
 		}
 	})
 }

@@ -132,6 +132,8 @@ func (t *term) checkContent(ctx context.Context, request any) error {
 	switch request.(type) {
 	case *weirv1.StoreObjectsRequest, *weirv1.FindObjectsRequest: // They look at it themselves.
 		return nil
+	case *weirv1.SubmitJobRequest: // A job is text and refers to nothing. Its variables may be keys that look like digests, and stay secret.
+		return nil
 	}
 	if !ok || t.store.teams == nil || !t.severalTeams() {
 		return nil

@@ -30,14 +30,6 @@ func (s Indices) With(index uint32) Indices {
 	return s
 }
 
-// WithAll returns the set with more indices. One beyond MaxIndex stands for all of those, which no array has.
-func (s Indices) WithAll(indices []uint32) Indices {
-	for _, index := range indices {
-		s = s.With(min(index, MaxIndex+1))
-	}
-	return s
-}
-
 // Without returns the set without an index.
 func (s Indices) Without(index uint32) Indices {
 	if s.Has(index) {

@@ -153,6 +153,23 @@ func TestDependencies(t *testing.T) {
 	}
 }
 
+func TestDependenciesAreBounded(t *testing.T) {
+	if list, _, err := batch.ParseDependency(strings.Repeat("singleton,aftercorr:17:17,", 100) + "aftercorr:17_0"); err != nil || len(list) != 3 {
+		t.Errorf("three that are repeated are read as %d, %v", len(list), err)
+	}
+	for kind, most := range map[string]int{batch.AfterOK: batch.MaxDependencies, batch.AfterCorr: batch.MaxAfterCorr} {
+		ids := make([]string, most)
+		for i := range ids {
+			ids[i] = fmt.Sprint(i + 1)
+		}
+		text := kind + ":" + strings.Join(ids, ":")
+		_, _, atLimit := batch.ParseDependency(text)
+		if _, _, beyond := batch.ParseDependency(text + ":99999"); atLimit != nil || beyond == nil {
+			t.Errorf("%d of %s: %v; one more: %v", most, kind, atLimit, beyond)
+		}
+	}
+}
+
 func TestArrays(t *testing.T) {
 	for text, want := range map[string]string{
 		"0-9:3%2": "[0 3 6 9] from 0 to 9 by 3, 2 at once", "8,1,2": "[1 2 8] from 1 to 8 by 1, 0 at once", "5-2": batch.BadArray, "1000001": batch.BadArray,

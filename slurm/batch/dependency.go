@@ -20,11 +20,15 @@ const (
 	Singleton  = "singleton"
 )
 
-// MaxDependencies bounds those of a job.
-const MaxDependencies = 10_000
+const (
+	// MaxDependencies bounds those of a job.
+	MaxDependencies = 10_000
+	// MaxAfterCorr bounds those of the kind aftercorr: the state keeps a set of indices for each.
+	MaxAfterCorr = 16
+)
 
 // ParseDependency reads a list such as "afterok:12:13_4,after:9+30,singleton". With "?" in the place of the commas one of them is enough. An
-// id alone stands for afterany.
+// id alone stands for afterany. What is named twice counts once.
 func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
 	if text == "" || text == "0" {
 		return nil, false, nil
@@ -35,11 +39,14 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough boo
 			return nil, false, reject(BadDependency, `a dependency has either "," for all of its parts or "?" for any`)
 		}
 	}
+	found := dependencySet{has: make(map[string]bool)}
 	for part := range strings.SplitSeq(text, separator) {
 		kind, ids, named := strings.Cut(part, ":")
 		switch kind = strings.ToLower(kind); {
 		case kind == Singleton && !named:
-			list = append(list, &weirv1.JobDependency{Kind: Singleton})
+			if err := found.add(&weirv1.JobDependency{Kind: Singleton}); err != nil {
+				return nil, false, err
+			}
 			continue
 		case !named:
 			kind, ids = AfterAny, part
@@ -51,12 +58,36 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, oneIsEnough boo
 			if d == nil {
 				return nil, false, reject(BadDependency, "%.60q is no dependency: write it as afterok:17, afterany:17_3:18 or after:17+30", part)
 			}
-			if list = append(list, d); len(list) > MaxDependencies {
-				return nil, false, reject(BadDependency, "a job can depend on %d others: make them an array", MaxDependencies)
+			if err := found.add(d); err != nil {
+				return nil, false, err
 			}
 		}
 	}
-	return list, oneIsEnough, nil
+	return found.list, oneIsEnough, nil
+}
+
+// dependencySet collects dependencies, each once, up to the limits.
+type dependencySet struct {
+	list      []*weirv1.JobDependency
+	has       map[string]bool
+	afterCorr int
+}
+
+func (s *dependencySet) add(d *weirv1.JobDependency) error {
+	key := FormatDependency([]*weirv1.JobDependency{d}, false)
+	if s.has[key] {
+		return nil
+	}
+	if s.list, s.has[key] = append(s.list, d), true; d.Kind == AfterCorr {
+		s.afterCorr++
+	}
+	switch {
+	case len(s.list) > MaxDependencies:
+		return reject(BadDependency, "a job can depend on %d others: make them an array", MaxDependencies)
+	case s.afterCorr > MaxAfterCorr:
+		return reject(BadDependency, "aftercorr can name %d jobs: wait for the others with afterok", MaxAfterCorr)
+	}
+	return nil
 }
 
 // parseTarget reads ID[_INDEX][+MINUTES]. It returns nil for anything else.
