@@ -51,7 +51,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	}
 	over := IsOver(run)
 	queued := !workflow.RunEnded(run.State) && !hasBegun(run)
-	parked := queued && !hasLiveTasks(run) && (task.Parked || task.Apart && workflow.Withheld(run))
+	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
 	dropped, well := over && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peek(task.Job).Id)
 	array, changed := parent.Job.Array, false
@@ -104,10 +104,10 @@ func (c change) feed(run *weirv1.Run) error {
 	if len(array.Waiting)+len(array.Going) == 0 {
 		return c.update(run, func() error { return c.endArray(run) })
 	}
+	room := c.throttle(run) // Single tasks may go on while their array waits.
 	if workflow.Withheld(run) {
 		return nil
 	}
-	room := c.throttle(run)
 	queued := batch.Indices(array.Queued).Len()
 	room = min(room, min(leastAhead+batch.Indices(array.Going).Len()-queued, mostAhead)-(queued-batch.Indices(array.Parked).Len()))
 	var next []uint32
@@ -168,7 +168,8 @@ func (c change) spawn(parent *weirv1.Run, index uint32) error {
 		Steps: []*weirv1.Step{workflow.FreshJobStep(parent.Steps[0])},
 		Job: &weirv1.JobControl{
 			Kind: parent.Job.Kind, Name: parent.Job.Name, Held: parent.Job.Held, Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
-			Task: &weirv1.JobArrayTask{Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride},
+			KillOnInvalidDependency: parent.Job.KillOnInvalidDependency,
+			Task:                    &weirv1.JobArrayTask{Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride},
 		},
 	}
 	if err := c.submit(task); err != nil {
@@ -176,9 +177,18 @@ func (c change) spawn(parent *weirv1.Run, index uint32) error {
 		return err
 	}
 	task.SubmittedAt = proto.CloneOf(parent.SubmittedAt)
-	c.depend(task, parent.Job.Dependencies, parent.Job.AnyDependency) // It has some if a person changes the task early.
+	c.depend(task, dependenciesOf(parent), parent.Job.AnyDependency) // It has some if a person changes the task early.
 	array.Going, array.Queued = batch.Indices(array.Going).With(index), batch.Indices(array.Queued).With(index)
 	return nil
+}
+
+// unsettleTasks lets the tasks of an array look again that have a run and have not begun.
+func (c change) unsettleTasks(run *weirv1.Run) {
+	for index := range batch.Indices(run.Job.Array.Queued).All() {
+		if task := c.taskOf(run, index); task != nil {
+			c.unsettle(task)
+		}
+	}
 }
 
 // dropTasks cancels tasks that have no run.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
@@ -49,11 +51,21 @@ func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
 	return slices.Concat(run.GetJob().GetDependencies(), run.GetJob().GetArray().GetCorresponding())
 }
 
-// note brings the index up to date with a run. It returns the job that has become the first of a name by that, or 0.
-func (x *jobIndex) note(run *weirv1.Run) (first uint64) {
-	if run.Job == nil {
-		return 0
+// waitsForNamesakes reports whether a job has the dependency singleton.
+func waitsForNamesakes(run *weirv1.Run) bool {
+	return slices.ContainsFunc(dependenciesOf(run), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton })
+}
+
+// note brings the index up to date with a run that is settled.
+func (x *jobIndex) note(run *weirv1.Run) {
+	if run.Job != nil {
+		x.noteName(run)
+		x.noteDependencies(run)
 	}
+}
+
+// noteDependencies notes what a job still waits for. It must have been reconsidered: an entry for a run that is over would stay for good.
+func (x *jobIndex) noteDependencies(run *weirv1.Run) {
 	for _, d := range dependenciesOf(run) {
 		if d.Kind == batch.Singleton || d.Failed {
 			continue
@@ -63,6 +75,10 @@ func (x *jobIndex) note(run *weirv1.Run) (first uint64) {
 		}
 		x.dependents[d.Job][run.Number] = true
 	}
+}
+
+// noteName keeps a job among its namesakes until it is over. It returns the job that has become the first of a name by that, or 0.
+func (x *jobIndex) noteName(run *weirv1.Run) (first uint64) {
 	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsOver(run)
 	before, counted := x.names[run.Number]
 	if counted && (!counts || before != name) {
@@ -82,10 +98,9 @@ func (x *jobIndex) note(run *weirv1.Run) (first uint64) {
 	return first
 }
 
-// noteJob keeps the index current, and lets the next job of a name see that it is its turn.
-func (c change) noteJob(run *weirv1.Run) {
-	next := c.peek(c.jobs.note(run))
-	if slices.ContainsFunc(dependenciesOf(next), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton }) {
+// tellNamesakes keeps the names in the index current, and lets the next job of a name see that it is its turn.
+func (c change) tellNamesakes(run *weirv1.Run) {
+	if next := c.peek(c.jobs.noteName(run)); waitsForNamesakes(next) {
 		c.unsettle(next)
 	}
 }
@@ -137,13 +152,25 @@ func (c change) depend(run *weirv1.Run, list []*weirv1.JobDependency, oneIsEnoug
 	if job.Array != nil {
 		job.Array.Corresponding = nil
 	}
-	for _, d := range copies(list) {
-		if job.Array != nil && d.Kind == batch.AfterCorr && !oneIsEnough {
-			job.Array.Corresponding = append(job.Array.Corresponding, d)
-		} else {
-			job.Dependencies = append(job.Dependencies, d)
+	for _, d := range list {
+		switch corresponds := d.Kind == batch.AfterCorr && !oneIsEnough; {
+		case corresponds && job.Array != nil:
+			job.Array.Corresponding = append(job.Array.Corresponding, proto.CloneOf(d))
+		case !corresponds || job.Task == nil:
+			job.Dependencies = append(job.Dependencies, proto.CloneOf(d))
+		case !batch.Indices(d.Succeeded).Has(job.Task.Index):
+			job.Dependencies = append(job.Dependencies, c.counterpart(d, job.Task.Index))
 		}
 	}
+}
+
+// counterpart returns what aftercorr means for the task with an index. If the other job has no such task, all of it has to succeed.
+func (m *Machine) counterpart(d *weirv1.JobDependency, index uint32) *weirv1.JobDependency {
+	own := &weirv1.JobDependency{Kind: batch.AfterOK, Job: d.Job, Met: d.Met, Failed: d.Failed}
+	if batch.HasTask(m.peek(d.Job).GetJob().GetArray(), index) {
+		own.Index = proto.Uint32(index)
+	}
+	return own
 }
 
 // Judge marks a dependency as met or failed if the job that it names has got so far.
@@ -203,11 +230,11 @@ func (c change) reconsider(run *weirv1.Run) error {
 	if len(dependenciesOf(run)) == 0 {
 		return nil
 	}
-	changed, anyMet := false, false
+	changed, anyMet, waited := false, false, waitsForNamesakes(run)
 	isMet := func(d *weirv1.JobDependency) bool {
 		failed, succeeded := d.Failed, d.Succeeded
 		if d.Kind == batch.Singleton {
-			d.Met = job.Task != nil || c.jobs.namesakes[c.jobs.names[run.Number]][0] == run.Number
+			d.Met = c.hasItsTurn(run)
 		} else {
 			Judge(d, c.peek(d.Job))
 		}
@@ -222,6 +249,9 @@ func (c change) reconsider(run *weirv1.Run) error {
 	}
 	if job.Array != nil {
 		job.Array.Corresponding = slices.DeleteFunc(job.Array.Corresponding, isMet)
+		if waited && !waitsForNamesakes(run) {
+			c.unsettleTasks(run)
+		}
 	}
 	if neverSatisfied(job) && job.KillOnInvalidDependency {
 		return c.update(run, func() error {
@@ -233,6 +263,14 @@ func (c change) reconsider(run *weirv1.Run) error {
 		return nil
 	}
 	return c.update(run, func() error { return nil })
+}
+
+// hasItsTurn reports whether singleton is met for a job. A task has its turn with its array.
+func (m *Machine) hasItsTurn(run *weirv1.Run) bool {
+	if task := run.Job.Task; task != nil {
+		return !waitsForNamesakes(m.peek(task.Job))
+	}
+	return m.jobs.namesakes[m.jobs.names[run.Number]][0] == run.Number
 }
 
 // startOf returns when the job began that a dependency names. If that is not known, it is now.

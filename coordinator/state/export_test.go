@@ -89,3 +89,6 @@ func (m *Machine) checkNodes() error {
 	}
 	return nil
 }
+
+// AwaitedRuns returns for how many runs the index knows of jobs that wait.
+func (m *Machine) AwaitedRuns() int { return len(m.jobs.dependents) }

@@ -77,9 +77,10 @@ func (c change) settleJobs() (err error) {
 
 func (c change) settle(run *weirv1.Run) (err error) {
 	if run.Job != nil {
-		c.noteJob(run)
+		c.tellNamesakes(run)
 		err = errors.Join(c.reconsider(run), c.reportToArray(run), c.feed(run))
 		c.tidy(run)
+		c.jobs.noteDependencies(run)
 	}
 	c.tellDependents(run)
 	return err

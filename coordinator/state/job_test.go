@@ -266,6 +266,96 @@ func TestTasksFollowTheirCounterparts(t *testing.T) {
 	c.want("1_0 FAILED, 1_1 COMPLETED, 1_2 COMPLETED, 5_0 DependencyNeverSatisfied, 6 RUNNING, 7 RUNNING, 5_2 RUNNING, 5_1 RUNNING")
 }
 
+func TestHeldArrayKeepsItsThrottle(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-a 0-2%1")
+	c.exit("1_0", 1)
+	c.scontrol(weirv1.JobChange_VERB_HOLD, "1")
+	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_0")
+	c.want("1_2 JobHeldUser, 1_0 JobArrayTaskLimit, 1_1 RUNNING")
+	c.exit("1_1", 0)
+	c.want("1_2 JobHeldUser, 1_0 RUNNING, 1_1 COMPLETED")
+}
+
+func TestTaskOfAnEndedArrayBeginsAgain(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("-a 0-1")
+	c.exit("1_0", 0)
+	c.exit("1_1", 1)
+	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_1")
+	c.want("1_0 COMPLETED, 1_1 RUNNING")
+	c.exit("1_1", 0)
+	if job := state.WholeJob(c.named("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED {
+		t.Errorf("the array is %v", job)
+	}
+}
+
+func TestTaskThatIsChangedEarlyWaitsLikeItsArray(t *testing.T) {
+	shorter := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}
+	t.Run("aftercorr", func(t *testing.T) {
+		c := newCentre(t)
+		c.sbatch("-a 0-1", "-a 0-1 -d aftercorr:1")
+		c.do(c.changing("4_1", shorter))
+		c.start()
+		c.want("1_0 RUNNING, 1_1 RUNNING, 4_0 Dependency, 4_1 Dependency")
+		c.exit("1_1", 0)
+		c.want("1_0 RUNNING, 1_1 COMPLETED, 4_0 Dependency, 4_1 RUNNING")
+	})
+	t.Run("singleton", func(t *testing.T) {
+		c := newCentre(t)
+		c.sbatch("", "-a 0-1 -d singleton")
+		c.do(c.changing("2_1", shorter))
+		c.start()
+		c.want("1 RUNNING, 2_0 Dependency, 2_1 Dependency")
+		c.exit("1", 0)
+		c.want("1 COMPLETED, 2_1 RUNNING, 2_0 RUNNING")
+	})
+}
+
+func TestIndexForgetsJobsThatAreOver(t *testing.T) {
+	c := newCentre(t)
+	c.sbatch("", "-d afterok:1")
+	c.exit("1", 0)
+	c.sbatch("-d afterok:1")
+	if awaited := c.AwaitedRuns(); awaited != 0 {
+		t.Errorf("it has %d", awaited)
+	}
+}
+
+func TestJobThatLosesANodeBeforeItBeginsHasANewDoor(t *testing.T) {
+	c := newCentre(t)
+	task := func(index int) string { return c.named("1").Steps[0].Tasks[index].Id }
+	report := func(address string) {
+		entry := taskStatus(task(0), running, nil, nil)
+		entry.GetTaskStatus().Job = &weirv1.JobReport{Number: 1, Address: address}
+		c.do(entry)
+	}
+	c.do(c.job("-N2"))
+	gangs, _ := c.Waiting(c.now.Add(time.Second))
+	c.do(placements(schedule.Make(c.Room(), gangs).Placements...))
+	report("n1:1")
+	unborn := taskStatus(task(1), lost, &weirv1.Exit{WithNode: true}, nil)
+	unborn.GetTaskStatus().Pid = 0
+	c.do(unborn)
+	c.do(taskStatus(task(0), lost, &weirv1.Exit{Code: 143}, nil))
+	c.now = c.now.Add(time.Minute)
+	c.start()
+	report("n1:2")
+	if _, address := state.JobDoor(c.named("1")); address != "n1:2" {
+		t.Errorf("its steps start at %q", address)
+	}
+}
+
+func TestJobIsNoWorkflowForSchedules(t *testing.T) {
+	c := newCentre(t)
+	c.do(putSchedule("report", "queue", &weirv1.Start{Run: "nightly"}))
+	c.sbatch("-J nightly")
+	c.exit("1", 0)
+	if due := c.Due(); len(due) > 0 {
+		t.Errorf("it has fired %v", due)
+	}
+}
+
 func TestLargeArrayIsSmall(t *testing.T) {
 	c := newCentre(t)
 	c.sbatch("-a 0-99999")

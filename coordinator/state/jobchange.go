@@ -187,7 +187,7 @@ func (c change) requeueJob(run *weirv1.Run, user string) error {
 	if began {
 		run.Steps[0].Preemptions++
 	}
-	return err
+	return errors.Join(err, c.reportToArray(run)) // The array is settled first, and would end again without this task.
 }
 
 // reopen queues a job again if it has ended.

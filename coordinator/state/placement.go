@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Waiting returns the places that lack a process, in the order in which they are served: first deployments, then runs by
@@ -340,5 +341,8 @@ func (c change) seat(p *weirv1.Placement) {
 	step.Tasks = append(kept, task)
 	sortTasks(step.Tasks)
 	gather(step, id)
+	if workflow.IsJob(run) {
+		run.Job.Report = nil // Its new first node counts reports from 1.
+	}
 	c.touch(run)
 }

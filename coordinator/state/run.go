@@ -190,7 +190,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if workflow.RunEnded(run.State) {
 		tellRun()
 	}
-	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && run.Job.GetTask() == nil {
+	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
 		c.fire(occurrence{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}
 	c.touch(run)
