@@ -34,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/internal/object"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // Config says what a node offers and what its tasks are told.
@@ -374,6 +375,9 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	if a.dispatcher != nil {
 		a.introduceEngine(hello)
 	}
+	labels := map[string]string{slurm.JobsLabel: "yes"}
+	maps.Copy(labels, hello.Node.Labels)
+	hello.Node.Labels = labels
 	for _, id := range slices.Sorted(maps.Keys(a.tasks)) {
 		status := a.tasks[id].status
 		if status == nil { // its process may live and have joined before it is told here

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/memnet"
 	"github.com/weir-ml/weir/internal/object"
 	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/slurm"
 	"github.com/weir-ml/weir/slurm/batch"
 )
 
@@ -108,7 +109,9 @@ func TestJobsOfTeams(t *testing.T) {
 		node := must(t)(c.client(coordinator.NodeToken("secret")).Node(c.ctx)).(weirv1.NodeService_ConnectClient)
 		report := func(r *weirv1.NodeReport) { must(t)(nil, node.Send(r)) }
 		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: &weirv1.NodeHello{
-			TakesChanges: true, Node: &weirv1.Node{Name: "n1", Capacity: &weirv1.Resources{CpuMillis: 1000, MemoryBytes: 8 << 30}},
+			TakesChanges: true, Node: &weirv1.Node{
+				Name: "n1", Capacity: &weirv1.Resources{CpuMillis: 1000, MemoryBytes: 8 << 30}, Labels: map[string]string{slurm.JobsLabel: "yes"},
+			},
 		}}})
 		var order *weirv1.NodeOrder
 		for len(order.GetTasks()) == 0 {

@@ -162,11 +162,13 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 		return nil, nil, err
 	}
 	var capacities []*weirv1.Resources
-	up := 0
+	up, older := 0, 0
 	for _, node := range nodes {
 		if schedule.Meets(node, where) && schedule.Meets(node, notOnlyServing) {
 			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
-			if node.Connected && node.DrainedAt == nil {
+			if node.Labels[slurm.JobsLabel] == "" {
+				older++
+			} else if node.Connected && node.DrainedAt == nil {
 				up++
 			}
 		}
@@ -178,7 +180,9 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 	if err != nil {
 		return nil, nil, err
 	}
-	if up < int(shape.Nodes) {
+	if len(capacities) > 0 && len(capacities)-older < int(shape.Nodes) {
+		warnings = append(warnings, "the job waits for nodes that are too old for batch jobs: install a newer program on them")
+	} else if up < int(shape.Nodes) {
 		warnings = append(warnings, "the job waits for nodes that are down or drained")
 	}
 	return workflow.JobStep(spec, shape, where), warnings, nil
@@ -189,11 +193,12 @@ var notOnlyServing = []*weirv1.Where{{Label: "only", Values: []string{"serving"}
 // tryJob returns a job as it would be, on the nodes that have room for it now.
 func (t *term) tryJob(run *weirv1.Run) (job *weirv1.Job) {
 	step := run.Steps[0]
+	where := schedule.WhereOf(step)
 	t.store.view(func(m *state.Machine) {
 		run.Number, run.Team = m.LastRunNumber()+1, t.team
 		job = wholeJob(run)
 		for _, node := range m.Room() {
-			if len(job.Nodes) < int(job.NodeCount) && schedule.Meets(node.Record, step.Where) && node.Free.Hold(schedule.FromProto(step.Groups[0].Resources)) {
+			if len(job.Nodes) < int(job.NodeCount) && schedule.Meets(node.Record, where) && node.Free.Hold(schedule.FromProto(step.Groups[0].Resources)) {
 				job.Nodes = append(job.Nodes, node.Name)
 			}
 		}

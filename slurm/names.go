@@ -9,4 +9,7 @@ const (
 	DefaultPartition = "all"
 	// PartitionLabel is the label that puts a node into one more partition.
 	PartitionLabel = "partition"
+	// JobsLabel is stated by every agent that can run jobs. Earlier releases would run a job as a plain command. People cannot give a label
+	// of this name, and lists of labels leave it out.
+	JobsLabel = "_jobs"
 )

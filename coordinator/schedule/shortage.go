@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 // explain says why a gang does not fit on the nodes of its class, and who has what it lacks. It is empty if the gang fits.
@@ -30,6 +32,10 @@ func (f *floor) explain(s *shape, nodes []int32, gang *Gang, viewer string) stri
 }
 
 func (f *floor) explainNoNode(gang *Gang) string {
+	where := stated(gang.Where)
+	anyMeets := func(where []*weirv1.Where) bool {
+		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) && Meets(n.Record, where) })
+	}
 	switch {
 	case len(f.nodes) == 0:
 		return "no node is connected, or all are drained"
@@ -37,8 +43,10 @@ func (f *floor) explainNoNode(gang *Gang) string {
 		return fmt.Sprintf("no connected node knows edition %d: install a newer program on the nodes", gang.Edition)
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.isFor(gang) }):
 		return "every connected node is kept for serving, by the label only=serving"
-	case len(gang.Where) > 0:
-		return "no connected node has the labels " + DescribeWhere(gang.Where) + ": 'weir node ls' shows those that there are"
+	case anyMeets(where) && !anyMeets(gang.Where):
+		return "the nodes that it may use are too old for batch jobs: install a newer program on them"
+	case len(where) > 0:
+		return "no connected node has the labels " + DescribeWhere(where) + ": 'weir node ls' shows those that there are"
 	}
 	return "no connected node computes in numerics class " + gang.Numerics
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // Labels that every node has, whatever its agent says.
@@ -27,6 +28,22 @@ func (n *Node) isFor(gang *Gang) bool {
 	return gang.serves() || label(n.Record, labelOnly) != onlyServing
 }
 
+// runsJobs is met by the nodes whose agents can run batch jobs.
+var runsJobs = &weirv1.Where{Label: slurm.JobsLabel, Values: []string{"*"}}
+
+// WhereOf returns the labels that the nodes of a step must have: those that it states, and for a job one that earlier releases lack.
+func WhereOf(step *weirv1.Step) []*weirv1.Where {
+	if step.Job == nil {
+		return step.Where
+	}
+	return append(slices.Clip(step.Where), runsJobs)
+}
+
+// stated returns the demands of WhereOf that the step itself makes.
+func stated(where []*weirv1.Where) []*weirv1.Where {
+	return slices.DeleteFunc(slices.Clone(where), func(demand *weirv1.Where) bool { return demand == runsJobs })
+}
+
 // Labels returns all labels of a node: what its agent says, with what people have given in its place.
 func Labels(node *weirv1.Node) map[string]string {
 	labels := maps.Clone(node.GetLabels())
@@ -35,7 +52,7 @@ func Labels(node *weirv1.Node) map[string]string {
 	}
 	maps.Copy(labels, node.GetGivenLabels())
 	labels[labelName], labels[labelKernels] = node.GetName(), node.GetCpuClass()
-	maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
+	maps.DeleteFunc(labels, func(name, value string) bool { return value == "" || name == slurm.JobsLabel })
 	return labels
 }
 

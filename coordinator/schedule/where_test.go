@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/slurm"
 )
 
 func TestNodeForServingAlone(t *testing.T) {
@@ -19,5 +20,21 @@ func TestNodeForServingAlone(t *testing.T) {
 	plan = schedule.Make([]schedule.Node{kept, node("free", 4000, 8*gib)}, []schedule.Gang{training})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "free" {
 		t.Errorf("the training got %v", plan.Placements)
+	}
+}
+
+func TestJobHearsOfOlderNodes(t *testing.T) {
+	older, newer := node("older", 4000, 8*gib), node("newer", 4000, 8*gib)
+	older.Record = &weirv1.Node{Name: "older", Labels: map[string]string{"zone": "a"}}
+	newer.Record = &weirv1.Node{Name: "newer", Labels: map[string]string{"zone": "b", slurm.JobsLabel: "yes"}}
+	for zone, want := range map[string]string{"a": "too old for batch jobs", "c": "no connected node has the labels zone=c:"} {
+		job := gang("job", weirv1.Role_ROLE_COMMAND, 1, gib)
+		job.Where = schedule.WhereOf(&weirv1.Step{Job: new(weirv1.JobSpec), Where: []*weirv1.Where{{Label: "zone", Values: []string{zone}}}})
+		if got := reasons(schedule.Make([]schedule.Node{newer, older}, []schedule.Gang{job}))["job"]; !strings.Contains(got, want) {
+			t.Errorf("a job for zone %s hears %q, want %q", zone, got, want)
+		}
+	}
+	if labels := schedule.Labels(newer.Record); len(labels) != 2 {
+		t.Errorf("people see the labels %v", labels)
 	}
 }

@@ -33,9 +33,16 @@ type centre struct {
 
 func newCentre(t failer) centre {
 	c := centre{newLog(), t}
-	c.do(nodeJoined("n1"))
-	c.do(nodeJoined("n2"))
+	c.join("n1")
+	c.join("n2")
 	return c
+}
+
+// join adds a node that can run jobs.
+func (c centre) join(name string) {
+	entry := nodeJoined(name)
+	entry.GetNodeJoined().Labels = map[string]string{slurm.JobsLabel: "yes"}
+	c.do(entry)
 }
 
 func (c centre) do(entry *weirv1.Entry) {
@@ -180,6 +187,23 @@ func TestSuccessorWaitsUntilTheProcessesAreGone(t *testing.T) {
 	}
 	c.exit("1", 0)
 	c.want("1 TIMEOUT, 2 RUNNING, 3 Dependency, 4 RUNNING")
+}
+
+func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
+	c := centre{newLog(), t}
+	c.join("n1")
+	c.do(c.job(""))
+	gangs, _ := c.Waiting(c.now)
+	plan := schedule.Make(c.Room(), gangs)
+	c.do(nodeJoined("n1"))
+	if len(plan.Placements) != 1 || c.apply(placements(plan.Placements...)).Err == nil {
+		t.Fatalf("the plan %v holds after the node has gone back to an earlier release", plan.Placements)
+	}
+	c.start()
+	c.want("1 None")
+	c.join("n1")
+	c.start()
+	c.want("1 RUNNING")
 }
 
 func TestJobCannotWaitForItselfOrForNothing(t *testing.T) {
