@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,9 +67,57 @@ func closeAll(files ...*os.File) {
 	}
 }
 
+// outputFile is a file that a job writes to. A full pipe or a hung mount holds up the job, but does not keep a killed one from ending.
+type outputFile struct {
+	file *os.File
+	// killed is closed when the job waits for the file no longer than outputDelay. stuck is set once it has waited in vain.
+	killed <-chan struct{}
+	stuck  atomic.Bool
+}
+
+func (f *outputFile) Write(p []byte) (int, error) {
+	if f.stuck.Load() {
+		return 0, os.ErrDeadlineExceeded
+	}
+	piece := slices.Clone(p) // The write may outlast this call.
+	err := f.await(func() error {
+		_, err := f.file.Write(piece)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// close does nothing for nil.
+func (f *outputFile) close() {
+	if f != nil {
+		_ = f.await(f.file.Close) // Nothing is buffered.
+	}
+}
+
+// await calls the system in a goroutine, and leaves that behind if it hangs after the job was killed.
+func (f *outputFile) await(call func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- call() }() // ends when the system answers; for a pipe, with close
+	select {
+	case err := <-done:
+		return err
+	case <-f.killed:
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(outputDelay):
+		f.stuck.Store(true)
+		return os.ErrDeadlineExceeded
+	}
+}
+
 // tee writes to a file and to the log. If the file takes no more, the log says so once.
 type tee struct {
-	file   *os.File
+	file   io.Writer
 	log    io.Writer
 	failed atomic.Bool
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -57,6 +58,11 @@ type job struct {
 	// ended is closed when the job is told to end, or its first process has.
 	ended   chan struct{}
 	endOnce sync.Once
+	// killed is closed when the job has no grace left: see outputFile.
+	killed     chan struct{}
+	killedOnce sync.Once
+	// announcing waits for the line that tells of the job's end.
+	announcing sync.WaitGroup
 
 	mu sync.Mutex // guards what follows
 	// tasks are those of steps that live; tasksGone waits for them.
@@ -84,8 +90,8 @@ type job struct {
 
 func newJob(r *runner, spec *weirv1.TaskSpec, w *workplace, tools, python string) *job {
 	return &job{
-		r: r, spec: spec, place: spec.Job, w: w, tools: tools, python: python, ended: make(chan struct{}), tasks: make(map[*stepTask]bool),
-		steps: newJobSteps(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
+		r: r, spec: spec, place: spec.Job, w: w, tools: tools, python: python, ended: make(chan struct{}), killed: make(chan struct{}),
+		tasks: make(map[*stepTask]bool), steps: newJobSteps(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
 	}
 }
 
@@ -124,6 +130,7 @@ func (j *job) Start(l Launch) (_ Process, err error) {
 	}
 	closeAll(inherited...)
 	if err != nil {
+		j.markKilled()
 		fmt.Fprintf(j.errors, "slurmstepd: error: %v\n", err)
 		j.runFinish()
 		return nil, err
@@ -144,7 +151,7 @@ func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
 		input, output, errors = os.DevNull, os.DevNull, os.DevNull
 	}
 	if input != os.DevNull {
-		if l.Stdin, err = j.w.user.Open(input); err != nil {
+		if l.Stdin, err = j.w.user.OpenRegular(input); err != nil {
 			return nil, fmt.Errorf("the job cannot read its input: %w", err)
 		}
 		inherited = append(inherited, l.Stdin)
@@ -184,7 +191,7 @@ func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
 	case err != nil:
 		return nil, fmt.Errorf("the job cannot write its output: %w", err)
 	case file != nil:
-		j.finish = append(j.finish, func() { closeAll(file) })
+		j.finish = append(j.finish, file.close)
 		return &tee{file: file, log: log}, nil
 	}
 	return log, nil
@@ -201,6 +208,7 @@ func (j *job) runFinish() {
 func (j *job) close() {
 	j.r.jobs.leave(j)
 	j.end()
+	j.markKilled()
 	// Those who wait for a last word get it. One that reads no more keeps nothing from ending.
 	impatient := time.AfterFunc(time.Second, j.server.Stop)
 	defer impatient.Stop()
@@ -213,23 +221,36 @@ func (j *job) close() {
 
 func (j *job) end() { j.endOnce.Do(func() { close(j.ended) }) }
 
+func (j *job) markKilled() { j.killedOnce.Do(func() { close(j.killed) }) }
+
 func (j *job) PID() int { return j.first.PID() }
 
 // Signal reaches all processes of the job on this node. With SIGTERM it begins to end.
 func (j *job) Signal(signal syscall.Signal) {
+	if signal == syscall.SIGKILL {
+		j.markKilled()
+	}
 	if signal != syscall.SIGTERM {
 		j.first.Signal(signal)
 		j.signalTasks(signal, nil)
 		return
 	}
 	j.mu.Lock()
-	begins := !j.closed
+	announced := make(chan struct{})
+	if ending := j.ending(); j.closed || ending == weirv1.JobState_JOB_STATE_COMPLETED {
+		close(announced)
+	} else {
+		j.announcing.Go(func() {
+			defer close(announced)
+			fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatMoment(time.Now()), dueTo[ending])
+		})
+	}
 	j.closed, j.terminating = true, true
-	ending := j.ending()
 	j.mu.Unlock()
 	j.end()
-	if begins && ending != weirv1.JobState_JOB_STATE_COMPLETED {
-		fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatMoment(time.Now()), dueTo[ending])
+	select { // The line comes before what the script's traps print, unless its file takes nothing.
+	case <-announced:
+	case <-time.After(outputDelay):
 	}
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGTERM} {
 		j.signalTasks(signal, nil)
@@ -267,6 +288,7 @@ func (j *job) linger() {
 // Wait returns how the job ended on this node.
 func (j *job) Wait() *weirv1.Exit {
 	exit := j.first.Wait()
+	j.announcing.Wait()
 	if exit.GetOutOfMemory() {
 		exit.Message = fmt.Sprintf("it needs more than the %s that it has on a node: raise --mem", slurm.FormatSize(j.spec.GetResources().GetMemoryBytes()))
 		fmt.Fprintf(j.errors, "slurmstepd: error: Detected an oom-kill event in job %d: %s\n", j.place.Id, exit.Message)
@@ -361,6 +383,9 @@ func (j *job) send(signal *weirv1.JobSignal) {
 	if number == 0 {
 		return // This system has no such signal.
 	}
+	if number == syscall.SIGKILL && signal.Target == weirv1.JobSignal_TARGET_ALL && signal.Step == nil {
+		j.markKilled()
+	}
 	if signal.Target != weirv1.JobSignal_TARGET_BATCH {
 		j.signalTasks(number, signal.Step)
 	}
@@ -398,6 +423,9 @@ type receivedOrder struct {
 
 // jobs hands the orders of the leader to the jobs of a node, also to those that have not started yet. The zero value has none.
 type jobs struct {
+	// numTasks counts the tasks of their steps.
+	numTasks atomic.Int32
+
 	mu      sync.Mutex // guards what follows, and keeps the orders of a job in their sequence
 	orders  map[string]receivedOrder
 	running map[string]*job

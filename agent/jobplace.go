@@ -251,7 +251,7 @@ func (j *job) environment(given batch.Environment, folder string) []string {
 }
 
 // openOutput opens a file for output with the rights of the job. It returns nil for one that stands for nothing, or for the log.
-func (j *job) openOutput(path string, appends bool, umask *uint32) (file *os.File, err error) {
+func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile, error) {
 	if path == os.DevNull || path == "/dev/stdout" || path == "/dev/stderr" {
 		return nil, nil
 	}
@@ -263,14 +263,18 @@ func (j *job) openOutput(path string, appends bool, umask *uint32) (file *os.Fil
 	if umask != nil && j.w.user == nil {
 		mode = fs.FileMode(0o666 &^ *umask)
 	}
-	err = j.w.user.Do(func() error {
+	var file *os.File
+	err := j.w.user.Do(func() (err error) {
 		_, absent := os.Lstat(path)
 		if file, err = os.OpenFile(path, flags, mode); err == nil && absent != nil {
 			_ = file.Chmod(mode) // The umask of the agent does not count. Some file systems keep no modes.
 		}
 		return err
 	})
-	return file, err
+	if err != nil {
+		return nil, err
+	}
+	return &outputFile{file: file, killed: j.killed}, nil
 }
 
 // lookPath finds a program as a shell of the job would.

@@ -30,6 +30,9 @@ import (
 	"github.com/weir-ml/weir/slurm/launch"
 )
 
+// maxStepTasks bounds the tasks of all jobs on a node. Each takes a thread of the agent, and Go ends a program at 10,000 threads.
+const maxStepTasks = 4096
+
 // stepTask is a process that srun has started.
 type stepTask struct {
 	step, rank uint32
@@ -60,8 +63,10 @@ type stepPart struct {
 	folder string
 	hidden secrets
 	// files are those of output, by path: tasks may share one.
-	files map[string]*os.File
+	files map[string]*outputFile
 	tasks []*stepTask
+	// feeding is full while a piece of input is on its way to the tasks.
+	feeding chan struct{}
 
 	sending sync.Mutex // guards stream.Send
 	stream  weirv1.JobNodeService_RunTasksServer
@@ -75,11 +80,15 @@ func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	}
 	start := first.GetStart()
 	at := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
-	if at < 0 || len(start.Command) == 0 || len(start.Step.Nodes[at].Ranks) > batch.MaxTasksPerNode {
+	if at < 0 || len(start.Command) == 0 || len(start.Step.Nodes[at].Ranks) == 0 || len(start.Step.Nodes[at].Ranks) > batch.MaxTasksPerNode {
 		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
 	}
-	p := &stepPart{job: j, start: start, at: at, folder: start.Directory, files: make(map[string]*os.File), stream: stream}
-	defer func() { closeAll(slices.Collect(maps.Values(p.files))...) }()
+	p := &stepPart{job: j, start: start, at: at, folder: start.Directory, files: make(map[string]*outputFile), feeding: make(chan struct{}, 1), stream: stream}
+	defer func() {
+		for _, file := range p.files {
+			file.close()
+		}
+	}()
 	if err := j.canEnter(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
 		if p.folder = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.place.Node == 0 {
 			p.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[at].Ranks[0], Stderr: fmt.Appendf(nil,
@@ -201,14 +210,23 @@ func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
 	return task, nil
 }
 
-// admit starts a task, unless the job ends.
+// admit starts a task, unless the job ends or there are too many.
 func (p *stepPart) admit(task *stepTask, l Launch) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return errJobEnds
 	}
-	if task.process, err = p.r.launcher.Start(l); err != nil {
+	if len(p.job.tasks) >= batch.MaxTasksPerNode {
+		return fmt.Errorf("a job runs at most %d tasks at once on a node", batch.MaxTasksPerNode)
+	}
+	if p.r.jobs.numTasks.Add(1) > maxStepTasks {
+		err = fmt.Errorf("node %s runs at most %d tasks of all jobs at once", p.node(), maxStepTasks)
+	} else {
+		task.process, err = p.r.launcher.Start(l)
+	}
+	if err != nil {
+		p.r.jobs.numTasks.Add(-1)
 		return err
 	}
 	p.job.tasks[task] = true
@@ -241,7 +259,7 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 	switch {
 	case p.start.Input != "":
 		if path := p.path(p.start.Input, task.rank); path != os.DevNull {
-			l.Stdin, err = p.w.user.Open(path)
+			l.Stdin, err = p.w.user.OpenRegular(path)
 		}
 	case p.start.InputRank == nil || *p.start.InputRank == task.rank:
 		l.Stdin, task.input, err = os.Pipe()
@@ -351,6 +369,7 @@ func (t *stepTask) resize(size *weirv1.TerminalSize) {
 // await tells srun how a task has ended, after all its output.
 func (p *stepPart) await(task *stepTask) {
 	exit := task.process.Wait()
+	p.r.jobs.numTasks.Add(-1)
 	p.mu.Lock()
 	delete(p.job.tasks, task)
 	withNode := p.terminating && p.ending() == 0 // No order says why, so it is the agent that ends.
@@ -409,7 +428,13 @@ func (p *stepPart) feed(input *weirv1.TasksInput) {
 		}
 		return
 	}
+	select {
+	case p.feeding <- struct{}{}:
+	case <-p.stream.Context().Done():
+		return
+	}
 	go func() { // ends when the tasks have read it, or have ended
+		defer func() { <-p.feeding }()
 		for _, task := range p.tasks {
 			if task.input == nil {
 				continue

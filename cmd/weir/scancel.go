@@ -129,12 +129,16 @@ func signalJobs(ctx context.Context, client weirv1.ControlClient, call *slurmCal
 	return failure
 }
 
-// signalChange cancels by SIGKILL, unless it is meant for one call of srun.
+// signalChange cancels by SIGKILL, unless it is meant for one call of srun. If the signal is spelled out, it also ends the grace of a job
+// that was cancelled before.
 func signalChange(call *slurmCall, step, name string) *weirv1.JobChange {
 	signal := &weirv1.JobSignal{Name: name}
 	switch number, err := strconv.ParseUint(step, 10, 32); {
 	case err == nil:
 		signal.Step = proto.Uint32(uint32(number))
+	case name == "SIGKILL" && call.Has("signal"):
+		signal.Target = weirv1.JobSignal_TARGET_ALL
+		return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL, Signal: signal}
 	case name == "SIGKILL":
 		return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}
 	case call.Has("full"):

@@ -30,7 +30,7 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 	switch {
 	case requeues && !mayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
-	case workflow.RunEnded(run.State) && requeues:
+	case workflow.RunEnded(run.State) && requeues, endsGrace(run, change):
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
@@ -50,6 +50,12 @@ func Refusal(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause 
 		return weirv1.JobRefusal_CAUSE_NOT_SUSPENDED
 	}
 	return 0
+}
+
+// endsGrace reports whether a change is a cancellation with SIGKILL of a job that has ended, and whose processes still live.
+func endsGrace(run *weirv1.Run, change *weirv1.JobChange) bool {
+	return change.GetVerb() == weirv1.JobChange_VERB_CANCEL && change.Signal.GetName() == "SIGKILL" &&
+		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsOver(run)
 }
 
 // changeJobs changes the jobs that the change still fits. The leader has told the caller of the others.
@@ -83,7 +89,9 @@ func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err error) {
 	switch entry.Change.Verb {
 	case weirv1.JobChange_VERB_CANCEL:
-		return c.changeJob(run, entry, false)
+		if !endsGrace(run, entry.Change) {
+			return c.changeJob(run, entry, false)
+		}
 	case weirv1.JobChange_VERB_HOLD, weirv1.JobChange_VERB_RELEASE, weirv1.JobChange_VERB_UPDATE:
 		err = c.changeJob(run, entry, false)
 	}
@@ -131,8 +139,11 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 	if job.Task != nil && alone && change.Verb != weirv1.JobChange_VERB_CANCEL {
 		job.Task.Apart = true
 	}
-	what := ""
-	switch change.Verb {
+	what, verb := "", change.Verb
+	if endsGrace(run, change) {
+		verb = weirv1.JobChange_VERB_SIGNAL
+	}
+	switch verb {
 	case weirv1.JobChange_VERB_CANCEL:
 		job.CancelledBy = entry.User
 		return c.cancel(run.Id)

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // Variable tells Weir's own processes who the programs beside them are: "ID:HOME". Without it these are as they are themselves.
@@ -66,16 +67,32 @@ func (u *User) Environment(environment []string) []string {
 	return append(kept, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+filepath.Join(u.Home, "tmp"))
 }
 
-// Open opens a file that the user may read. It never waits for a pipe.
-func (u *User) Open(path string) (file *os.File, err error) {
+// Open is OpenRegular for a user, and os.Open without one.
+func (u *User) Open(path string) (*os.File, error) {
 	if u == nil {
 		return os.Open(path)
 	}
+	return u.OpenRegular(path)
+}
+
+// OpenRegular opens a regular file that the user may read. It never waits for a pipe.
+func (u *User) OpenRegular(path string) (file *os.File, err error) {
 	err = u.Do(func() error {
 		file, err = openPlain(path)
 		return err
 	})
 	return file, err
+}
+
+func openPlain(path string) (*os.File, error) {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(fmt.Errorf("%s is no file", path), err, file.Close())
+	}
+	return file, nil
 }
 
 // CanRead reports whether the user may read a file.

@@ -92,17 +92,6 @@ func (u *User) become() error {
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
 }
 
-func openPlain(path string) (*os.File, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(fmt.Errorf("%s is no file", path), err, file.Close())
-	}
-	return file, nil
-}
-
 // End ends all processes of the user.
 func (u *User) End() {
 	const tries = 100 // a process takes a moment to die, and may have forked in the meantime

@@ -2,10 +2,7 @@
 
 package account
 
-import (
-	"os"
-	"syscall"
-)
+import "syscall"
 
 // Possible reports whether this process can start others as another user: on Linux alone.
 func Possible() bool { return false }
@@ -30,5 +27,3 @@ func (u *User) Sweep() {}
 
 // IsPublic is true: nobody is kept apart.
 func IsPublic(string) bool { return true }
-
-func openPlain(path string) (*os.File, error) { return os.Open(path) }

@@ -1,0 +1,91 @@
+package agent
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/slurm/batch"
+)
+
+// srunStream is the stream of an srun that sends one message again and again. Each Send waits for a reader of outputs.
+type srunStream struct {
+	weirv1.JobNodeService_RunTasksServer
+	input   *weirv1.TasksInput
+	outputs chan *weirv1.TasksOutput
+}
+
+func (s srunStream) Context() context.Context          { return context.Background() }
+func (s srunStream) Recv() (*weirv1.TasksInput, error) { return s.input, nil }
+
+func (s srunStream) Send(output *weirv1.TasksOutput) error {
+	s.outputs <- output
+	return nil
+}
+
+// idleLauncher starts processes that have ended already, so thousands cost nothing.
+type idleLauncher struct{ Process }
+
+func (l idleLauncher) Start(Launch) (Process, error) { return l, nil }
+func (idleLauncher) Wait() *weirv1.Exit              { return new(weirv1.Exit) }
+
+func jobOn(r *runner) *job {
+	layout := &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}}
+	return newJob(r, &weirv1.TaskSpec{Job: &weirv1.JobPlace{Spec: new(weirv1.JobSpec), Layout: layout}}, new(workplace), "", "")
+}
+
+func TestJobStepWithoutTasksIsRefused(t *testing.T) {
+	start := &weirv1.TasksStart{Command: [][]byte{[]byte("true")}, Directory: "/nonexistent", Step: &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Name: "n1"}}}}
+	if err := jobOn(new(runner)).RunTasks(srunStream{input: &weirv1.TasksInput{Start: start}}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("it ends with %v", err)
+	}
+}
+
+func TestJobTasksAreBounded(t *testing.T) {
+	r := &runner{launcher: idleLauncher{}}
+	stream := srunStream{outputs: make(chan *weirv1.TasksOutput, 1)}
+	want := func(p *stepPart, refusal string) {
+		t.Helper()
+		if err := p.admit(new(stepTask), Launch{}); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Fatalf("a task is admitted with %v, want %q", err, refusal)
+		}
+	}
+	var full *stepPart
+	for range maxStepTasks / batch.MaxTasksPerNode {
+		full = &stepPart{job: jobOn(r), stream: stream}
+		for range batch.MaxTasksPerNode {
+			want(full, "")
+		}
+		want(full, "a job runs at most 512 tasks")
+	}
+	late := &stepPart{job: jobOn(r)}
+	want(late, "node n1 runs at most 4096 tasks")
+	for task := range full.job.tasks {
+		full.await(task)
+		break
+	}
+	want(late, "")
+}
+
+func TestJobInputGoesOnePieceAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stream := srunStream{outputs: make(chan *weirv1.TasksOutput)}
+		p := &stepPart{feeding: make(chan struct{}, 1), stream: stream}
+		p.feed(new(weirv1.TasksInput))
+		fed := false
+		go func() {
+			p.feed(new(weirv1.TasksInput))
+			fed = true
+		}()
+		if synctest.Wait(); fed {
+			t.Error("the second piece is accepted before the first was taken")
+		}
+		<-stream.outputs
+		<-stream.outputs
+	})
+}
