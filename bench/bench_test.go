@@ -73,7 +73,7 @@ func TestRowsAreWellFormed(t *testing.T) {
 		"pull":    {Servers, "pull", 9},
 		"queue":   {Queue, "", 4},
 		"serving": {Serving, "", 6},
-		"train":   {func(ctx context.Context, o Options) ([]Row, error) { return Train(ctx, o) }, "logistic", 2},
+		"train":   {func(ctx context.Context, o Options) ([]Row, error) { return Train(ctx, o) }, "logistic", 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rows, err := test.bench(t.Context(), quick(test.only))
@@ -95,5 +95,5 @@ func TestDividedTrainingsAreComparedWithWholeOnes(t *testing.T) {
 		Data: data, Batch: 32, Replicas: 2, Partitions: 4, Workers: 3, Servers: 2, Optimizer: optim.Spec{Name: "sgd", Rate: 0.01},
 		ModelParallel: model.Parallel{Shards: 2, Split: model.SplitLayers},
 	}})
-	check(t, rows, err, 4)
+	check(t, rows, err, 5)
 }
