@@ -81,6 +81,7 @@ func TestNoGPUHasTwoHolders(t *testing.T) {
 			}))
 		}
 		client := c.client(secret)
+		c.awaitRoom(client, len(nodes)) // A gang that the first ones could never hold would be refused.
 		var submitted []string
 		for i := range runs {
 			gang := ""

@@ -187,8 +187,6 @@ func (x *LeaderHint) GetAddress() string {
 
 type SubmitRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the place of the one that the spec has.
-	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
 	// Chosen by the client; a repeated request has one effect.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Name of the file the spec came from, for error messages.
@@ -222,6 +220,8 @@ type SubmitRunRequest struct {
 	// Makes the run a drill of this step. It then has only that step and those that it needs, so nothing is exported or deployed. It counts as the
 	// workflow "NAME-drill", so it starts no other run.
 	Drill string `protobuf:"bytes,170,opt,name=drill,proto3" json:"drill,omitempty"`
+	// In the place of the one that the spec has.
+	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
 	// When it may begin; unset for at once.
 	Terms         *JobTerms `protobuf:"bytes,220,opt,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -256,13 +256,6 @@ func (x *SubmitRunRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SubmitRunRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRunRequest) Descriptor() ([]byte, []int) {
 	return file_weir_v1_control_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *SubmitRunRequest) GetPriority() Priority {
-	if x != nil {
-		return x.Priority
-	}
-	return Priority_PRIORITY_UNSPECIFIED
 }
 
 func (x *SubmitRunRequest) GetRequestId() string {
@@ -389,6 +382,13 @@ func (x *SubmitRunRequest) GetDrill() string {
 		return x.Drill
 	}
 	return ""
+}
+
+func (x *SubmitRunRequest) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_UNSPECIFIED
 }
 
 func (x *SubmitRunRequest) GetTerms() *JobTerms {
@@ -4942,8 +4942,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
-	"\x10SubmitRunRequest\x12.\n" +
-	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x1d\n" +
+	"\x10SubmitRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x12\n" +
@@ -4963,7 +4962,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\bsettings\x18< \x03(\v2'.weir.v1.SubmitRunRequest.SettingsEntryR\bsettings\x12\x12\n" +
 	"\x04base\x185 \x01(\tR\x04base\x12\x14\n" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x15\n" +
-	"\x05drill\x18\xaa\x01 \x01(\tR\x05drill\x12(\n" +
+	"\x05drill\x18\xaa\x01 \x01(\tR\x05drill\x12.\n" +
+	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12(\n" +
 	"\x05terms\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobTermsR\x05terms\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5530,10 +5530,10 @@ var file_weir_v1_control_proto_goTypes = []any{
 	nil,                               // 82: weir.v1.RetryRunRequest.InputsEntry
 	nil,                               // 83: weir.v1.RetryRunRequest.SettingsEntry
 	nil,                               // 84: weir.v1.LabelRunRequest.TagsEntry
-	(Priority)(0),                     // 85: weir.v1.Priority
-	(*InputFile)(nil),                 // 86: weir.v1.InputFile
-	(*Fault)(nil),                     // 87: weir.v1.Fault
-	(*CodeFolder)(nil),                // 88: weir.v1.CodeFolder
+	(*InputFile)(nil),                 // 85: weir.v1.InputFile
+	(*Fault)(nil),                     // 86: weir.v1.Fault
+	(*CodeFolder)(nil),                // 87: weir.v1.CodeFolder
+	(Priority)(0),                     // 88: weir.v1.Priority
 	(*JobTerms)(nil),                  // 89: weir.v1.JobTerms
 	(*Run)(nil),                       // 90: weir.v1.Run
 	(*Progress)(nil),                  // 91: weir.v1.Progress
@@ -5666,14 +5666,14 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*BackUpResponse)(nil),            // 218: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
-	85,  // 0: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
-	78,  // 1: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
-	86,  // 2: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
-	87,  // 3: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
-	79,  // 4: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
-	80,  // 5: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
-	88,  // 6: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
-	81,  // 7: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
+	85,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
+	86,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
+	79,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
+	80,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
+	87,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
+	81,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	88,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
 	89,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
 	90,  // 9: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
 	90,  // 10: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
@@ -5685,7 +5685,7 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	91,  // 16: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
 	90,  // 17: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
 	82,  // 18: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
-	86,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
+	85,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
 	83,  // 20: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
 	90,  // 21: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
 	90,  // 22: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
@@ -5725,7 +5725,7 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	56,  // 56: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
 	56,  // 57: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
 	1,   // 58: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	86,  // 59: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	85,  // 59: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
 	68,  // 60: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
 	104, // 61: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
 	74,  // 62: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare

@@ -728,8 +728,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Tells how the cluster is shared. */
-        get: operations["showShares"];
+        get?: never;
         /** Says how the cluster is shared: weights, quotas and limits. */
         put: operations["setQueueSettings"];
         post?: never;
@@ -746,7 +745,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Tells what teams and people may have of the cluster, and what they use. */
+        /** Tells the settings of the queue, and what teams and people use. */
         get: operations["showShares"];
         put?: never;
         post?: never;
@@ -5840,35 +5839,6 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ListQueueResponse"];
-                };
-            };
-            /** @description What was wrong. */
-            default: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Error"];
-                };
-            };
-        };
-    };
-    showShares: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The answer. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ShowSharesResponse"];
                 };
             };
             /** @description What was wrong. */
