@@ -175,6 +175,10 @@ func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
 	return inherited, nil
 }
 
+// folderPatience is how long a job waits for the folder of its output. Clients such as submitit make one that is named after the job when
+// sbatch has returned, and a job can start before that.
+const folderPatience = 2 * time.Second
+
 // outlet returns what writes to a file of the script and to the log. A job fails without its file, as in Slurm, unless the reason is that
 // the node or the user is not the submitter's.
 func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
@@ -185,6 +189,10 @@ func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
 		return log, nil
 	}
 	file, err := j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
+	for until := time.Now().Add(folderPatience); j.sharesFiles && errors.Is(err, fs.ErrNotExist) && time.Now().Before(until); {
+		time.Sleep(folderPatience / 100)
+		file, err = j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
+	}
 	switch {
 	case err != nil && (!j.sharesFiles || j.w.user != nil && errors.Is(err, fs.ErrPermission)):
 		j.notef("%s cannot write %s (%v), so 'weir run logs %d' has its output", j.who(), path, errors.Unwrap(err), j.place.Id)
