@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ type kubelet struct {
 	pods     map[string]*sandbox // by uid
 	seen     map[string]Pod
 	services map[string]Service
+	names    string // what the file of names holds
 	number   int
 }
 
@@ -68,9 +70,24 @@ func (k *kubelet) run(ctx context.Context) {
 	k.living.Wait()
 }
 
-// writeNames keeps the file of names current. The caller holds k.mu.
+// writeNames keeps the file of names current. Containers see this very file, so it cannot be replaced. It is never cut short either: a process
+// that reads it empty finds no name, and Go remembers that for seconds. The caller holds k.mu.
 func (k *kubelet) writeNames() {
-	_ = os.WriteFile(k.hosts(), []byte(names(k.seen, k.services)), 0o644) // containers see this very file
+	text := names(k.seen, k.services)
+	text += strings.Repeat("\n", max(0, len(k.names)-len(text)))
+	if text == k.names {
+		return
+	}
+	file, err := os.OpenFile(k.hosts(), os.O_WRONLY, 0)
+	if err == nil {
+		_, err = file.WriteString(text)
+		err = errors.Join(err, file.Close())
+	}
+	if err != nil {
+		k.logf("write the names of pods: %v", err)
+		return
+	}
+	k.names = text
 }
 
 // follow starts the pods that the scheduler has placed, and ends those that shall go.
