@@ -83,9 +83,10 @@ type gang struct {
 	parts      map[[2]uint64]map[uint32]checkpoint.Part // by lineage and version, then by partition
 	digests    map[[2]uint64]string
 	progress   *weirv1.Progress
-	manifest   string // of the last version's checkpoint
-	finished   bool   // the outputs are there
-	trained    string // the output "model"
+	toldUnder  []uint64 // fences of all reports of progress
+	manifest   string   // of the last version's checkpoint
+	finished   bool     // the outputs are there
+	trained    string   // the output "model"
 	all        map[string]string
 
 	active       int // workers that carry replicas
@@ -302,7 +303,7 @@ func (k *task) Tell(report *weirv1.TaskReport) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := report.GetProgress(); p != nil {
-		g.progress = p
+		g.progress, g.toldUnder = p, append(g.toldUnder, p.GetFence().GetIndex())
 	}
 }
 

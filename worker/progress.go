@@ -3,6 +3,7 @@ package worker
 import (
 	"maps"
 	"path"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -10,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// tellEvery is the least time between two reports of progress.
+// tellEvery is the least time between two reports of progress, while the same processes take part.
 const tellEvery = 100 * time.Millisecond
 
 // progress tells the coordinators how a training goes. The worker that carries replica 0 speaks for all.
@@ -21,7 +22,7 @@ type progress struct {
 	faults     *fault.Plan
 	assignment *weirv1.Assignment
 
-	told    time.Time // when the last report left
+	told    time.Time // when the last report left; zero if the next one is due at once
 	since   time.Time // when records began to be counted
 	records int
 	loss    float64 // mean of the last training step that was not skipped
@@ -35,7 +36,7 @@ type progress struct {
 }
 
 func newProgress(session Session, o *objective, b *book) *progress {
-	return &progress{session: session, objective: o, book: b, told: time.Now(), earlier: make(map[uint32]uint64)}
+	return &progress{session: session, objective: o, book: b, earlier: make(map[uint32]uint64)}
 }
 
 // begin is called for every assignment. The servers count from 0 in a new lineage; what went before was work too.
@@ -46,8 +47,19 @@ func (p *progress) begin(a *weirv1.Assignment) {
 		}
 		p.counts = nil
 	}
+	if p.assignment == nil || !slices.Equal(taskIDs(a), taskIDs(p.assignment)) {
+		p.told = time.Time{} // Without news of the next version, the coordinators would take further losses for a crash loop.
+	}
 	p.assignment = a
 	p.book.follow(a, time.Now())
+}
+
+// taskIDs returns the processes of an assignment.
+func taskIDs(a *weirv1.Assignment) (ids []string) {
+	for _, member := range slices.Concat(a.GetWorkers(), a.GetServers()) {
+		ids = append(ids, member.GetTaskId())
+	}
+	return ids
 }
 
 // resume is called when the worker gets other replicas. It may not have spoken for long.

@@ -176,6 +176,23 @@ func TestOthersTakeTheReplicasOfALostWorker(t *testing.T) {
 	}
 }
 
+// The coordinators tell a crash loop from bad luck by the versions between the losses. No time passes here, so no report is due by the clock.
+func TestFirstVersionAfterALossIsToldAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGang(t, trainConfig(t))
+		seen := g.afterCheckpoint(7)
+		g.begin(3, 2)
+		<-seen
+		g.loseWorker(2)
+		g.wait()
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if len(g.toldUnder) < 2 || g.toldUnder[0] == g.assignment.GetFence().GetIndex() {
+			t.Errorf("progress was told under the fences %v, want the first version under each", g.toldUnder)
+		}
+	})
+}
+
 func TestHopelessWorkIsReportedAsSuch(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(spec *weirv1.TaskSpec, config *workflow.TrainConfig)

@@ -428,20 +428,71 @@ func TestJoiningCopyIsAskedBeforeAllGoBack(t *testing.T) {
 	}
 }
 
-// Without a return to a checkpoint versions only rise, so each higher one is progress, however little the leader knows of the very newest.
-func TestHarmlessLossesAtRisingVersionsEndNoTry(t *testing.T) {
-	for rise, goesOn := range map[uint64]bool{10: true, 0: false} {
-		l := followedGang(t, 2, trainStep(5))
+// The end of a try goes back to a checkpoint. While others do the work of a place, it takes many losses without any progress.
+func TestHarmlessLossesEndATryLate(t *testing.T) {
+	for name, c := range map[string]struct {
+		place        string
+		losses, rise uint64
+		joins, ends  bool
+	}{
+		"servers at rising versions":        {place: "ps/1", losses: 12, rise: 10, joins: true},
+		"workers within one long step":      {place: "worker/1", losses: 9, joins: true},
+		"successors that never get to join": {place: "ps/1", losses: 9},
+		"no progress at all":                {place: "ps/1", losses: 10, joins: true, ends: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := followedGang(t, 2, trainStep(2))
+			for i := range c.losses {
+				id := fmt.Sprintf("A/train/1/%s/%d", c.place, i+1)
+				if l.now = l.now.Add(2 * time.Minute); c.joins {
+					l.start(t)
+					l.joinCopies(t)
+				} else if i > 0 {
+					l.must(t, placements(&weirv1.Placement{TaskId: id, Node: "n0"}))
+					l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
+				}
+				l.lose(t, id, 100+c.rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
+			}
+			if step := l.run(t, "A").Steps[0]; (step.State != weirv1.StepState_STEP_STATE_RUNNING) != c.ends {
+				t.Errorf("try %d is %v: %s", step.Attempt, step.State, step.Reason)
+			}
+		})
+	}
+}
+
+// No version is made again after the loss of a worker, so each higher one is progress, however little the leader knows of the very newest.
+func TestOnlyWorkerThatDiesAtRisingVersionsEndsNoTry(t *testing.T) {
+	for rise, goesOn := range map[uint64]bool{1: true, 0: false} {
+		step := trainStep(5)
+		groups := step.Groups
+		groups[slices.IndexFunc(groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_WORKER })].Count = 1
+		l := followedGang(t, 2, step)
 		for i := range uint64(3) {
-			l.now = l.now.Add(time.Minute)
 			l.start(t)
-			l.joinCopies(t)
-			entry := kill(fmt.Sprintf("A/train/1/ps/1/%d", i+1))
-			entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: 100 + rise*i, Doubt: 500}}
-			l.must(t, entry)
+			step = l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100+rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 		}
-		if step := l.run(t, "A").Steps[0]; (step.State == weirv1.StepState_STEP_STATE_RUNNING) != goesOn {
+		if (step.State == weirv1.StepState_STEP_STATE_RUNNING) != goesOn {
 			t.Errorf("%d versions between the losses: try %d is %v", rise, step.Attempt, step.State)
+		}
+	}
+}
+
+func TestNoSuccessorWaitsForThePauseOfAnotherPlace(t *testing.T) {
+	for _, next := range []string{"worker/1/1", "ps/0/1"} {
+		l := followedGang(t, 2, trainStep(5))
+		for i := range uint64(4) { // The first one has lived for long.
+			if i == 0 {
+				l.now = l.now.Add(time.Minute)
+			}
+			l.start(t)
+			l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100*(i+1), 0, &weirv1.Exit{Signal: "SIGKILL"})
+		}
+		if gangs, _ := l.Waiting(l.now); len(gangs) > 0 {
+			t.Fatalf("%v do not pause after three short lives", gangs)
+		}
+		l.must(t, kill("A/train/1/"+next))
+		if gangs, later := l.Waiting(l.now); len(gangs) == 0 {
+			t.Errorf("the successor of %s waits for %v", next, later.Sub(l.now))
 		}
 	}
 }

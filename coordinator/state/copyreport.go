@@ -105,8 +105,11 @@ func lackingCopies(a *weirv1.Assignment) (n int) {
 // isHarmless reports whether a training goes on without a process that it has lost: others have copies of all that it had, or do its work.
 func isHarmless(o owned) bool {
 	a := o.step.Assignment
-	if len(a.GetCopies()) == 0 || !isMember(a, o.task.Id) {
+	if len(a.GetCopies()) == 0 {
 		return false
+	}
+	if !isMember(a, o.task.Id) { // It had not joined yet, or was late.
+		return goesOn(o.step)
 	}
 	works := func(taskID string) bool {
 		return taskID != o.task.Id && slices.ContainsFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t.Id == taskID && live(t) && !isLate(t) })
@@ -117,6 +120,14 @@ func isHarmless(o owned) bool {
 	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, works) })
 }
 
+// goesOn reports whether all processes of the assignment in force live, so that the training waits for no successor.
+func goesOn(step *weirv1.Step) bool {
+	lost := func(member *weirv1.Member) bool {
+		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && live(t) })
+	}
+	return isBegun(step) && !slices.ContainsFunc(step.Assignment.Workers, lost) && !slices.ContainsFunc(step.Assignment.Servers, lost)
+}
+
 // A training goes on without a process that dies again and again, so nothing else would end that. From the third one on that has lived for less than
 // shortLife, its place rests for a while.
 const (
@@ -124,13 +135,18 @@ const (
 	mayDieAtOnce = 2
 )
 
-// pauseAfterShortLife lets places of a gang wait if processes in one of them do not live long.
+// pauseAfterShortLife lets the empty places of a gang wait if processes in one of them do not live long. Each loss decides anew, so no successor
+// waits for the pause of another place. A training that stands still gets none: its restarts bound a crash loop.
 func (c change) pauseAfterShortLife(o owned) {
+	if !active(o.step) || o.id.Attempt != o.step.Attempt {
+		return // The try has failed, and the next one has a pause of its own.
+	}
+	o.step.NotBefore = nil
 	if began := cmp.Or(o.task.StartedAt, o.task.PlacedAt); o.task.Exit.GetWithNode() || c.now.Sub(began.AsTime()) >= shortLife {
 		o.task.FailedStarts = 0
 		return
 	}
-	if o.task.FailedStarts++; o.task.FailedStarts > mayDieAtOnce {
+	if o.task.FailedStarts++; o.task.FailedStarts > mayDieAtOnce && goesOn(o.step) {
 		o.step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.task.FailedStarts - mayDieAtOnce)))
 	}
 }

@@ -186,8 +186,8 @@ func (c change) loseTask(o owned) error {
 		err := c.bearLoss(o, event)
 		c.disperse(o.step, o.id)
 		if len(o.step.Assignment.GetCopies()) > 0 && active(o.step) {
-			c.pauseAfterShortLife(o)
 			err = errors.Join(err, c.assign(o.run, o.step))
+			c.pauseAfterShortLife(o)
 		}
 		return err
 	}

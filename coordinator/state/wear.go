@@ -10,8 +10,13 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// maxSameEnds is how many processes may end in one place of a training, at one version and in one way. Another one would too.
-const maxSameEnds = 3
+const (
+	// maxSameEnds is how many processes may end in one place of a training, at one version and in one way. Another one would too.
+	maxSameEnds = 3
+	// maxHarmlessEnds is that number while others do their work. These may be in the middle of a long training step, and the end of the try would
+	// throw away all since the last checkpoint. With the pauses of pauseAfterShortLife they get two minutes.
+	maxHarmlessEnds = 10
+)
 
 // bearLoss replaces a lost process of a step, or fails the try. A training of weeks loses many processes and must not end of it; one
 // that cannot get on has to end soon.
@@ -19,7 +24,7 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	step, reached := o.step, c.reachedBy(o)
 	event.Version = reached.GetVersion()
 	together, harmless := c.diedTogether(o), isHarmless(o)
-	same := c.sameEnds(o, reached, harmless)
+	same := c.sameEnds(o, reached, harmless || keepsVersions(o))
 	c.tell(o.run, event)
 	if c.mustNotRepeat(o) {
 		event.Message += "; it is not started again, since it may have done a part of its work: give the step restarts or retries if that does no harm"
@@ -38,7 +43,7 @@ func (c change) bearLoss(o owned, event *weirv1.Event) error {
 	message := event.Message
 	switch {
 	case o.task.Exit.GetPermanent():
-	case same >= maxSameEnds:
+	case same >= maxSameEnds && !harmless, same >= maxHarmlessEnds:
 		message += fmt.Sprintf("; %d processes in its place ended like this, all at version %d", same, event.Version)
 	case harmless && o.id.Role == weirv1.Role_ROLE_PS:
 		event.Message += "; others have copies of its partitions"
@@ -108,8 +113,8 @@ func (c change) diedTogether(o owned) bool {
 
 // sameEnds returns how many processes in the place of a lost task have now ended one after the other in the same way at the same
 // version, this one included; 1 for steps that make no versions, and for a process that its node took with it.
-// After a harmless loss no version is made again, so every higher one is progress.
-func (c change) sameEnds(o owned, reached *weirv1.Reached, harmless bool) int {
+// onward says that no version is made again after such a loss, so every higher one is progress.
+func (c change) sameEnds(o owned, reached *weirv1.Reached, onward bool) int {
 	same := 1
 	if exit := o.task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
 		return same
@@ -121,12 +126,17 @@ func (c change) sameEnds(o owned, reached *weirv1.Reached, harmless bool) int {
 			continue
 		}
 		apart := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if apart > reached.Doubt || harmless && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
+		if apart > reached.Doubt || onward && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
 			break
 		}
 		same++
 	}
 	return same
+}
+
+// keepsVersions reports whether the loss of a process takes no version with it, even if the training has to wait for its successor.
+func keepsVersions(o owned) bool {
+	return len(o.step.Assignment.GetCopies()) > 0 && o.id.Role == weirv1.Role_ROLE_WORKER
 }
 
 func sameExit(a, b *weirv1.Exit) bool {
