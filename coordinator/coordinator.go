@@ -135,7 +135,8 @@ type Coordinator struct {
 	disk      *patientStorage
 	canary    func() error // see Storage
 	transport *raft.NetworkTransport
-	stuck     chan error // holds why Run must not wait for anything any more
+	hangUps   <-chan struct{} // of the transport, see hangup.go
+	stuck     chan error      // holds why Run must not wait for anything any more
 	health    *health.Server
 	metrics   *metrics
 
@@ -252,6 +253,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 		return nil
 	})
 	group.Go(func() error { c.followLeadership(ctx); return nil })
+	group.Go(func() error { c.watchHangUps(ctx); return nil })
 	group.Go(func() error { return c.keepPlace(ctx) })
 	group.Go(func() error { c.rememberRuns(ctx); return nil })
 	group.Go(func() error { c.followRuns(ctx); return nil })

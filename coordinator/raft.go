@@ -56,9 +56,9 @@ func (c *Coordinator) openRaft(ctx context.Context) (closeRaft func() error, err
 		}
 	}
 	c.seal = newSeal(storage.Stable)
+	streams := newStreamLayer(c.newLogDoor(c.network.RaftListener), c.self.RaftAddress, c.dialPeer)
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:                newStreamLayer(c.newLogDoor(c.network.RaftListener), c.self.RaftAddress, c.dialPeer),
-		ServerAddressProvider: c, MaxPool: raftPool, Timeout: rpcTimeout, Logger: logger,
+		Stream: streams, ServerAddressProvider: c, MaxPool: raftPool, Timeout: rpcTimeout, Logger: logger,
 	})
 	fail := func(err error) (func() error, error) {
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), transport.Close(), closeStorage())
@@ -88,7 +88,7 @@ func (c *Coordinator) openRaft(ctx context.Context) (closeRaft func() error, err
 			return fail(fmt.Errorf("begin log: %w", err))
 		}
 	}
-	c.canary, c.transport = storage.Canary, transport
+	c.canary, c.transport, c.hangUps = storage.Canary, transport, streams.hangUps
 	c.disk = newPatientStorage(storage, c.logger)
 	c.disk.faults, c.store.faults = c.cfg.Faults, c.cfg.Faults
 	if c.raft, err = raft.NewRaft(cfg, c.store, c.disk, c.disk, storage.Snapshots, transport); err != nil {

@@ -17,6 +17,8 @@ type streamLayer struct {
 	net.Listener
 	address string
 	dial    func(ctx context.Context, address string) (net.Conn, error)
+	// hangUps gets a token when the other side has closed or broken an accepted connection.
+	hangUps chan struct{}
 
 	mu       sync.Mutex // guards the fields below
 	accepted map[net.Conn]struct{}
@@ -26,7 +28,7 @@ type streamLayer struct {
 func newStreamLayer(
 	listener net.Listener, address string, dial func(ctx context.Context, address string) (net.Conn, error),
 ) *streamLayer {
-	return &streamLayer{Listener: listener, address: address, dial: dial, accepted: make(map[net.Conn]struct{})}
+	return &streamLayer{Listener: listener, address: address, dial: dial, hangUps: make(chan struct{}, 1), accepted: make(map[net.Conn]struct{})}
 }
 
 // Dial implements raft.StreamLayer.
@@ -75,7 +77,13 @@ type acceptedConn struct {
 func (c *acceptedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if errors.Is(err, net.ErrClosed) {
-		err = io.EOF
+		return n, io.EOF
+	}
+	if err != nil {
+		select {
+		case c.layer.hangUps <- struct{}{}:
+		default: // One is enough.
+		}
 	}
 	return n, err
 }
