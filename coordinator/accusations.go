@@ -102,7 +102,7 @@ func (t *term) takeAccusation(ctx context.Context, accuser string, report *weirv
 		if task.ID == culprit && task.LateSince.IsZero() {
 			t.logger.Info("a task cannot reach another one", "accuser", accuser, "accused", report.TaskId, "reason", report.Reason)
 			t.roll.distrust(culprit, time.Now().Add(distrustTime<<min(task.Lapses, maxLapses)))
-			t.setAside(ctx, task, "could not be reached: "+report.Reason)
+			t.setAside(ctx, task, &weirv1.Exit{Message: "could not be reached: " + report.Reason})
 		}
 	}
 	return nil

@@ -34,6 +34,8 @@ type contact struct {
 	heard time.Time
 	// back is when it was heard again after a silence.
 	back time.Time
+	// left is when its last stream ended.
+	left time.Time
 	// doubted is set from the silence of one of its processes to the next heartbeat.
 	doubted bool
 	// visit is the open stream, nil without one.
@@ -164,8 +166,20 @@ func (a *attendance) leave(node string, v *visit) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c := a.nodes[node]; c.visit == v {
-		c.visit = nil
+		c.visit, c.left = nil, time.Now()
 	}
+}
+
+// goneFor returns for how long a node has been without the stream that it had; 0 if it has one, or never had.
+func (a *attendance) goneFor(node string) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.look()
+	c := a.nodes[node]
+	if c == nil || c.visit != nil || c.left.IsZero() {
+		return 0
+	}
+	return time.Since(later(c.left, a.since))
 }
 
 // introduced notes whether the state should have the node among the connected ones.

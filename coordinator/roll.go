@@ -89,3 +89,12 @@ func patienceWith(task state.WatchedTask, w state.Watched, usual time.Duration, 
 	}
 	return patience
 }
+
+// patienceAfterHangUp is patienceWith for a process that has closed its stream together with its agent. If it lived it would be back at once, however
+// long its training steps are. So it gets more time only if its state would be lost.
+func patienceAfterHangUp(task state.WatchedTask, w state.Watched, usual time.Duration, now time.Time) time.Duration {
+	if task.Costly {
+		return patienceWith(task, w, usual, now)
+	}
+	return answerTime << min(task.Lapses, maxLapses)
+}

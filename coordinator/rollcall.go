@@ -193,23 +193,25 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 	}
 	seen.late, seen.async = false, w.Async
 	late, back := t.roll.call(w, usual, now)
+	// A new assignment gives all a moment, but not those that left with their node: each would wait for the moment of the one before.
+	idle := stands || now.Sub(advanced) >= standsAfter
 	working := make(map[weirv1.Role]int)
 	for _, task := range w.Tasks {
 		if task.LateSince.IsZero() {
 			working[task.Role]++
 		}
 	}
-	setAside := func(task state.WatchedTask, reason string) {
+	setAside := func(task state.WatchedTask, how *weirv1.Exit) {
 		seen.late = true
 		if task.Spared && working[task.Role] == 1 {
 			return // Those who would do its work have just been set aside. The next look knows that.
 		}
 		working[task.Role]--
-		t.setAside(ctx, task, reason)
+		t.setAside(ctx, task, how)
 	}
 	for _, task := range w.Tasks {
 		silence, silent := late[task.ID]
-		if !silent && !stands && !w.Async && task.LateSince.IsZero() {
+		if !silent && !idle && !w.Async && task.LateSince.IsZero() {
 			continue
 		}
 		switch absent, away := t.presence.absentSince(task.ID, later(task.Joined, t.attendance.start())); {
@@ -219,9 +221,17 @@ func (t *term) lookAfter(ctx context.Context, training string, seen assignedAt, 
 				t.replaceSilent(ctx, task.ID, now.Sub(task.LateSince))
 			}
 		case silent:
-			setAside(task, fmt.Sprintf("has not answered for %v", silence.Round(100*time.Millisecond)))
-		case away && (now.Sub(absent) >= control.SearchTime || t.leftWithNode(task, w, absent) && now.Sub(absent) >= patienceWith(task, w, usual, now)):
-			setAside(task, fmt.Sprintf("is out of touch for %v", now.Sub(absent).Round(100*time.Millisecond)))
+			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not answered for %v", silence.Round(100*time.Millisecond))})
+		case away:
+			gone, withNode := now.Sub(absent), t.leftWithNode(task, w, absent)
+			if gone >= control.SearchTime && (stands || w.Async) || withNode && gone >= patienceAfterHangUp(task, w, usual, now) {
+				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("is out of touch for %v", gone.Round(100*time.Millisecond)), WithNode: withNode})
+			}
+		}
+	}
+	for _, task := range w.Awaited { // They have nothing to lose, and the lease of their node is long.
+		if t.attendance.goneFor(task.Node) >= answerTime && !t.presence.inTouch(task.ID) {
+			t.setAside(ctx, task, &weirv1.Exit{Message: "was given up: the agent of its node has hung up", WithNode: true})
 		}
 	}
 	for _, task := range back {
@@ -240,17 +250,14 @@ func (t *term) leftWithNode(task state.WatchedTask, w state.Watched, left time.T
 }
 
 // setAside lets others do the work of a process. Where that is not possible, another process takes its place.
-func (t *term) setAside(ctx context.Context, task state.WatchedTask, reason string) {
+func (t *term) setAside(ctx context.Context, task state.WatchedTask, how *weirv1.Exit) {
 	t.attendance.doubt(task.Node)
 	if task.Spared {
-		t.tellLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: reason})
+		t.tellLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: how.Message})
 		return
 	}
-	t.logger.Warn("task replaced", "task", task.ID, "reason", reason)
-	err := t.observe(ctx, &weirv1.TaskStatus{
-		TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: reason},
-	})
-	if err != nil {
+	t.logger.Warn("task replaced", "task", task.ID, "reason", how.Message)
+	if err := t.observe(ctx, &weirv1.TaskStatus{TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: how}); err != nil {
 		t.logger.Info("task not replaced yet", "task", task.ID, "error", err)
 	}
 }

@@ -61,6 +61,8 @@ type Watched struct {
 	// Async says that its replicas do not wait for each other. It then makes versions also while a worker stands still.
 	Async bool
 	Tasks []WatchedTask
+	// Awaited are successors that have not joined, while it cannot go on without some. They end with their agents.
+	Awaited []WatchedTask
 }
 
 // WatchedTask is a process of a training that has joined.
@@ -105,9 +107,16 @@ func (m *Machine) Watch(training string) (w Watched, ok bool) {
 	}
 	only := onlyHolders(step.Assignment)
 	answering := make(map[weirv1.Role]int)
+	waits := len(step.Assignment.Copies) > 0 && !goesOn(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !seated(step, id) || task.Preempted || task.CpuClass == "" {
+		if err != nil || !live(task) || !seated(step, id) || task.Preempted {
+			continue
+		}
+		if task.CpuClass == "" {
+			if waits && m.node(task.Node).GetEngine() == "" {
+				w.Awaited = append(w.Awaited, WatchedTask{ID: task.Id, Node: task.Node, Role: task.Role})
+			}
 			continue
 		}
 		t := WatchedTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, Costly: only[task.Id]}

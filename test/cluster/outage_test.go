@@ -208,8 +208,47 @@ func TestTrainingDoesNotWaitForADeadNode(t *testing.T) {
 			if took := run.Steps[1].EndedAt.AsTime().Sub(died); took > 4*time.Second || run.Steps[1].Outputs["digest"] != digest {
 				t.Errorf("the training ended %v later, with the digest %s, want %s", took, run.Steps[1].Outputs["digest"], digest)
 			}
+			for _, event := range run.Events {
+				if took := event.Time.AsTime().Sub(died); strings.Contains(event.Message, "is out of touch") && took > 1100*time.Millisecond {
+					t.Errorf("only after %v: %s", took, event.Message)
+				}
+			}
 		})
 	}
+}
+
+// The only worker dies, and then the machine that has just been given its successor. That one has not joined, so no roll call misses it.
+func TestTrainingDoesNotWaitForSuccessorsOnADeadNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.network.SetLatency(5 * time.Millisecond)
+		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
+		client := c.client(secret)
+		c.awaitRoom(client, len(nodes))
+		var died time.Time
+		killed := false
+		spec := strings.Replace(withCopies, "copies: 2", "copies: 2\n      workers: 1", 1)
+		run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
+			step := now.Run.Steps[1]
+			if !killed && step.Checkpoint != nil {
+				killed = true
+				killTask(t, nodes, "/worker/0/")
+			}
+			for _, task := range step.Tasks {
+				if died.IsZero() && task.Incarnation == 2 && task.CpuClass == "" {
+					died = time.Now()
+					n := nodes[slices.IndexFunc(nodes, func(l *launcher) bool { return l.node == task.Node })]
+					n.cutOff()
+					synctest.Wait()
+					n.cutOff() // with what its agent was starting
+				}
+			}
+		})
+		if took := run.Steps[1].EndedAt.AsTime().Sub(died); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || took > 4*time.Second {
+			t.Errorf("the training ended %v later: %s", took, describe(run))
+		}
+		wantNothingLost(t, run)
+	})
 }
 
 // An agent that is stopped hands its tasks on at once, and gets none of them back.
