@@ -28,7 +28,7 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
-			t.frozen = 0
+			t.frozen, t.rhythm.last = 0, time.Now()
 		}
 		outputs, err := t.follow(ctx, next)
 		var reassigned *paramserver.ReassignedError
@@ -51,7 +51,6 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 	defer cancel(nil)
 	t.heed(a)
 	t.progress.resume()
-	t.rhythm.last = time.Now()
 	carried := t.carries(a)
 	t.cfg.Logger.Info("assignment in force", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", carried)
 	t.cfg.Faults.At(fault.ReplicasReceived, fault.Whenever)

@@ -15,6 +15,9 @@ const (
 	// usualLife is taken for the mean time between deaths before there was one, and usualCost for what a checkpoint costs before the first.
 	usualLife = time.Hour
 	usualCost = 10 * time.Millisecond
+	// leastGap is how many times its cost lies between two checkpoints where a death loses nothing. So they take 1 % of the time at most, also
+	// on a machine that trains no step meanwhile.
+	leastGap = 100
 )
 
 // rhythm says when a training has trained for long enough since its last checkpoint.
@@ -42,7 +45,7 @@ func (r *rhythm) due(now time.Time) bool { return now.Sub(r.last) >= r.pause(now
 
 // affords reports whether another checkpoint would take a small part of the time since the last one. Where a death loses nothing, that goes before
 // what the settings say.
-func (r *rhythm) affords(now time.Time) bool { return !r.copied || now.Sub(r.last) >= 30*r.cost }
+func (r *rhythm) affords(now time.Time) bool { return !r.copied || now.Sub(r.last) >= leastGap*r.cost }
 
 // follow notes an assignment. The names of tasks count how often each was replaced, also after preemptions.
 func (r *rhythm) follow(a *weirv1.Assignment) {
