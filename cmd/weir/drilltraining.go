@@ -345,7 +345,7 @@ func (w *drilled) isWhole() bool {
 		taking[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
 	}
 	for _, task := range step.GetTasks() {
-		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || !taking[task.GetId()] || w.struck[task.GetId()] && time.Since(w.since) < missedAfter {
+		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !taking[task.GetId()] || w.struck[task.GetId()] && time.Since(w.since) < missedAfter {
 			return false
 		}
 	}
@@ -376,7 +376,7 @@ func (w *drilled) isReady() bool {
 		return false
 	}
 	w.wholeAt = cmp.Or(w.wholeAt, w.version)
-	wentOn := len(w.dealt) == 0 || w.version > w.wholeAt // Three deaths in one place without news of progress are a crash loop, and end the try.
+	wentOn := len(w.dealt) == 0 || w.version > w.wholeAt // It has recovered when it makes versions again.
 	return wentOn && !time.Now().Before(w.due) && (w.left[0].OnTasks() || w.version >= w.left[0].Version())
 }
 
