@@ -52,7 +52,7 @@ const (
 	Repair
 	// Stalled is what a step needs at the least to go on, while it holds room and cannot.
 	Stalled
-	// Spare is a worker beyond the least number of a training. It gets only room that no other gang can use.
+	// Spare is a worker beyond the least number of a training, or a server that would be safer on another node. It gets only room that no other gang can use.
 	Spare
 )
 
@@ -64,7 +64,7 @@ type Gang struct {
 	Name   string
 	Kind   Kind
 	Places []Place
-	// Moves is set if they are those of processes on nodes that are away or drained. Then it adds nothing to what its owner has.
+	// Moves is set if they are those of processes on nodes that are away, drained or crowded. Then it adds nothing to what its owner has.
 	Moves bool
 	// Kin names those who share the work of the gang, such as the replicas of one deployment: servers and replicas keep apart from their
 	// kin. By default the gang has none but itself.

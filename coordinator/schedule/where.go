@@ -39,6 +39,11 @@ func WhereOf(step *weirv1.Step) []*weirv1.Where {
 	return append(slices.Clip(step.Where), runsJobs)
 }
 
+// NotOn is met by all nodes but these.
+func NotOn(nodes []string) *weirv1.Where {
+	return &weirv1.Where{Label: labelName, Values: nodes, Not: true}
+}
+
 // stated returns the demands of WhereOf that the step itself makes.
 func stated(where []*weirv1.Where) []*weirv1.Where {
 	return slices.DeleteFunc(slices.Clone(where), func(demand *weirv1.Where) bool { return demand == runsJobs })

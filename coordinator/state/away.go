@@ -90,14 +90,19 @@ func (m *Machine) Forgettable(now time.Time) (names []string) {
 
 // Deserted returns the places whose processes are on nodes that are away or drained, and may have successors elsewhere: those of a step as one
 // gang, since it goes on only with all of them, and each replica by itself. inTouch says which tasks speak for themselves: they
-// live, and stay, unless their agent ends them. later is when it is worth another look, zero if never.
+// live, and stay, unless their agent ends them. later is when it is worth another look, zero if never. The places of crowded servers come
+// last, see spread.go.
 func (m *Machine) Deserted(now time.Time, inTouch func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
+	look := func(at time.Time) {
+		if later.IsZero() || at.Before(later) {
+			later = at
+		}
+	}
 	for _, o := range m.away() {
-		gangs = append(gangs, m.desertedOf(o, now, inTouch, func(at time.Time) {
-			if later.IsZero() || at.Before(later) {
-				later = at
-			}
-		})...)
+		gangs = append(gangs, m.desertedOf(o, now, inTouch, look)...)
+	}
+	for _, o := range m.crowded() {
+		gangs = append(gangs, m.spreading(o, now, look)...)
 	}
 	return gangs, later
 }
@@ -200,7 +205,7 @@ func (m *Machine) movesOf(step *weirv1.Step, places []schedule.Place, gone map[*
 	return oneByOne(step, places, func(task *weirv1.Task) bool { return !gone[task] })
 }
 
-// abandon gives up the process before this one in its place, whose node is away or drained.
+// abandon gives up the process before this one in its place, whose node is away, drained or crowded.
 func (c change) abandon(successor string) error {
 	id, err := ParseTaskID(successor)
 	if err != nil {

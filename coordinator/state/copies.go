@@ -49,10 +49,9 @@ func isNeeded(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
 	return len(step.Assignment.GetCopies()) > 0 && id.Attempt == step.Attempt && !task.Preempted && isMember(step.Assignment, task.Id)
 }
 
-// handsOver reports whether a process stays until its successor has taken over: its node is drained, and all goes on there until then.
+// handsOver reports whether a process stays until its successor has taken over: its node is drained or crowded, and all goes on there until then.
 func (c change) handsOver(o owned) bool {
-	node := c.node(o.task.Node)
-	return node.GetConnected() && node.DrainedAt != nil && o.step != nil && isNeeded(o.step, o.task, o.id) && !isLate(o.task)
+	return c.node(o.task.Node).GetConnected() && o.step != nil && isNeeded(o.step, o.task, o.id) && !isLate(o.task)
 }
 
 // dismiss forgets a process that has left its place to another one.

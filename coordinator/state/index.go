@@ -26,6 +26,8 @@ type index struct {
 	loading map[*owner]bool
 	// followers are deployments that answer with checkpoints of trainings, or will.
 	followers map[*owner]bool
+	// crowded are runs with a training whose servers should be spread.
+	crowded map[*owner]bool
 	// needs counts the deployments without processes of their own by how many processes each needs.
 	needs  map[uint32]int
 	models map[string][]*weirv1.ModelVersion // by name, in the order of registration
@@ -64,6 +66,8 @@ type view struct {
 	going bool // it is a run that has not ended
 	held  map[string]share
 	gangs []waitingGang // of a run
+	// crowdings are those of a run.
+	crowdings []crowding
 
 	serves  bool   // it has, or may get, processes that answer
 	loading bool   // see index.loading
@@ -96,7 +100,7 @@ func newIndex(state *weirv1.ClusterState) *index {
 		runs: make(map[string]*owner, len(state.Runs)), deployments: make(map[string]*owner, len(state.Deployments)),
 		pools: make(map[string]*owner), nodes: make(map[string]*load), receipts: make(map[string]*weirv1.Receipt, len(state.Receipts)),
 		loading: make(map[*owner]bool), followers: make(map[*owner]bool), needs: make(map[uint32]int), models: make(map[string][]*weirv1.ModelVersion),
-		uses: make(map[modelNumber]int),
+		uses: make(map[modelNumber]int), crowded: make(map[*owner]bool),
 	}
 	for _, receipt := range state.Receipts {
 		x.receipts[receipt.RequestId] = receipt
@@ -158,6 +162,11 @@ func (x *index) look(o *owner) {
 		x.followers[o] = true
 	} else if o.follows {
 		delete(x.followers, o)
+	}
+	if len(now.crowdings) > 0 {
+		x.crowded[o] = true
+	} else if len(o.crowdings) > 0 {
+		delete(x.crowded, o)
 	}
 	if now.needs != o.needs {
 		count(x.needs, o.needs, -1)
@@ -227,7 +236,7 @@ func viewOf(o *owner) view {
 		v.uses, v.follows = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(checkpointsOf(o.deployment)) > 0
 	}
 	if o.run != nil && !workflow.RunEnded(o.run.State) {
-		v.going, v.gangs = true, gangsOf(o.run)
+		v.going, v.gangs, v.crowdings = true, gangsOf(o.run), crowdingsOf(o.run)
 	}
 	return v
 }
@@ -350,7 +359,7 @@ func (x *index) changes(entry *weirv1.Entry) Changes {
 				c.Nodes[node] = true
 			}
 		}
-		c.Room = c.Room || len(before.gangs)+len(o.gangs) > 0 || before.going && !o.going ||
+		c.Room = c.Room || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.going && !o.going ||
 			!maps.EqualFunc(before.held, o.held, func(a, b share) bool { return a.used == b.used })
 	}
 	x.touched = nil

@@ -259,7 +259,8 @@ func (c change) places(plan []*weirv1.Placement) (waiting map[string]openPlace, 
 		if !c.Has(RuleNodesReturn) {
 			continue
 		}
-		for _, gang := range c.desertedOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) { // the leader knows who speaks for itself
+		moving := c.desertedOf(o, c.now, func(string) bool { return false }, func(time.Time) {}) // the leader knows who speaks for itself
+		for _, gang := range append(moving, c.spreading(o, c.now, func(time.Time) {})...) {
 			for _, place := range gang.Places {
 				waiting[place.TaskID], deserted[place.TaskID] = openPlace{place, gang.Where}, true
 			}

@@ -1,0 +1,107 @@
+package state_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+)
+
+// crowdedGang starts a training with all its servers on n0.
+func crowdedGang(t *testing.T, servers uint32, copies int) *log {
+	t.Helper()
+	step := trainStep(5)
+	if copies > 0 {
+		step.Config = strings.Replace(step.Config, "{", fmt.Sprintf(`{"copies": %d, `, copies), 1)
+	}
+	for _, group := range step.Groups {
+		if group.Role == weirv1.Role_ROLE_PS {
+			group.Count = servers
+		}
+	}
+	return followedGang(t, 1, step)
+}
+
+// spread moves servers until none wants to, and returns how many each node has.
+func (l *log) spread(t *testing.T) map[string]int {
+	t.Helper()
+	for moves := 0; ; moves++ {
+		before := l.assignment(t).Servers
+		successors := l.replace(t)
+		if len(successors) == 0 {
+			break
+		} else if moves == 10 {
+			t.Fatalf("servers move for ever: %v", successors)
+		}
+		for _, id := range successors {
+			l.must(t, taskJoined(id, "host:"+id))
+		}
+		l.joinCopies(t)
+		for _, server := range before {
+			if _, err := l.Task(server.TaskId); err != nil {
+				l.must(t, taskStatus(server.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+			}
+		}
+	}
+	onNode := map[string]int{}
+	for _, task := range l.run(t, "A").Steps[0].Tasks {
+		if task.Role == weirv1.Role_ROLE_PS {
+			onNode[task.Node]++
+		}
+	}
+	return onNode
+}
+
+func TestCrowdedServersSpread(t *testing.T) {
+	for name, c := range map[string]struct {
+		servers       uint32
+		copies, nodes int
+		want          map[string]int
+	}{
+		"two of two copies":           {2, 2, 2, map[string]int{"n0": 1, "n1": 1}},
+		"a second copy by default":    {2, 0, 2, map[string]int{"n0": 1, "n1": 1}},
+		"half of them move":           {4, 2, 2, map[string]int{"n0": 2, "n1": 2}},
+		"three copies on three nodes": {3, 3, 3, map[string]int{"n0": 1, "n1": 1, "n2": 1}},
+		"three copies on two nodes":   {3, 3, 2, map[string]int{"n0": 1, "n1": 2}},
+		"one copy gains nothing":      {2, 1, 2, map[string]int{"n0": 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := crowdedGang(t, c.servers, c.copies)
+			for n := 1; n < c.nodes; n++ {
+				l.must(t, nodeJoined(fmt.Sprint("n", n)))
+			}
+			l.now = l.now.Add(time.Minute)
+			if got := l.spread(t); !maps.Equal(got, c.want) {
+				t.Errorf("servers by node: %v, want %v", got, c.want)
+			}
+			if c.copies == 0 {
+				c.copies = 2
+			}
+			l.wantWhole(t, c.copies)
+		})
+	}
+}
+
+func TestServersMoveOnlyToIdleRoomOnSettledNodes(t *testing.T) {
+	l := crowdedGang(t, 2, 2)
+	l.must(t, nodeJoined("n1"))
+	gangs, later := l.Deserted(l.now, func(string) bool { return true })
+	if len(gangs) > 0 || later.IsZero() {
+		t.Fatalf("%v move to a node that has just come; next look at %v", gangs, later)
+	}
+	l.now = later
+	if gangs, _ = l.Deserted(l.now, func(string) bool { return true }); len(gangs) != 1 || gangs[0].Kind != schedule.Spare {
+		t.Fatalf("gangs %v, want a spare one", gangs)
+	}
+	if result := l.apply(placements(&weirv1.Placement{TaskId: gangs[0].Places[0].TaskID, Node: "n0"})); result.Err == nil {
+		t.Error("a server moves to the node that it is on")
+	}
+	l.must(t, drained("n1", time.Time{}))
+	if moved := l.replace(t); len(moved) > 0 {
+		t.Errorf("%v move to a drained node", moved)
+	}
+}
