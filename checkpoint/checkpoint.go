@@ -57,12 +57,11 @@ type State struct {
 	First int
 	// Slots has the parameters, then the slots of optimizer state; all are of equal length.
 	Slots [][]float32
-	// Live takes the place of Slots for a state that goes on changing.
+	// Live takes the place of Slots and Tables for a state that goes on changing.
 	Live *Live
 	// Tables has the partition's rows of each sparse table, in any order.
 	Tables []sparse.Rows
-	// Sources has the rows of tables that are too large to be in memory whole; it may be shorter than Tables, and is nil for
-	// those that are there.
+	// Sources has the rows of tables that were too large to be read whole; it is nil for the others. Writers do not use it.
 	Sources []Source
 	// Chain is the running digest of all versions up to this one; zero if none is kept.
 	Chain [32]byte
@@ -75,11 +74,23 @@ type State struct {
 	Marks []uint64
 }
 
-// Live reads slots piece by piece while they change.
+// Live reads a state piece by piece while it changes.
 type Live struct {
 	Slots, Values int // their number, and that of the values in each
 	// Read copies values of a slot, from some place on. Each is asked for once, in ascending order.
-	Read func(dst []float32, slot, first int) error
+	Read   func(dst []float32, slot, first int) error
+	Tables []LiveTable
+}
+
+// LiveTable is a table in pieces that keep their numbers from one version to the next. Each becomes a chunk, unless it has no rows.
+type LiveTable struct {
+	Width, Pieces int
+	// Read returns the rows of a piece, at most ChunkRows, which are valid until the next call. Each is asked for at most once, in ascending order.
+	Read func(piece int) (*sparse.Rows, error)
+	// Chunks has those of the pieces as they were written last, if that is known. WritePart replaces them.
+	Chunks []Chunk
+	// Changed reports whether a piece may differ from its chunk. One that does not is not read, if the base has that chunk.
+	Changed func(piece int) bool
 }
 
 // Source gives the rows of a table piece by piece. A piece has no more rows than fit into a chunk, see ChunkRows, and is valid until the
@@ -110,7 +121,12 @@ func (s State) describe() Part {
 		part.Slots[i] = make([]Chunk, (values+chunkValues-1)/chunkValues)
 	}
 	for _, rows := range s.Tables {
-		part.Tables = append(part.Tables, TablePart{Rows: len(rows.Keys), Width: rows.Width})
+		part.Tables = append(part.Tables, TablePart{Width: rows.Width})
+	}
+	if s.Live != nil {
+		for _, table := range s.Live.Tables {
+			part.Tables = append(part.Tables, TablePart{Width: table.Width})
+		}
 	}
 	return part
 }
@@ -136,8 +152,12 @@ func Commit(ctx context.Context, store blob.Store, m Manifest) (key string, err 
 	if err != nil {
 		return "", err
 	}
-	if !existing.equal(&m) {
-		return "", fmt.Errorf("checkpoint: commit %s: %w", key, ErrConflict)
+	same, err := existing.same(ctx, store, &m)
+	if err == nil && !same {
+		err = ErrConflict
+	}
+	if err != nil {
+		return "", fmt.Errorf("checkpoint: commit %s: %w", key, err)
 	}
 	return key, nil
 }

@@ -91,14 +91,6 @@ type Chunk struct {
 	Stored int `json:"stored"`
 }
 
-// Equal reports whether two reports of a partition have the same content. How well it was compressed does not count.
-func (p Part) Equal(q Part) bool {
-	return p.Lineage == q.Lineage && p.Version == q.Version && p.Partition == q.Partition &&
-		p.First == q.First && p.Values == q.Values && p.Chain == q.Chain && len(p.Slots) == len(q.Slots) &&
-		slices.EqualFunc(p.Tables, q.Tables, func(a, b TablePart) bool { return a.Rows == b.Rows && a.Width == b.Width }) &&
-		p.digest() == q.digest()
-}
-
 // Sizes returns the number of raw bytes of the state, and of the bytes stored for it. Chunks that are shared with other
 // checkpoints count in full.
 func (p Part) Sizes() (raw, stored int64) {
@@ -168,12 +160,6 @@ func (m *Manifest) Key() string { return Key(m.Training, m.Version, m.Lineage) }
 // Key returns the place of a manifest in the blob store.
 func Key(training string, version uint64, lineage uint32) string {
 	return fmt.Sprintf("%s%s/%012d-%d.json", root, training, version, lineage)
-}
-
-// equal reports whether two manifests describe the same state.
-func (m *Manifest) equal(o *Manifest) bool {
-	return m.Key() == o.Key() && m.ModelDigest == o.ModelDigest && m.Numerics == o.Numerics &&
-		slices.EqualFunc(m.Parts, o.Parts, Part.Equal)
 }
 
 // file is a manifest as stored. The digest covers the exact bytes of the other field.

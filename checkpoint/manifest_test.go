@@ -75,7 +75,7 @@ func FuzzManifest(f *testing.F) {
 		if err != nil {
 			t.Fatalf("what was read cannot be written: %v", err)
 		}
-		if again, err := decode(written); err != nil || !again.equal(m) {
+		if again, err := decode(written); err != nil || !slices.EqualFunc(again.Parts, m.Parts, Part.Equal) {
 			t.Errorf("%+v came back as %+v, %v", m, again, err)
 		}
 		if raw, _ := m.Sizes(); raw <= 1<<24 {
@@ -93,8 +93,9 @@ func checkReads(t *testing.T, m *Manifest, store blob.Store) {
 		t.Errorf("%d values, want %d", len(values), m.NumParameters())
 	}
 	for i := range m.Parts[0].Tables {
-		_, err := m.ReadTable(t.Context(), store, i)
-		errs = append(errs, err)
+		for _, err := range m.Rows(t.Context(), store, i, 0) {
+			errs = append(errs, err)
+		}
 	}
 	for i := range m.Parts {
 		state, err := m.ReadPart(t.Context(), store, uint32(i), 0)

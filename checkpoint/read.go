@@ -41,11 +41,11 @@ func (m *Manifest) ReadPart(ctx context.Context, store blob.Store, partition uin
 	}
 	for i, table := range part.Tables {
 		if slices.Contains(large, i) {
-			state.Tables[i].Width, state.Sources[i] = table.Width, m.source(ctx, store, table)
+			state.Tables[i].Width, state.Sources[i] = table.Width, m.Source(ctx, store, table)
 			continue
 		}
 		state.Tables[i] = table.room(table.Rows)
-		pieces = part.tablePieces(pieces, i, &state.Tables[i], 0)
+		pieces = part.tablePieces(pieces, i, &state.Tables[i])
 	}
 	if err := m.fetch(ctx, store, pieces); err != nil {
 		return State{}, err
@@ -90,42 +90,28 @@ func (m *Manifest) ReadSlot(ctx context.Context, store blob.Store, slot int) ([]
 	return values, nil
 }
 
-// Rows reads the rows of a sparse table that a partition has, piece by piece.
+// Table returns what a partition has of a sparse table, with all its chunks.
+func (m *Manifest) Table(ctx context.Context, store blob.Store, table, partition int) (TablePart, error) {
+	part, err := m.part(ctx, store, partition)
+	if err != nil {
+		return TablePart{}, err
+	}
+	if table >= len(part.Tables) {
+		return TablePart{}, fmt.Errorf("checkpoint: %s has no table %d: it has %d", m.Key(), table, len(part.Tables))
+	}
+	return part.Tables[table], nil
+}
+
+// Rows reads the rows of a sparse table that a partition has, piece by piece. The optimizer's state is part of each row.
 func (m *Manifest) Rows(ctx context.Context, store blob.Store, table, partition int) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
-		part, err := m.part(ctx, store, partition)
+		t, err := m.Table(ctx, store, table, partition)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		m.source(ctx, store, part.Tables[table])(yield)
+		m.Source(ctx, store, t)(yield)
 	}
-}
-
-// ReadTable returns all rows of a sparse table by key, every chunk verified. The optimizer's state is part of each row.
-func (m *Manifest) ReadTable(ctx context.Context, store blob.Store, table int) (sparse.Rows, error) {
-	if table >= len(m.Parts[0].Tables) {
-		return sparse.Rows{}, fmt.Errorf("checkpoint: %s has no table %d: it has %d", m.Key(), table, len(m.Parts[0].Tables))
-	}
-	total := 0
-	for _, part := range m.Parts {
-		total += part.Tables[table].Rows
-	}
-	rows := m.Parts[0].Tables[table].room(total)
-	var pieces []piece
-	first := 0
-	for i := range m.Parts {
-		part, err := m.part(ctx, store, i)
-		if err != nil {
-			return sparse.Rows{}, err
-		}
-		pieces = part.tablePieces(pieces, table, &rows, first)
-		first += part.Tables[table].Rows
-	}
-	if err := m.fetch(ctx, store, pieces); err != nil {
-		return sparse.Rows{}, err
-	}
-	return sortRows(rows), nil
 }
 
 // Verify reads every chunk and compares it with its digest. The error names one that is missing or damaged.
@@ -140,7 +126,7 @@ func (m *Manifest) Verify(ctx context.Context, store blob.Store) error {
 			pieces = part.pieces(pieces, i, nil)
 		}
 		for i := range part.Tables {
-			pieces = part.tablePieces(pieces, i, nil, 0)
+			pieces = part.tablePieces(pieces, i, nil)
 		}
 	}
 	return m.fetch(ctx, store, pieces)

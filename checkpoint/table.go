@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 	"fmt"
+	"iter"
 	"math/bits"
 	"runtime"
 	"slices"
@@ -14,7 +15,7 @@ import (
 )
 
 // TablePart is what a partition has of a sparse table. The raw bytes of its chunks, all little-endian, hold some rows each, by
-// key unless they came from a Source: first all keys, then how often records named each, then the version that last changed it, uint64 each, then all values,
+// key unless they came from a LiveTable: first all keys, then how often records named each, then the version that last changed it, uint64 each, then all values,
 // float32.
 type TablePart struct {
 	Rows int `json:"rows"`
@@ -29,6 +30,14 @@ func rowBytes(width int) int { return 3*8 + valueBytes*width }
 
 // ChunkRows is the greatest number of rows of some values in a chunk.
 func ChunkRows(width int) int { return chunkBytes / rowBytes(width) }
+
+func (t *TablePart) add(chunk Chunk) {
+	t.Chunks = append(t.Chunks, chunk)
+	t.Rows += t.RowsOf(chunk)
+}
+
+// RowsOf is the number of rows in a chunk of the table.
+func (t TablePart) RowsOf(chunk Chunk) int { return chunk.Bytes / rowBytes(t.Width) }
 
 func (t TablePart) validate() error {
 	if t.Rows < 0 || t.Width < 0 || t.Width > maxWidth {
@@ -64,8 +73,8 @@ func byKey(keys []uint64) []int {
 
 // cutRows divides rows that are in memory into those of each chunk, by key. Where a chunk ends is decided by the keys at its border, so a
 // new row changes the chunk it falls into and no other, and the others need not be stored again.
-func cutRows(rows *sparse.Rows) Source {
-	return func(yield func(*sparse.Rows, error) bool) {
+func cutRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
+	return func(yield func(*sparse.Rows) bool) {
 		order := byKey(rows.Keys)
 		limit := ChunkRows(rows.Width)
 		// One key in 2^k ends a chunk, a quarter of the limit on average, so that few chunks reach it.
@@ -77,7 +86,7 @@ func cutRows(rows *sparse.Rows) Source {
 			// The upper bits of keys are all but equal here; the lowest are as good as random.
 			ends := bits.TrailingZeros64(rows.Keys[place]) >= k
 			if ends || len(piece.Keys) == limit || i+1 == len(order) {
-				if !yield(&piece, nil) {
+				if !yield(&piece) {
 					return
 				}
 				piece.Keys, piece.Counts, piece.Used, piece.Values = piece.Keys[:0], piece.Counts[:0], piece.Used[:0], piece.Values[:0]
@@ -103,8 +112,8 @@ func decodeRows(raw []byte, rows *sparse.Rows, first int) {
 	copy(wire.Bytes(rows.Values[first*rows.Width:(first+n)*rows.Width]), raw)
 }
 
-// source returns the rows of a table, chunk by chunk. It reads some ahead, each in memory that is used again.
-func (m *Manifest) source(ctx context.Context, store blob.Store, t TablePart) Source {
+// Source returns the rows of a table's chunks, one piece for each. It reads some ahead, each in memory that is used again.
+func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var reading sync.WaitGroup
@@ -175,19 +184,6 @@ func (t TablePart) resize(old sparse.Rows, rows int) sparse.Rows {
 	}
 }
 
-// sortRows brings rows into the order of their keys.
-func sortRows(rows sparse.Rows) sparse.Rows {
-	if slices.IsSorted(rows.Keys) {
-		return rows
-	}
-	sorted := TablePart{Width: rows.Width}.room(len(rows.Keys))
-	for i, place := range byKey(rows.Keys) {
-		sorted.Keys[i], sorted.Counts[i], sorted.Used[i] = rows.Keys[place], rows.Counts[place], rows.Used[place]
-		copy(sorted.Row(i), rows.Row(place))
-	}
-	return sorted
-}
-
 // room returns empty rows of the table's width.
 func (t TablePart) room(rows int) sparse.Rows {
 	return sparse.Rows{
@@ -196,17 +192,16 @@ func (t TablePart) room(rows int) sparse.Rows {
 	}
 }
 
-// tablePieces appends the chunks of a table, whose rows go to those places of target that begin with first; nowhere if target
-// is nil.
-func (p Part) tablePieces(pieces []piece, table int, target *sparse.Rows, first int) []piece {
-	t := p.Tables[table]
+// tablePieces appends the chunks of a table, whose rows go to target; nowhere if that is nil.
+func (p Part) tablePieces(pieces []piece, table int, target *sparse.Rows) []piece {
+	t, first := p.Tables[table], 0
 	for _, chunk := range t.Chunks {
 		next := piece{name: fmt.Sprintf("partition %d, table %d", p.Partition, table), chunk: chunk}
 		if target != nil {
 			at := first
 			next.take = func(raw []byte) { decodeRows(raw, target, at) }
 		}
-		first += chunk.Bytes / rowBytes(t.Width)
+		first += t.RowsOf(chunk)
 		pieces = append(pieces, next)
 	}
 	return pieces

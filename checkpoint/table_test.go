@@ -42,13 +42,6 @@ func TestRowsComeBackByKey(t *testing.T) {
 		shuffled.Values = append(shuffled.Values, want.Row(from)...)
 	}
 	m := write(t, store, states)
-	got, err := m.ReadTable(t.Context(), store, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%d rows came back, changed or in another order", len(got.Keys))
-	}
 	state, err := m.ReadPart(t.Context(), store, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -61,55 +54,126 @@ func TestRowsComeBackByKey(t *testing.T) {
 	}
 }
 
-// TestLargeTablesAreNeverWhole writes rows that come in pieces of any order, and reads them in the same pieces.
-func TestLargeTablesAreNeverWhole(t *testing.T) {
-	store := openMemory(t)
-	want := tableRows(30)
-	piece := func(first, end int) *sparse.Rows {
-		return &sparse.Rows{
-			Keys: want.Keys[first:end], Counts: want.Counts[first:end], Used: want.Used[first:end], Width: 3, Values: want.Values[3*first : 3*end],
-		}
+// liveState returns a partition whose table comes in pieces. reads gets the number of each piece that is read.
+func liveState(pieces []*sparse.Rows, reads *[]int) checkpoint.State {
+	state := partitions(10)[0]
+	slots := state.Slots
+	state.Slots, state.Live = nil, &checkpoint.Live{
+		Slots: len(slots), Values: len(slots[0]),
+		Read: func(dst []float32, slot, first int) error { copy(dst, slots[slot][first:]); return nil },
+		Tables: []checkpoint.LiveTable{{Width: 3, Pieces: len(pieces), Read: func(piece int) (*sparse.Rows, error) {
+			*reads = append(*reads, piece)
+			return pieces[piece], nil
+		}}},
 	}
-	pieces := []*sparse.Rows{piece(20, 30), piece(0, 5), piece(5, 20)}
-	states := partitions(10)
-	states[0].Tables = []sparse.Rows{{Width: 3}, tableRows(7)}
-	states[0].Sources = []checkpoint.Source{func(yield func(*sparse.Rows, error) bool) {
-		for _, rows := range pieces {
-			if !yield(rows, nil) {
-				return
-			}
-		}
-	}}
-	m := write(t, store, states)
-	if got, err := m.ReadTable(t.Context(), store, 0); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%d rows came back, changed or in another order: %v", len(got.Keys), err)
+	return state
+}
+
+// cut divides rows at some places.
+func cut(rows sparse.Rows, places ...int) (pieces []*sparse.Rows) {
+	first := 0
+	for _, end := range append(places, len(rows.Keys)) {
+		pieces = append(pieces, &sparse.Rows{
+			Keys: rows.Keys[first:end], Counts: rows.Counts[first:end], Used: rows.Used[first:end], Width: 3, Values: rows.Values[3*first : 3*end],
+		})
+		first = end
 	}
-	state, err := m.ReadPart(t.Context(), store, 0, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(state.Tables[0].Keys) != 0 || len(state.Tables[1].Keys) != 7 {
-		t.Errorf("%d rows of the large table are in memory, and %d of the small one", len(state.Tables[0].Keys), len(state.Tables[1].Keys))
-	}
+	return pieces
+}
+
+func checkPieces(t *testing.T, source checkpoint.Source, want []*sparse.Rows) {
+	t.Helper()
 	i := 0
-	for rows, err := range state.Sources[0] {
-		if err != nil || !reflect.DeepEqual(rows, pieces[i]) {
+	for rows, err := range source {
+		if err != nil || !reflect.DeepEqual(rows, want[i]) {
 			t.Errorf("piece %d came back changed: %v", i, err)
 		}
 		i++
 	}
-	if i != len(pieces) {
-		t.Errorf("%d pieces came back, want %d", i, len(pieces))
+	if i != len(want) {
+		t.Errorf("%d pieces came back, want %d", i, len(want))
 	}
 }
 
-func TestSourceThatFailsEndsTheWriting(t *testing.T) {
+// TestLargeTablesAreNeverWhole writes rows that come in pieces of any order, and reads them in the same pieces.
+func TestLargeTablesAreNeverWhole(t *testing.T) {
+	store := openMemory(t)
+	pieces := cut(tableRows(30), 5, 20)
+	slices.Reverse(pieces)
+	m := write(t, store, []checkpoint.State{liveState(slices.Insert(slices.Clone(pieces), 1, &sparse.Rows{Width: 3}), new([]int))})
+	state, err := m.ReadPart(t.Context(), store, 0, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := len(state.Tables[0].Keys); n != 0 {
+		t.Errorf("%d rows of the large table are in memory", n)
+	}
+	checkPieces(t, state.Sources[0], pieces)
+}
+
+func TestTableThatFailsEndsTheWriting(t *testing.T) {
 	broken := errors.New("broken")
-	state := partitions(10)[0]
-	state.Tables = []sparse.Rows{{Width: 3}}
-	state.Sources = []checkpoint.Source{func(yield func(*sparse.Rows, error) bool) { yield(nil, broken) }}
+	state := liveState(cut(tableRows(1)), new([]int))
+	state.Live.Tables[0].Read = func(int) (*sparse.Rows, error) { return nil, broken }
 	if _, err := checkpoint.WritePart(t.Context(), openMemory(t), state, ""); !errors.Is(err, broken) {
 		t.Errorf("error %v", err)
+	}
+}
+
+func TestUnchangedPiecesAreNotRead(t *testing.T) {
+	const number, changed = 200, 7
+	store := openMemory(t)
+	var places []int
+	for i := 1; i < number; i++ {
+		places = append(places, 2*i)
+	}
+	pieces := cut(tableRows(2*number), places...)
+	first := liveState(pieces, new([]int))
+	base := write(t, store, []checkpoint.State{first})
+	pieces[changed].Values[0]++
+	next := func(version uint64, base string) (reads []int) {
+		state := liveState(pieces, &reads)
+		state.Version = version
+		state.Live.Tables[0].Chunks, state.Live.Tables[0].Changed = first.Live.Tables[0].Chunks, func(piece int) bool { return piece == changed }
+		checkPieces(t, writeAfter(t, store, []checkpoint.State{state}, base).Rows(t.Context(), store, 0, 0), pieces)
+		return reads
+	}
+	// Some are read in any case, so that damage does not live on.
+	if reads := next(400, base.Key()); !slices.Contains(reads, changed) || len(reads) < 2 || len(reads) > number/8 {
+		t.Errorf("pieces %v were read, want the one that changed and a sample of the others", reads)
+	}
+	// Chunks of a checkpoint that was never committed may be deleted at any time.
+	if reads := next(500, ""); len(reads) != number {
+		t.Errorf("%d pieces were read without a base, want all", len(reads))
+	}
+}
+
+// A copy that has joined later has its rows in other places than one that has seen rows expire.
+func TestSameRowsInOtherChunksAreNoConflict(t *testing.T) {
+	store := openMemory(t)
+	m := *write(t, store, []checkpoint.State{liveState(cut(tableRows(30), 5, 20), new([]int))})
+	for name, c := range map[string]struct {
+		change func(rows sparse.Rows)
+		want   error
+	}{
+		"nothing else":            {func(sparse.Rows) {}, nil},
+		"a value":                 {func(rows sparse.Rows) { rows.Values[40]++ }, checkpoint.ErrConflict},
+		"a key":                   {func(rows sparse.Rows) { rows.Keys[3]++ }, checkpoint.ErrConflict},
+		"how often a row is used": {func(rows sparse.Rows) { rows.Counts[3]++ }, checkpoint.ErrConflict},
+		"when a row was used":     {func(rows sparse.Rows) { rows.Used[3]++ }, checkpoint.ErrConflict},
+	} {
+		rows := tableRows(30)
+		c.change(rows)
+		pieces := cut(rows, 12)
+		slices.Reverse(pieces)
+		part, err := checkpoint.WritePart(t.Context(), store, liveState(pieces, new([]int)), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Parts = []checkpoint.Part{part}
+		if _, err := checkpoint.Commit(t.Context(), store, m); !errors.Is(err, c.want) {
+			t.Errorf("other chunks and %s: %v, want %v", name, err, c.want)
+		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"iter"
 	"runtime"
 	"slices"
 	"sync"
@@ -99,13 +98,13 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 	p.group, p.ctx = errgroup.WithContext(ctx)
 	err = p.writeSlots(&s, part.Values, part.Slots)
 	var tables [][]*Chunk
-	for i := 0; i < len(s.Tables) && err == nil; i++ {
-		rows := cutRows(&s.Tables[i])
-		if i < len(s.Sources) && s.Sources[i] != nil {
-			rows = s.Sources[i]
-		}
+	for i := 0; i < len(part.Tables) && err == nil; i++ {
 		var chunks []*Chunk
-		chunks, err = p.writeRows(&part.Tables[i], i, rows)
+		if s.Live != nil {
+			chunks, err = p.writePieces(i, &s.Live.Tables[i])
+		} else {
+			chunks, err = p.writeRows(i, &s.Tables[i])
+		}
 		tables = append(tables, chunks)
 	}
 	if waitErr := p.group.Wait(); err == nil || waitErr != nil && errors.Is(err, context.Canceled) {
@@ -113,7 +112,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 	}
 	for i, chunks := range tables {
 		for _, chunk := range chunks {
-			part.Tables[i].Chunks = append(part.Tables[i].Chunks, *chunk)
+			part.Tables[i].add(*chunk)
 		}
 	}
 	if err == nil {
@@ -158,25 +157,44 @@ func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
 	return nil
 }
 
-// writeRows begins to write every piece of a table as a chunk.
-func (p *partWriter) writeRows(part *TablePart, table int, pieces iter.Seq2[*sparse.Rows, error]) (chunks []*Chunk, err error) {
-	part.Rows = 0
-	for rows, err := range pieces {
-		if err != nil {
-			return nil, err
-		}
-		if len(rows.Keys) == 0 {
-			continue
-		}
-		part.Rows += len(rows.Keys)
+// writeRows begins to write a table that is in memory whole.
+func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, err error) {
+	for piece := range cutRows(rows) {
 		chunk := new(Chunk)
 		chunks = append(chunks, chunk)
-		err := p.write(fmt.Sprintf("table %d", table), chunk, func(raw []byte) ([]byte, error) { return encodeRows(raw, rows), nil })
+		if err := p.writePiece(table, chunk, piece); err != nil {
+			return nil, err
+		}
+	}
+	return chunks, nil
+}
+
+// writePieces begins to write the pieces of a table that have changed.
+func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err error) {
+	before := t.Chunks
+	t.Chunks = make([]Chunk, t.Pieces)
+	for i := range t.Chunks {
+		chunk := &t.Chunks[i]
+		if i < len(before) && !t.Changed(i) {
+			if known := p.known(before[i].SHA256); known != nil && !p.inspects(*known) {
+				*chunk, chunks = *known, append(chunks, chunk)
+				continue
+			}
+		}
+		rows, err := t.Read(i)
+		if err == nil && len(rows.Keys) > 0 {
+			chunks = append(chunks, chunk)
+			err = p.writePiece(table, chunk, rows)
+		}
 		if err != nil {
 			return nil, err
 		}
 	}
 	return chunks, nil
+}
+
+func (p *partWriter) writePiece(table int, chunk *Chunk, rows *sparse.Rows) error {
+	return p.write(fmt.Sprintf("table %d", table), chunk, func(raw []byte) ([]byte, error) { return encodeRows(raw, rows), nil })
 }
 
 // write makes a chunk of what fill returns, in the memory that it gets, and does all else in the background.
@@ -208,19 +226,24 @@ func (p *partWriter) prepare(kind string, chunk *Chunk, r *room) (known *Chunk) 
 	p.turns <- struct{}{} // nobody waits for anything who has a turn
 	defer func() { <-p.turns }()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
-	same, ok := p.named[chunk.SHA256]
-	if !ok {
-		same, ok = p.listed[chunk.SHA256]
-	}
-	if ok {
-		known = &same
-		if !p.inspects(same) {
-			return known
-		}
+	if known = p.known(chunk.SHA256); known != nil && !p.inspects(*known) {
+		return known
 	}
 	r.stored = p.compress(kind, r.stored[:0], r.raw)
 	chunk.Stored = len(r.stored)
 	return known
+}
+
+// known returns the chunk of the base with a digest, or nil.
+func (p *partWriter) known(digest string) *Chunk {
+	chunk, ok := p.named[digest]
+	if !ok {
+		chunk, ok = p.listed[digest]
+	}
+	if !ok {
+		return nil
+	}
+	return &chunk
 }
 
 // inspectOneOf is the share of the chunks used again that are read first. All would cost as much as to write them anew, and none

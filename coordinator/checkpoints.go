@@ -39,6 +39,8 @@ type pendingCheckpoint struct {
 	parts  map[uint32]checkpoint.Part
 	digest string
 	best   bool // by the validation data
+	// rivals are earlier reports of partitions with other chunks than those in parts. They have to hold the same state.
+	rivals []checkpoint.Part
 	// contradiction is set when two reports of the same state differ.
 	contradiction string
 }
@@ -58,7 +60,7 @@ func (c *checkpoints) takePart(report *weirv1.CheckpointPart) error {
 				*p = pendingCheckpoint{parts: make(map[uint32]checkpoint.Part)}
 				return
 			}
-			p.contradiction = fmt.Sprintf("two servers have different bits in partition %d", report.Partition)
+			p.rivals = append(p.rivals, known)
 		}
 		p.parts[report.Partition] = part
 	})
@@ -110,11 +112,7 @@ func (c *checkpoints) run(ctx context.Context) {
 				c.forget(name)
 				continue
 			}
-			manifest, contradiction := c.manifest(name, int(partitions), numerics)
-			if manifest == nil && contradiction == "" {
-				continue
-			}
-			if err := c.commit(ctx, name, manifest, contradiction); err != nil && ctx.Err() == nil {
+			if err := c.advance(ctx, name, int(partitions), numerics); err != nil && ctx.Err() == nil {
 				c.term.logger.Warn("checkpoint not committed yet", "training", name.training, "version", name.version, "error", err)
 				again = time.Now().Add(retryPause)
 			}
@@ -122,6 +120,38 @@ func (c *checkpoints) run(ctx context.Context) {
 		changed = c.wake
 		wait(ctx, changed, again)
 	}
+}
+
+// advance commits a checkpoint if it is whole.
+func (c *checkpoints) advance(ctx context.Context, name checkpointName, partitions int, numerics string) error {
+	if err := c.compareRivals(ctx, name); err != nil {
+		return err
+	}
+	manifest, contradiction := c.manifest(name, partitions, numerics)
+	if manifest == nil && contradiction == "" {
+		return nil
+	}
+	return c.commit(ctx, name, manifest, contradiction)
+}
+
+// compareRivals notes a contradiction if two reports of a partition hold different states.
+func (c *checkpoints) compareRivals(ctx context.Context, name checkpointName) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := c.pending[name]; len(p.rivals) > 0; p.rivals = p.rivals[1:] {
+		rival := p.rivals[0]
+		part := p.parts[rival.Partition]
+		c.mu.Unlock()
+		same, err := checkpoint.Same(ctx, c.term.blobs, name.training, rival, part)
+		c.mu.Lock()
+		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) { // Damage says nothing about a machine, and is noticed before use.
+			return err
+		}
+		if err == nil && !same {
+			p.contradiction = fmt.Sprintf("two servers have different bits in partition %d", rival.Partition)
+		}
+	}
+	return nil
 }
 
 func (c *checkpoints) names() []checkpointName {
@@ -146,7 +176,7 @@ func (c *checkpoints) manifest(
 	if p.contradiction != "" {
 		return nil, p.contradiction
 	}
-	if partitions == 0 || len(p.parts) != partitions || p.digest == "" {
+	if partitions == 0 || len(p.parts) != partitions || len(p.rivals) > 0 || p.digest == "" {
 		return nil, ""
 	}
 	return &checkpoint.Manifest{

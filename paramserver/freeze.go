@@ -73,15 +73,17 @@ func (p *partition) forgetFrozen(committed uint64) {
 func (s *host) write(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
 	began := time.Now()
 	_, first, _ := shard.Cut(s.spec.Division.Ends(), int(a.GetPartitions()), int(p.index))
+	live := p.live(f.Frozen)
 	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
-		Partitions: int(a.GetPartitions()), First: first, Live: p.slots(f.Frozen), Tables: tables(f.Frozen), Sources: p.sources(f.Frozen),
+		Partitions: int(a.GetPartitions()), First: first, Live: live,
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks,
 	}, s.committed.Load().GetManifest())
 	if err == nil {
 		err = ctx.Err() // A part without values may be done although it is of no more use.
 	}
 	if err == nil {
+		p.saved(f, live.Tables)
 		s.metrics.checkpointWrite.Observe(time.Since(began).Seconds())
 		s.cfg.Faults.At(fault.PartWritten, f.Version)
 		err = s.report(ctx, a, &part)
@@ -107,9 +109,9 @@ func (s *host) report(ctx context.Context, a *weirv1.Assignment, part *checkpoin
 // errThawed ends the writing of a version that is of no more use.
 var errThawed = errors.New("the version is of no more use")
 
-// slots copies the values of a frozen version, with the partition locked for one piece at a time.
-func (p *partition) slots(f *shard.Frozen) *checkpoint.Live {
-	return &checkpoint.Live{Slots: f.Slots(), Values: p.length, Read: func(dst []float32, slot, first int) error {
+// live reads a frozen version, with the partition locked for one piece at a time.
+func (p *partition) live(f *shard.Frozen) *checkpoint.Live {
+	live := &checkpoint.Live{Slots: f.Slots(), Values: p.length, Read: func(dst []float32, slot, first int) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !f.Read(dst, slot, first) {
@@ -117,36 +119,46 @@ func (p *partition) slots(f *shard.Frozen) *checkpoint.Live {
 		}
 		return nil
 	}}
-}
-
-// tables has what a frozen version keeps in memory of its tables: nothing, and then the keys that wait for rows.
-func tables(f *shard.Frozen) (tables []sparse.Rows) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for i := range f.NumTables() {
-		tables = append(tables, sparse.Rows{Width: f.Width(i)})
-	}
-	return append(tables, f.Tables...)
-}
-
-// sources reads the rows of a frozen version, with the partition locked for one piece at a time.
-func (p *partition) sources(f *shard.Frozen) []checkpoint.Source {
-	sources := make([]checkpoint.Source, f.NumTables())
-	for i := range sources {
-		most := checkpoint.ChunkRows(f.Width(i))
-		sources[i] = func(yield func(*sparse.Rows, error) bool) {
-			var rows sparse.Rows
-			piece := func(place int) (next int, err error) {
-				p.mu.Lock()
-				defer p.mu.Unlock()
-				return f.Rows(&rows, i, place, most)
-			}
-			for place := 0; ; {
-				next, err := piece(place)
-				if !yield(&rows, err) || err != nil || next == 0 {
-					return
-				}
-				place = next
-			}
+		live.Tables = append(live.Tables, p.liveTable(f, i))
+		if i < len(p.chunks) {
+			live.Tables[i].Chunks = p.chunks[i]
 		}
 	}
-	return sources
+	return live
+}
+
+func (p *partition) liveTable(f *shard.Frozen, table int) checkpoint.LiveTable {
+	pieces, size := f.Pieces(table, checkpoint.ChunkRows(f.Width(table)))
+	var rows sparse.Rows
+	return checkpoint.LiveTable{
+		Width: f.Width(table), Pieces: pieces,
+		Read: func(piece int) (*sparse.Rows, error) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			_, err := f.Rows(&rows, table, piece*size, size)
+			return &rows, err
+		},
+		Changed: func(piece int) bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return f.Changed(table, piece*size, size)
+		},
+	}
+}
+
+// saved keeps the chunks of a version that is written, for the next one. If that is frozen already, it counts on those from before.
+func (p *partition) saved(f *server.Frozen, tables []checkpoint.LiveTable) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.core.Frozen() != f {
+		return
+	}
+	f.Saved()
+	p.chunks = nil
+	for _, table := range tables {
+		p.chunks = append(p.chunks, table.Chunks)
+	}
 }

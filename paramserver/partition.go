@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
@@ -26,9 +27,10 @@ type partition struct {
 
 	mu      sync.Mutex // guards the fields below
 	core    *server.Partition
-	gang    *gang              // that it follows
-	cancel  context.CancelFunc // ends the writing of a frozen version; may be nil
-	skipped uint64             // training steps that changed nothing, as far as they were counted
+	gang    *gang                // that it follows
+	cancel  context.CancelFunc   // ends the writing of a frozen version; may be nil
+	chunks  [][]checkpoint.Chunk // of the pieces of each table, in the version that was written last
+	skipped uint64               // training steps that changed nothing, as far as they were counted
 }
 
 // outs are used again: a call needs one until all that follows from it is done.

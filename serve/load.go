@@ -85,14 +85,22 @@ func (s *shelf) readCheckpoint(ctx context.Context, version *weirv1.ServedVersio
 	if err := makeRoom(need); err != nil {
 		return nil, 0, err
 	}
-	if err := trained.Read(ctx, s.store, manifest, bundle, m); err != nil {
+	table, err := trained.ReadAfter(ctx, s.store, manifest, bundle, m, s.tableOf(bundle.Training))
+	if err != nil {
 		return nil, 0, err
 	}
 	l, err := s.newOwn(ctx, "", bundle, m)
 	if err == nil {
-		l.workflow = bundle.Name
+		l.workflow, l.training, l.table = bundle.Name, bundle.Training, table
 	}
 	return l, need, err
+}
+
+// tableOf returns the table of the checkpoint of a training that was loaded last; nil if it has none, or is not in memory any more.
+func (s *shelf) tableOf(training string) *trained.Table {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.tables[training]
 }
 
 // absence tells a caller that there is no such checkpoint.

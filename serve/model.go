@@ -4,6 +4,7 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -26,6 +27,9 @@ type loaded struct {
 	protocol *protocol.Model
 	// workflow is that of the training from whose checkpoint it comes; empty for a registered version.
 	workflow string
+	// table has the rows of a checkpoint of the training, from which the next one takes those that have not changed; it may be nil.
+	table    *trained.Table
+	training string
 	// schema is nil for a model from elsewhere.
 	schema  *model.Schema
 	numeric []model.Feature

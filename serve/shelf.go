@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/runtime"
@@ -30,10 +31,11 @@ type shelf struct {
 	limit    int64      // of all models, and what requests have claimed
 	closed   bool
 	volumes  map[volumeKey]*volume
-	rows     [2]list.List // of *volume, the longest unused first: those that are not held, and those that are
-	spare    [2]int64     // bytes of the volumes in these lists that nobody uses
-	models   int64        // bytes of all volumes
-	requests int64        // bytes that requests have claimed
+	tables   map[string]*trained.Table // by training, see tableOf
+	rows     [2]list.List              // of *volume, the longest unused first: those that are not held, and those that are
+	spare    [2]int64                  // bytes of the volumes in these lists that nobody uses
+	models   int64                     // bytes of all volumes
+	requests int64                     // bytes that requests have claimed
 }
 
 // volumeKey names the content of a version, whatever it is called.
@@ -76,7 +78,7 @@ const (
 func newShelf(store blob.Store, limit int64, runtimes runtime.Config) *shelf {
 	return &shelf{
 		store: store, runtimes: runtimes, limit: limit, reserve: min(limit/4, 64<<20),
-		loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume),
+		loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume), tables: make(map[string]*trained.Table),
 	}
 }
 
@@ -250,6 +252,8 @@ func (s *shelf) load(ctx context.Context, version *weirv1.ServedVersion, v *volu
 	v.loaded, v.bytes, v.err = loaded, bytes, err
 	if err != nil {
 		time.AfterFunc(failureTime, func() { s.forget(v) })
+	} else if loaded.table != nil {
+		s.tables[loaded.training] = loaded.table
 	}
 	close(v.done)
 	s.rest(v, -1, 0)
@@ -266,6 +270,9 @@ func (s *shelf) forget(v *volume) {
 
 func (s *shelf) remove(v *volume) {
 	delete(s.volumes, v.key)
+	if v.loaded != nil && s.tables[v.training] == v.table {
+		delete(s.tables, v.training)
+	}
 	if v.loaded != nil && !s.closed {
 		s.tasks.Go(v.close) // A process of its own takes a while to end.
 	}

@@ -81,53 +81,47 @@ func Open(ctx context.Context, store blob.Store, folder string, p model.Point) (
 
 // Read sets the parameters of a model to those of a checkpoint. They have the digest that the bundle names.
 func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
+	_, err := ReadAfter(ctx, store, manifest, b, m, nil)
+	return err
+}
+
+// ReadAfter is Read for whoever has the table of another checkpoint of the training, or nil: chunks of rows that both have are not
+// fetched again. It returns the table of this one; nil if the model has none.
+func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table) (table *Table, err error) {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
-		return fmt.Errorf("checkpoint %s has %d parameters, the model %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
+		return nil, fmt.Errorf("checkpoint %s has %d parameters, the model %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
 	}
 	values, err := manifest.ReadValues(ctx, store)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	division, err := m.Divide(b.Parallel, b.Spec)
 	if err != nil {
-		return err
-	}
-	b.Parameters = division.Join(values)
-	if b.Rows, err = readRows(ctx, store, manifest, m); err != nil {
-		return err
-	}
-	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.Digest {
-		return fmt.Errorf("checkpoint %s holds a model with digest %.12s…, training ended with %.12s…: %w", manifest.Key(), digest, b.Digest, checkpoint.ErrDamaged)
-	}
-	return nil
-}
-
-// readRows returns the table of a model without the state of its optimizer, or nil if the model has none.
-func readRows(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model) (*model.Rows, error) {
-	if len(m.Tables()) == 0 {
-		return nil, nil
-	}
-	saved, err := manifest.ReadTable(ctx, store, 0)
-	if err != nil {
 		return nil, err
 	}
-	dimension := m.Tables()[0].Dimension
-	values := make([]float32, 0, len(saved.Keys)*dimension)
-	for i := range saved.Keys {
-		values = append(values, saved.Row(i)[:dimension]...)
+	b.Parameters = division.Join(values)
+	if len(m.Tables()) > 0 {
+		if table, err = readTable(ctx, store, manifest, m, earlier); err != nil {
+			return nil, err
+		}
+		b.Rows = table.rows
 	}
-	return m.NewRows(saved.Keys, values)
+	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.Digest {
+		return nil, fmt.Errorf("checkpoint %s holds a model with digest %.12s…, training ended with %.12s…: %w", manifest.Key(), digest, b.Digest, checkpoint.ErrDamaged)
+	}
+	return table, nil
 }
 
-// MemoryBytes returns what the model of a checkpoint takes in memory.
+// MemoryBytes returns what the model of a checkpoint takes in memory, with its Table.
 func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
-	file := 4 * int64(manifest.NumParameters())
+	file, keys := 4*int64(manifest.NumParameters()), int64(0)
 	if len(m.Tables()) > 0 {
 		for _, part := range manifest.Parts {
 			for _, table := range part.Tables {
 				file += int64(table.Rows) * int64(8+4*m.Tables()[0].Dimension)
+				keys += int64(table.Rows)
 			}
 		}
 	}
-	return m.MemoryBytes(file)
+	return m.MemoryBytes(file) + 8*keys
 }

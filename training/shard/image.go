@@ -9,12 +9,13 @@ type image struct {
 	width   int    // of its rows
 	view    *view  // nil after close
 	end     place  // of the records at that version
+	saved   uint32 // the snapshot that was saved last when this one began
 	buffer  record // a block of a table on disk
 	err     error  // why there is no image
 }
 
 func (r *rows) newImage(records *records, width int) *image {
-	f := &image{rows: r, records: records, width: width, end: records.next}
+	f := &image{rows: r, records: records, width: width, end: records.next, saved: records.changes.saved}
 	units := int(f.end)
 	if d := records.disk; d != nil {
 		units = len(records.blocks)
@@ -38,12 +39,7 @@ func (f *image) read(dst *sparse.Rows, from, most int) (next int, err error) {
 	if f.view == nil {
 		return 0, errThawed
 	}
-	unitBits := uint(0)
-	if f.records.disk != nil {
-		unitBits = f.records.bits
-		most = max(most>>unitBits, 1) << unitBits
-	}
-	end := min(from+most, int(f.end))
+	end := min(from+f.whole(most), int(f.end))
 	for at := place(max(from, 1)); at < place(end); at++ {
 		if row := f.at(at, int(at) == max(from, 1)); !row.is(markFree | markGone) {
 			f.rows.append(dst, row)
@@ -53,9 +49,20 @@ func (f *image) read(dst *sparse.Rows, from, most int) (next int, err error) {
 		f.view.unread = f.view.end
 		return 0, f.records.failure()
 	}
-	f.view.unread = uint32(end >> unitBits)
+	f.view.unread = uint32(end >> f.unitBits())
 	return end, f.records.failure()
 }
+
+// unitBits is the logarithm of the number of records that are kept and read at once.
+func (f *image) unitBits() uint {
+	if f.records.disk == nil {
+		return 0
+	}
+	return f.records.bits
+}
+
+// whole rounds a number of places down to whole units, one at least.
+func (f *image) whole(places int) int { return max(places>>f.unitBits(), 1) << f.unitBits() }
 
 // at returns a record as it was. Those of a block follow one another; begins is set for the first one that is read.
 func (f *image) at(at place, begins bool) record {
@@ -98,8 +105,9 @@ func (f *image) close() {
 	}
 }
 
-// keep saves what is about to change at a place, if a snapshot needs it.
+// keep notes that a record is about to change, and saves it if a snapshot needs it.
 func (s *records) keep(at place) {
+	s.changes.note(at, s.past.newest)
 	if s.disk != nil {
 		block := at >> s.bits
 		if slot, needed := s.past.keep(uint32(block)); needed {

@@ -63,8 +63,9 @@ type records struct {
 	index  []entry
 	length int
 
-	past   history    // of the records, or of the blocks of a table with a disk
-	relics [][]uint64 // blocks of records as they were; a disk has its own file for that
+	past    history    // of the records, or of the blocks of a table with a disk
+	relics  [][]uint64 // blocks of records as they were; a disk has its own file for that
+	changes changes
 
 	held    []record // see hold
 	touched uint64   // what was read only to have it in the cache
@@ -291,6 +292,10 @@ func (s *records) hold(places []place, words int, change bool) []record {
 		if change && len(s.past.open) > 0 {
 			for _, at := range places {
 				s.keep(at)
+			}
+		} else if change {
+			for _, at := range places {
+				s.changes.note(at, s.past.newest)
 			}
 		}
 		return s.holdInMemory(places, words)

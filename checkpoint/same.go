@@ -1,0 +1,78 @@
+package checkpoint
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/wire"
+)
+
+// Equal reports whether two reports of a partition have chunks of the same content. How well they were compressed does not count.
+func (p Part) Equal(q Part) bool { return p.hasShapeOf(q) && p.digest() == q.digest() }
+
+func (p Part) hasShapeOf(q Part) bool {
+	return p.Lineage == q.Lineage && p.Version == q.Version && p.Partition == q.Partition &&
+		p.First == q.First && p.Values == q.Values && p.Chain == q.Chain && len(p.Slots) == len(q.Slots) &&
+		slices.EqualFunc(p.Tables, q.Tables, func(a, b TablePart) bool { return a.Rows == b.Rows && a.Width == b.Width })
+}
+
+// Same reports whether two reports of a partition hold the same state. They may without being Equal: where rows expire, a copy that has
+// joined later keeps its rows in other places, and so in other chunks. Then the tables of both are read.
+func Same(ctx context.Context, store blob.Store, training string, p, q Part) (bool, error) {
+	if p.Equal(q) || !p.hasShapeOf(q) {
+		return p.Equal(q), nil
+	}
+	both := &Manifest{Training: training, Lineage: p.Lineage, Version: p.Version, Parts: []Part{p, q}}
+	for i := range both.Parts {
+		var err error
+		if both.Parts[i], err = both.part(ctx, store, i); err != nil {
+			return false, err
+		}
+	}
+	p, q = both.Parts[0], both.Parts[1]
+	if (Part{Slots: p.Slots}).digest() != (Part{Slots: q.Slots}).digest() {
+		return false, nil
+	}
+	for i := range p.Tables {
+		a, err := digestRows(both.Source(ctx, store, p.Tables[i]))
+		if err != nil {
+			return false, err
+		}
+		if b, err := digestRows(both.Source(ctx, store, q.Tables[i])); err != nil || a != b {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// digestRows covers all that is stored of some rows, in whatever order they come.
+func digestRows(source Source) (digest sparse.Digest, err error) {
+	var hasher sparse.Hasher
+	var row []float32
+	for rows, err := range source {
+		if err != nil {
+			return digest, err
+		}
+		for i, key := range rows.Keys {
+			use := wire.Floats(wire.Bytes([]uint64{rows.Counts[i], rows.Used[i]}))
+			row = append(append(row[:0], use...), rows.Row(i)...)
+			hasher.Add(&digest, key, row)
+		}
+	}
+	return digest, nil
+}
+
+// same reports whether two manifests hold the same state.
+func (m *Manifest) same(ctx context.Context, store blob.Store, o *Manifest) (bool, error) {
+	if m.Key() != o.Key() || m.ModelDigest != o.ModelDigest || m.Numerics != o.Numerics || len(m.Parts) != len(o.Parts) {
+		return false, nil
+	}
+	for i := range m.Parts {
+		if same, err := Same(ctx, store, m.Training, m.Parts[i], o.Parts[i]); !same {
+			return false, err
+		}
+	}
+	return true, nil
+}
