@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,10 +13,10 @@ import (
 // orphan has no leader for some time.
 type orphan struct {
 	weirv1.ControlClient
-	why string
+	why atomic.Value // a string
 }
 
-func (o *orphan) Leaderless() string { return o.why }
+func (o *orphan) Leaderless() string { return o.why.Load().(string) }
 
 // Also a command that has found a leader may lose it.
 func TestWhoWaitsForALeaderHearsWhy(t *testing.T) {
@@ -24,7 +25,7 @@ func TestWhoWaitsForALeaderHearsWhy(t *testing.T) {
 		client := new(orphan)
 		explained := explainWaits(client, &said)
 		for _, why := range []string{"", "full", "full", "", "full"} {
-			client.why = why
+			client.why.Store(why)
 			time.Sleep(explainAfter)
 			synctest.Wait()
 		}
