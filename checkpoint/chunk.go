@@ -88,6 +88,7 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 	if err != nil {
 		return nil, err
 	}
+	defer blob.Recycle(content)
 	if r.decoder == nil {
 		if r.decoder, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(chunkBytes)); err != nil {
 			return nil, err

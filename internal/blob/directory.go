@@ -135,7 +135,7 @@ func (d *directory) Get(ctx context.Context, key string, limit int64) ([]byte, e
 	if info.Size() > limit {
 		return nil, errTooLarge(key, info.Size(), limit)
 	}
-	content := make([]byte, info.Size())
+	content := Room(info.Size())
 	if _, err := io.ReadFull(file, content); err != nil {
 		return nil, fmt.Errorf("blob: read %s: %w", key, err)
 	}

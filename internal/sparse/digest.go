@@ -4,7 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"math"
+
+	"github.com/weir-ml/weir/internal/raw"
 )
 
 // DigestBytes is the length of an encoded Digest.
@@ -40,9 +41,7 @@ func (h *Hasher) Remove(d *Digest, key uint64, values []float32) {
 
 func (h *Hasher) hash(key uint64, values []float32) (words [4]uint64) {
 	h.buffer = binary.LittleEndian.AppendUint64(h.buffer[:0], key)
-	for _, v := range values {
-		h.buffer = binary.LittleEndian.AppendUint32(h.buffer, math.Float32bits(v))
-	}
+	h.buffer = append(h.buffer, raw.Bytes(values)...)
 	sum := sha256.Sum256(h.buffer)
 	for i := range words {
 		words[i] = binary.LittleEndian.Uint64(sum[8*i:])

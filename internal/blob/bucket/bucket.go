@@ -139,7 +139,7 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 			return fmt.Errorf("%w: %d bytes, at most %d expected", weirblob.ErrTooLarge, size, limit)
 		}
 		allow(size)
-		content = make([]byte, size)
+		content = weirblob.Room(size)
 		_, err = io.ReadFull(reader, content)
 		return err
 	})
