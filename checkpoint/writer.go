@@ -27,8 +27,8 @@ const chunksInFlight = 16
 type Writer struct {
 	store   blob.Store
 	encoder *zstd.Encoder
-	turns   chan struct{} // one for each chunk that is hashed and compressed
-	rooms   chan *room    // for chunks that are on their way
+	turns   blob.Turns // one for each chunk that is copied, hashed, compressed or handed to the system
+	rooms   chan *room // for chunks that are on their way
 
 	// Failed is told why the store has not taken something, before it is tried again after a pause. Without it the first error ends
 	// the writing.
@@ -65,7 +65,7 @@ func NewWriter(store blob.Store) (*Writer, error) {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
 	w := &Writer{
-		store: store, encoder: encoder, turns: make(chan struct{}, processors), rooms: make(chan *room, chunksInFlight),
+		store: store, encoder: encoder, turns: make(blob.Turns, processors), rooms: make(chan *room, chunksInFlight),
 		gains: make(map[string]*gain),
 	}
 	for range chunksInFlight {
@@ -95,7 +95,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 	if p.named, p.listed, err = w.knownChunks(ctx, base, int(s.Partition)); err != nil {
 		return Part{}, err
 	}
-	p.group, p.ctx = errgroup.WithContext(ctx)
+	p.group, p.ctx = errgroup.WithContext(blob.InTurns(ctx, w.turns))
 	err = p.writeSlots(&s, part.Values, part.Slots)
 	var tables [][]*Chunk
 	for i := 0; i < len(part.Tables) && err == nil; i++ {
@@ -181,7 +181,9 @@ func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err 
 				continue
 			}
 		}
+		endTurn := p.turns.Take()
 		rows, err := t.Read(i)
+		endTurn()
 		if err == nil && len(rows.Keys) > 0 {
 			chunks = append(chunks, chunk)
 			err = p.writePiece(table, chunk, rows)
@@ -205,7 +207,10 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 	case <-p.ctx.Done():
 		return context.Cause(p.ctx)
 	}
-	if r.raw, err = fill(r.raw[:0]); err != nil {
+	endTurn := p.turns.Take()
+	r.raw, err = fill(r.raw[:0])
+	endTurn()
+	if err != nil {
 		p.rooms <- r
 		return err
 	}
@@ -223,8 +228,7 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 
 // prepare does what takes a processor. It returns the chunk of the base with the same content, if there is one.
 func (p *partWriter) prepare(kind string, chunk *Chunk, r *room) (known *Chunk) {
-	p.turns <- struct{}{} // nobody waits for anything who has a turn
-	defer func() { <-p.turns }()
+	defer p.turns.Take()()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
 	if known = p.known(chunk.SHA256); known != nil && !p.inspects(*known) {
 		return known

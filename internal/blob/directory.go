@@ -78,7 +78,7 @@ func (d *directory) replace(ctx context.Context, key string, content []byte, syn
 	if err := check(ctx, key); err != nil {
 		return err
 	}
-	err := d.write(content, sync, func(temporary string) error {
+	err := d.write(ctx, content, sync, func(temporary string) error {
 		return d.inFolder(path.Dir(key), func() error { return d.root.Rename(temporary, key) })
 	})
 	if err == nil && sync {
@@ -98,7 +98,7 @@ func (d *directory) Create(ctx context.Context, key string, content []byte) (boo
 	created := false
 	_, err := d.root.Stat(key)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = d.write(content, true, func(temporary string) error {
+		err = d.write(ctx, content, true, func(temporary string) error {
 			return d.inFolder(path.Dir(key), func() error { return d.root.Link(temporary, key) })
 		})
 		created = err == nil
@@ -244,9 +244,11 @@ func (d *directory) inFolder(folder string, publish func() error) error {
 func (d *directory) Close() error { return d.root.Close() }
 
 // write makes a temporary file with the content and calls publish with its name, to give it the final one.
-func (d *directory) write(content []byte, sync bool, publish func(temporary string) error) (err error) {
+func (d *directory) write(ctx context.Context, content []byte, sync bool, publish func(temporary string) error) (err error) {
+	endTurn := turnsOf(ctx).Take()
 	file, name, err := d.temporary()
 	if err != nil {
+		endTurn()
 		return err
 	}
 	defer func() {
@@ -257,11 +259,13 @@ func (d *directory) write(content []byte, sync bool, publish func(temporary stri
 		err = errors.Join(err, file.Close())
 	}()
 	if sync && len(content) >= allocateFrom {
-		if err := lasting.Allocate(file, int64(len(content))); err != nil {
-			return err
-		}
+		err = lasting.Allocate(file, int64(len(content)))
 	}
-	if _, err := file.Write(content); err != nil {
+	if err == nil {
+		_, err = file.Write(content)
+	}
+	endTurn()
+	if err != nil {
 		return err
 	}
 	if sync {
