@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/planted"
+	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -59,6 +60,10 @@ type Partition struct {
 	lengths   []uint64
 	norms     []byte
 	shown     uint64 // the first version of which nobody was told that it is published
+
+	// Memory for the rows of reduced, see keepRows.
+	keptRows   []shard.RowGradients
+	keptValues [][]float32
 
 	// Of a follower.
 	source   training.Peer // connection of the primary; 0 while there is none
@@ -326,12 +331,26 @@ func (p *Partition) push(f *Frame, out *Out) error {
 	u := p.state.Reduce()
 	if p.cfg.Shard.Guard.Active() {
 		p.state.Sum(&u)
+		if len(u.Contributions) == 1 {
+			p.keepRows(&u)
+		}
 		p.reduced, p.unsettled = u, true
 		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
 		out.Events = append(out.Events, Event{Kind: Measured, Version: u.Version, Norm: p.norm.part})
 		return nil
 	}
 	return p.apply(&u, out)
+}
+
+// keepRows copies the gradients for rows of an update that outlives the call. An update of a single contribution has that one's rows, which may be lent.
+func (p *Partition) keepRows(u *shard.Update) {
+	p.keptRows = append(p.keptRows[:0], u.Tables...)
+	p.keptValues = sparse.Resize(p.keptValues, len(u.Tables))
+	for i := range p.keptRows {
+		p.keptValues[i] = append(p.keptValues[i][:0], p.keptRows[i].Values...)
+		p.keptRows[i].Values = p.keptValues[i]
+	}
+	u.Tables = p.keptRows
 }
 
 // piecing sends the pieces of an update while it is applied.

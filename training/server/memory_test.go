@@ -1,0 +1,71 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// Who owns which memory, and until when.
+
+// withRows returns a partition of one replica with a table of single values. Its rows are 0, and were born in the order of the keys.
+func withRows(t *testing.T, guard shard.Guard, keys ...uint64) *Partition {
+	t.Helper()
+	optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := shard.Config{Partitions: 1, End: values, Replicas: 1, Optimizer: optimizer, Guard: guard, Tables: []shard.Table{
+		{Name: "t", Dimension: 1, Optimizer: optimizer, Initialize: func(dst []float32, _ uint64) { clear(dst) }},
+	}}
+	begun, n := shard.Initial(cfg, make([]float32, values)), len(keys)
+	begun.Tables[0] = sparse.Rows{Keys: keys, Counts: make([]uint64, n), Used: make([]uint64, n), Width: 1, Values: make([]float32, n)}
+	state, err := shard.New(cfg, begun)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := New(Config{Task: me, Shard: cfg, Now: time.Now}, state)
+	t.Cleanup(p.Close)
+	assign(t, p, 5, false, me)
+	return p
+}
+
+// pull reads rows of the newest version.
+func pull(t *testing.T, p *Partition, keys ...uint64) *Lookup {
+	t.Helper()
+	rows := &Lookup{Names: []shard.Names{{Keys: keys}}, Into: [][]float32{make([]float32, len(keys))}}
+	handle(t, p, wire.Header{Type: training.FramePull, Version: p.State().Version()}, Payload{Lookup: rows})
+	return rows
+}
+
+func handle(t *testing.T, p *Partition, h wire.Header, payload Payload) {
+	t.Helper()
+	if err := p.Handle(&Frame{From: 1, Task: "A/train/1/worker/0/1", Header: h, Payload: payload}, new(Out)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var firstPush = wire.Header{Type: training.FramePush, Hi: 1, Records: 1}
+
+// The worker may die while the update waits for its norm, and then its memory is unmapped.
+func TestLentRowsAreNotReadAfterHandle(t *testing.T) {
+	p := withRows(t, shard.Guard{ClipNorm: 100}, 7)
+	payload, lent := p.Place(true), []float32{2}
+	rows := &payload.Rows[0]
+	rows.Resize(1, 1)
+	rows.Keys[0], rows.Counts[0] = 7, 1
+	rows.Lend(lent)
+	handle(t, p, firstPush, payload)
+	lent[0] = 1000
+	if err := p.Settle(1, 4, new(Out)); err != nil {
+		t.Fatal(err)
+	}
+	if got := pull(t, p, 7).Into[0][0]; got != -2 {
+		t.Errorf("the row is %v, want -2", got)
+	}
+}
