@@ -316,7 +316,7 @@ func (r *reader) push(p *partition) error {
 		err = r.decoder.read(r.frames, r.decoder.codec, payload.Dense)
 	}
 	if err == nil && len(tables) > 0 {
-		err = r.readRows(int(h.PayloadBytes)-dense, tables, payload.Rows)
+		err = r.readRows(int(h.PayloadBytes)-dense, tables, &payload)
 	}
 	if err != nil {
 		return err // with the connection; the buffers go with it
@@ -385,16 +385,16 @@ func (r *reader) follow(p *partition) (err error) {
 }
 
 // readRows takes the gradients of the rows that a push has.
-func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst []shard.RowGradients) error {
+func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Payload) error {
 	r.rows.decoder, r.rows.tables, r.rows.named = &r.decoder, tables, nil
 	if r.frame.Header.Flags&training.FlagNamed != 0 {
 		last := r.named[r.frame.Header.Partition]
 		if last == nil {
 			return fmt.Errorf("%w: gradients for the rows of a pull that never came", wire.ErrCorrupt)
 		}
-		r.rows.named = last.Names
+		r.rows.named, dst.Named = last.Names, &last.Lookup
 	}
-	return r.rows.read(r.frames, payloadBytes, dst)
+	return r.rows.read(r.frames, payloadBytes, dst.Rows)
 }
 
 // await returns the gang in force once it is at least as new as the fence of the frame in hand. While it waits it lets the

@@ -82,6 +82,7 @@ func (p *Partition) respondAsync(r *request, out *Out) bool {
 func (p *Partition) lend(r *request, values *shard.Values, out *Out) {
 	h := &r.header
 	if r.lookup != nil {
+		r.lookup.readIn = p.layout
 		for i := range r.lookup.Names {
 			err := p.state.ReadRows(values.Version, i, &r.lookup.Names[i], r.lookup.Into[i])
 			if errors.Is(err, shard.ErrDisk) {

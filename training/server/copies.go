@@ -172,7 +172,7 @@ func (p *Partition) known(task string) follower {
 // clear frees everything: this server has no copy any more.
 func (p *Partition) clear() {
 	p.Close()
-	p.state, p.snapshot, p.arriving = nil, nil, nil
+	p.state, p.layout, p.snapshot, p.arriving = nil, new(layout), nil, nil
 	p.followers, p.held, p.free, p.vouched = nil, nil, nil, wire.Fence{}
 }
 

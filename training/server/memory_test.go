@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -67,5 +68,24 @@ func TestLentRowsAreNotReadAfterHandle(t *testing.T) {
 	}
 	if got := pull(t, p, 7).Into[0][0]; got != -2 {
 		t.Errorf("the row is %v, want -2", got)
+	}
+}
+
+// While the worker computes, this server loses its copy, gets a snapshot with the rows in another order, and leads again.
+func TestNamedRowsAreFoundAgainAfterASnapshot(t *testing.T) {
+	p := withRows(t, shard.Guard{}, 7, 8)
+	pulled := pull(t, p, 7)
+	assign(t, p, 6, false, other)
+	p.state = withRows(t, shard.Guard{}, 8, 7).state
+	assign(t, p, 7, false, me)
+
+	payload := p.Place(true)
+	payload.Named = pulled
+	rows := &payload.Rows[0]
+	rows.Take(&pulled.Names[0], 1)
+	rows.Counts[0], rows.Values[0] = 1, 2
+	handle(t, p, firstPush, payload)
+	if got := pull(t, p, 7, 8).Into[0]; !slices.Equal(got, []float32{-2, 0}) {
+		t.Errorf("the rows 7 and 8 are %v after a gradient for row 7", got)
 	}
 }

@@ -44,6 +44,7 @@ type Partition struct {
 	strict bool
 
 	state   *shard.Partition // nil while a snapshot of it arrives, and if this server has no copy
+	layout  *layout          // of state
 	waiting []request
 	frozen  *Frozen
 	counts  Counts
@@ -102,6 +103,8 @@ type Payload struct {
 	GiveBack func()
 	// Lookup has the rows that a pull asks for; nil for a model without tables.
 	Lookup *Lookup
+	// Named is the pull whose rows a push has gradients for, see training.FlagNamed; nil if the push has its own keys.
+	Named *Lookup
 	// Bytes are those of a payload that is small.
 	Bytes []byte
 }
@@ -112,7 +115,13 @@ type Lookup struct {
 	Into  [][]float32
 	// Free is called when the answer has left or will not: then the memory is the asker's again. It may be nil.
 	Free func()
+
+	readIn *layout // to which the places in Names refer
 }
+
+// layout stands for where the rows of one state lie. A state from a snapshot may have the same rows in other places. Only the address counts,
+// so the type must have a size.
+type layout struct{ _ byte }
 
 // Out takes what follows from a call. It is the caller's and used again: a training step allocates nothing.
 type Out struct {
@@ -184,7 +193,7 @@ type request struct {
 
 // New returns a partition with a state, or without one for a copy that will get a snapshot.
 func New(cfg Config, state *shard.Partition) *Partition {
-	p := &Partition{cfg: cfg, state: state, counts: make(Counts), lost: make(map[string]uint64)}
+	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lost: make(map[string]uint64)}
 	p.piecing.send = func(first int, sum []float32) { p.announceSum(p.piecing.version, first, sum, p.piecing.out) }
 	return p
 }
@@ -309,6 +318,11 @@ func (l *Lookup) free() {
 // push takes a contribution. The last one of a training step makes the next version, unless that needs the norm of the whole gradient.
 func (p *Partition) push(f *Frame, out *Out) error {
 	h, payload := &f.Header, &f.Payload
+	if payload.Named != nil && payload.Named.readIn != p.layout {
+		for i := range payload.Rows {
+			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].Dimension) // It keeps the content, and forgets the places.
+		}
+	}
 	c := shard.Contribution{
 		Name: shard.Name{
 			Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest, Source: f.Task,
