@@ -81,10 +81,8 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 		return nil
 	case !leads:
 		p.followers = p.followers[:0]
-		if led && p.state != nil {
-			p.state.Abandon()
-			p.unsettled = false
-			p.letGo()
+		if led {
+			p.abandon()
 		}
 		return nil
 	case p.state == nil: // It was still joining, or had given up its copy.
@@ -167,6 +165,15 @@ func (p *Partition) known(task string) follower {
 		}
 	}
 	return follower{task: task}
+}
+
+// abandon drops what only a primary has: the training step in progress, with the gradients that were lent for it, and the frozen version.
+func (p *Partition) abandon() {
+	if p.state != nil {
+		p.state.Abandon()
+	}
+	p.reduced, p.unsettled = shard.Update{}, false
+	p.letGo()
 }
 
 // clear frees everything: this server has no copy any more.

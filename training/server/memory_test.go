@@ -89,3 +89,24 @@ func TestNamedRowsAreFoundAgainAfterASnapshot(t *testing.T) {
 		t.Errorf("the rows 7 and 8 are %v after a gradient for row 7", got)
 	}
 }
+
+func TestDroppedCopyGivesGradientsBack(t *testing.T) {
+	p, lent := primary(t, false, false), true
+	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Lent: true, GiveBack: func() { lent = false }})
+	if !lent {
+		t.Fatal("the gradient is given back before the training step is complete")
+	}
+	assign(t, p, 6, false, other)
+	if lent {
+		t.Error("the gradient is still lent")
+	}
+}
+
+func TestDroppedCopyIgnoresALateNorm(t *testing.T) {
+	p := withRows(t, shard.Guard{ClipNorm: 100})
+	handle(t, p, firstPush, p.Place(true))
+	assign(t, p, 6, false, other)
+	if err := p.Settle(1, 0, new(Out)); err != nil {
+		t.Error(err)
+	}
+}

@@ -473,9 +473,9 @@ func (p *Partition) Forget(peer training.Peer, out *Out) error {
 	return p.succeed(out)
 }
 
-// Close frees what the partition keeps on disk. It makes no version after that.
+// Close gives back what was lent, and frees what the partition keeps on disk. It makes no version after that.
 func (p *Partition) Close() {
-	p.letGo()
+	p.abandon()
 	if p.state != nil {
 		p.state.Close()
 	}
