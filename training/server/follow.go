@@ -159,6 +159,14 @@ func (p *Partition) GiveUp(out *Out) bool {
 	return true
 }
 
+// mostInFlight is how many updates a copy that counts can lack. More wait only behind a snapshot, so their memory is not kept.
+func (p *Partition) mostInFlight() int {
+	if p.async() {
+		return p.cfg.Shard.Replicas
+	}
+	return 2
+}
+
 // errGap says that the stream of updates has one.
 var errGap = errors.New("an update is missing")
 
@@ -168,7 +176,7 @@ func (p *Partition) CatchUp(out *Out) error {
 		return nil
 	}
 	defer func() {
-		p.free = append(p.free, p.held...)
+		p.free = append(p.free, p.held[:min(len(p.held), max(p.mostInFlight()-len(p.free), 0))]...)
 		clear(p.held)
 		p.held = p.held[:0]
 	}()

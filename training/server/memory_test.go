@@ -110,3 +110,25 @@ func TestDroppedCopyIgnoresALateNorm(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Any number of updates may wait behind a snapshot, each as large as the partition.
+func TestBackupFreesUpdatesThatPiledUp(t *testing.T) {
+	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
+	c.second.cfg.Task = other
+	c.assign(t, c.first, c.out(), 6, me, other)
+	c.assign(t, c.second, new(Out), 6, me, other)
+	const steps = 50
+	for step := range uint64(steps) {
+		f := Frame{From: 1, Header: wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2}, Payload: c.first.Place(true)}
+		if err := c.first.Handle(&f, c.out()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.deliver(t)
+	if err := c.second.CatchUp(new(Out)); err != nil {
+		t.Fatal(err)
+	}
+	if version, kept := c.second.State().Version(), len(c.second.free); version != steps || kept > 4 {
+		t.Errorf("the backup has version %d, and keeps the memory of %d updates", version, kept)
+	}
+}
