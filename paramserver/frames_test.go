@@ -55,6 +55,7 @@ func (coordinators) Deliver(context.Context, *weirv1.TaskReport) error { return 
 
 const (
 	serverTask = "run/train/1/ps/0/1"
+	otherTask  = "run/train/1/ps/1/1"
 	workerTask = "run/train/1/worker/0/1"
 )
 
@@ -71,6 +72,16 @@ func testAssignment() *weirv1.Assignment {
 		Training: "run/train", Fence: &weirv1.Fence{Index: 3}, Lineage: 1, Replicas: 2, Partitions: 2, Secret: []byte("secret"),
 		Servers: []*weirv1.Member{{TaskId: serverTask, Indices: []uint32{0, 1}}},
 	}
+}
+
+// withCopies returns a later assignment with the listed copies of each partition. 0 is the test's server, and 1 another one.
+func withCopies(fence uint64, listed ...[]uint32) *weirv1.Assignment {
+	a := testAssignment()
+	a.Fence.Index, a.Servers = fence, []*weirv1.Member{{TaskId: serverTask}, {TaskId: otherTask, Address: "other:1"}}
+	for _, places := range listed {
+		a.Copies = append(a.Copies, &weirv1.Copies{Fence: a.Fence, Listed: places})
+	}
+	return a
 }
 
 // newTestServer returns a server that nobody can reach, and a way to end what it does in the background.

@@ -100,13 +100,13 @@ func (s *host) takeOver(old, next *gang) error {
 func (s *host) begin(old, next *gang) error {
 	var woken wakeList
 	defer woken.wake()
-	s.siblings.follow(next)
 	if s.spec.Division.NumShards() > 1 {
 		s.beginPosts(old, next, &woken)
 	}
 	if s.spec.Guard.Active() {
 		s.beginNorms(old, next)
 	}
+	s.siblings.follow(next) // Other goroutines see next from here on.
 	if old != nil && old.GetLineage() == next.GetLineage() {
 		for index, p := range old.partitions {
 			if next.partitions[index] == nil {

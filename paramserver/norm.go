@@ -12,8 +12,10 @@ import (
 
 // norms finds the norm of the gradient over all partitions. It belongs to a lineage and outlives the assignments within it, like the partitions.
 type norms struct {
-	mu   sync.Mutex // guards core
+	mu   sync.Mutex // guards the fields below
 	core *server.Norms
+	// gang is the one that core was assigned last. It alone says who adds the parts up: a caller's may be older, and core has not collected for that.
+	gang *gang
 }
 
 func (s *host) beginNorms(old, next *gang) {
@@ -24,6 +26,7 @@ func (s *host) beginNorms(old, next *gang) {
 	}
 	next.norms.mu.Lock()
 	defer next.norms.mu.Unlock()
+	next.norms.gang = next
 	next.norms.core.Assign(leads(next.Gang, s.cfg.TaskID))
 }
 
@@ -75,6 +78,7 @@ func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, ou
 	defer putBack(out)
 	n := g.norms
 	n.mu.Lock()
+	g = n.gang
 	add(n.core, out)
 	version, parts, complete := n.core.Complete()
 	var total float64
