@@ -82,6 +82,7 @@ func (a *helper) run(c *conn) {
 	for e := range a.work {
 		switch {
 		case e.partition == nil:
+			woken.wake()
 			a.done.Add(1)
 			a.reached <- struct{}{}
 			continue

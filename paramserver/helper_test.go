@@ -72,3 +72,19 @@ func TestErrorsOfHelpersEndTheConnection(t *testing.T) {
 		t.Errorf("a gradient that is not a number: %v", err)
 	}
 }
+
+// The reader waits for the helper between two pushes to one partition, and may handle the second one itself.
+func TestAnswersOfTheHelperLeaveBeforeItRests(t *testing.T) {
+	s, end := newTestServer(t, wide)
+	defer end()
+	r, p := s.connect(&script{}), s.gang.Load().partitions[0]
+	r.helper.host, r.frame.Header = s, wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}}
+	defer r.helper.end(nil)
+	p.mu.Lock()
+	r.helper.give(p, &r.frame, r.conn)
+	r.helper.work <- errand{} // as wait does, before the helper has handled the frame
+	p.mu.Unlock()
+	if <-r.helper.reached; len(r.conn.wake) == 0 {
+		t.Error("the answer stays in the queue")
+	}
+}

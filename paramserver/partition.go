@@ -249,6 +249,7 @@ func (s *host) staysLost(report *weirv1.CopyReport) bool {
 func (s *host) sendSnapshot(p *partition, task string) error {
 	s.cfg.Faults.At(fault.SnapshotAsked, fault.Whenever)
 	var woken wakeList
+	defer woken.wake()
 	var snapshot *server.Snapshot
 	if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) (err error) {
 		if core.State() == nil || !core.Leads() {
@@ -259,7 +260,6 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 	}); err != nil || snapshot == nil {
 		return err
 	}
-	defer woken.wake()
 	for more := true; more && s.ctx.Err() == nil; {
 		woken.wake()
 		s.siblings.pace(task)

@@ -404,6 +404,7 @@ func (r *reader) await(ctx context.Context) (*gang, error) {
 	if g := s.gang.Load(); g != nil && !g.fence.Less(r.frame.Header.Fence) {
 		return g, nil
 	}
+	r.woken.wake()
 	alive := time.NewTicker(quiet / 2)
 	defer alive.Stop()
 	for {

@@ -393,9 +393,13 @@ func (b *sibling) flush() error {
 // listen takes what the sibling says.
 func (b *sibling) listen() error {
 	var woken wakeList
+	defer woken.wake()
 	var h wire.Header
 	task := b.member.GetTaskId()
 	for {
+		if b.peer.r.Idle() || b.host.cfg.Faults.Planned() {
+			woken.wake()
+		}
 		if err := b.next(&h); err != nil {
 			return err
 		}
@@ -428,9 +432,6 @@ func (b *sibling) listen() error {
 				}
 			}
 		}
-		if b.peer.r.Idle() || b.host.cfg.Faults.Planned() {
-			woken.wake()
-		}
 	}
 }
 
@@ -452,11 +453,6 @@ func (b *sibling) next(h *wire.Header) error {
 		}
 		b.mu.Unlock()
 		switch {
-		case err == nil && h.Type == training.FramePong:
-			pinged = false
-			if err := b.peer.r.Discard(); err != nil {
-				return err
-			}
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
