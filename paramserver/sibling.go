@@ -317,12 +317,8 @@ func (b *sibling) converse(ctx context.Context) error {
 	}
 	defer b.peer.disconnect()
 	defer b.shut()
-	if err := b.open(); err != nil {
-		return err
-	}
-	b.host.cfg.Faults.At(fault.PeerConnected, fault.Whenever)
 	heard := make(chan error, 1)
-	b.host.group.Go(func() error {
+	b.host.group.Go(func() error { // It accuses the sibling if any write hangs, the first one too.
 		err := b.listen()
 		heard <- err
 		cancel() // ends the writing
@@ -354,6 +350,10 @@ func (b *sibling) shut() {
 
 // write sends what does not leave at once, until ctx ends.
 func (b *sibling) write(ctx context.Context) error {
+	if err := b.open(); err != nil {
+		return err
+	}
+	b.host.cfg.Faults.At(fault.PeerConnected, fault.Whenever)
 	for {
 		if err := b.flush(); err != nil {
 			return err
@@ -459,12 +459,22 @@ func (b *sibling) next(h *wire.Header) error {
 			return err
 		case pinged:
 			b.accuse(b.member.GetTaskId(), fmt.Sprintf("no answer to another server for %v", 2*siblingSilence))
-		case owes:
+		case owes || b.host.waitsFor(b.member.GetTaskId()): // One answer does not settle all that was asked.
 			b.add(&wire.Header{Type: training.FramePing}, nil)
 			b.signal()
 			pinged = true
 		}
 	}
+}
+
+// waitsFor reports whether some partition waits for its copy on another server.
+func (s *host) waitsFor(task string) (waits bool) {
+	for _, p := range s.siblings.inForce().partitions {
+		p.mu.Lock()
+		waits = waits || p.core.WaitsFor(task)
+		p.mu.Unlock()
+	}
+	return waits
 }
 
 func (b *sibling) accuse(task, reason string) {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/link"
@@ -115,4 +116,23 @@ func TestAnswersLeaveWhateverEndsABurstOfASibling(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSiblingThatFreezesBetweenTwoAnswersIsAccused(t *testing.T) {
+	withFrozenSibling(t, wide, withCopies(4, both, both), func(t *testing.T, f *frozenSibling) {
+		synctest.Wait()
+		f.say(t, held(0))
+		if time.Sleep(3 * siblingSilence); !f.accused.Load() {
+			t.Error("partition 1 waits for a server that is not accused")
+		}
+	})
+}
+
+func TestSiblingThatFreezesAfterItsChallengeIsAccused(t *testing.T) {
+	withFrozenSibling(t, wide, withCopies(4, here, here), func(t *testing.T, f *frozenSibling) {
+		f.send(otherTask, &wire.Header{Type: training.FrameSum}, make([]byte, 1<<20)) // more than the network holds
+		if time.Sleep(3 * siblingSilence); !f.accused.Load() {
+			t.Error("it is not accused")
+		}
+	})
 }

@@ -44,6 +44,12 @@ func (p *Partition) covers(position uint64) bool {
 	return true
 }
 
+// WaitsFor reports whether answers wait until a follower says what it holds.
+func (p *Partition) WaitsFor(task string) bool {
+	f := p.known(task)
+	return f.counts && f.lost == "" && (!f.known || f.held < p.position())
+}
+
 // Assign puts other copies into force. strict is set for a gang in which every change concerns everybody.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
 	led, changed, former := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
