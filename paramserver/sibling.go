@@ -88,8 +88,8 @@ func (all *siblings) find(task string) *sibling {
 		return nil // It has left, and the next assignment says so.
 	}
 	ctx, cancel := context.WithCancel(all.host.ctx)
-	b = &sibling{host: all.host, member: member, wakes: make(chan struct{}, 1), drained: make(chan struct{}, 1), end: cancel}
-	b.filling = link.NewWriter(b)
+	b = &sibling{host: all.host, member: member, wakes: make(chan struct{}, 1), end: cancel}
+	b.filling, b.drained.L = link.NewWriter(b), &b.mu
 	all.byTask[task] = b
 	all.host.group.Go(func() error { return b.run(ctx) })
 	return b
@@ -116,15 +116,16 @@ func (all *siblings) note(b *sibling) {
 	all.some.Store(true)
 }
 
-// pace waits until a sibling has taken most of what was sent to it.
+// pace waits until a sibling has taken most of what was sent to it, or its connection has ended.
 func (all *siblings) pace(task string) {
 	b := all.find(task)
-	for b != nil && b.waiting() > maxWaitingBytes {
-		select {
-		case <-b.drained:
-		case <-all.host.ctx.Done():
-			return
-		}
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for !b.ended && b.filling.Pending()+int(b.unsent.Load()) > maxWaitingBytes {
+		b.drained.Wait()
 	}
 }
 
@@ -134,9 +135,8 @@ type sibling struct {
 	member *weirv1.Member
 	end    context.CancelFunc
 
-	wakes   chan struct{} // holds a token when there is something to write
-	drained chan struct{} // and one when something was written
-	peer    *peer         // its connection; of the goroutine that keeps it
+	wakes chan struct{} // holds a token when there is something to write
+	peer  *peer         // its connection; of the goroutine that keeps it
 
 	writing sync.Mutex   // guards sending and, with mu, filling while it is replaced; whoever has it may lock mu
 	sending *link.Writer // nil while there is no connection
@@ -144,6 +144,8 @@ type sibling struct {
 
 	mu      sync.Mutex // guards the fields below
 	filling *link.Writer
+	drained sync.Cond   // less waits for the sibling than before, or it has ended
+	ended   bool        // nothing will be written any more
 	noted   bool        // siblings.filled has it
 	asked   bool        // it has to say something
 	broken  bool        // the connection has ended, and not all partitions know it
@@ -207,17 +209,16 @@ func (b *sibling) hurry() bool {
 	if !b.sending.TryFlush() {
 		return false
 	}
-	b.unsent.Store(0)
 	b.drain()
 	return true
 }
 
-// drain lets a snapshot go on.
+// drain notes that sending is empty, and lets all snapshots go on.
 func (b *sibling) drain() {
-	select {
-	case b.drained <- struct{}{}:
-	default:
-	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unsent.Store(0)
+	b.drained.Broadcast()
 }
 
 // swap takes what was added into sending, which is empty. b.writing is held.
@@ -231,14 +232,14 @@ func (b *sibling) swap() (point fault.Point, version uint64) {
 	return point, version
 }
 
-func (b *sibling) waiting() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.filling.Pending() + int(b.unsent.Load())
-}
-
 // run keeps a connection until ctx ends. Whoever follows by it is lost when it breaks: part of the stream may be, too.
 func (b *sibling) run(ctx context.Context) error {
+	defer func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.ended = true
+		b.drained.Broadcast()
+	}()
 	for ctx.Err() == nil {
 		err := b.converse(ctx)
 		if isPermanent(err) {
@@ -279,6 +280,7 @@ func (b *sibling) lose(reason error) error {
 		b.missed = false
 		if !missed {
 			b.filling, b.asked, b.broken, b.noted = link.NewWriter(b), false, false, false
+			b.drained.Broadcast()
 		}
 		b.mu.Unlock()
 		if !missed {
@@ -337,7 +339,6 @@ func (b *sibling) open() error {
 	before := b.filling
 	b.filling, b.sending = link.NewWriter(b.peer.conn), link.NewWriter(b.peer.conn)
 	b.mu.Unlock()
-	b.unsent.Store(0)
 	return before.Flush()
 }
 
@@ -346,6 +347,7 @@ func (b *sibling) shut() {
 	b.writing.Lock()
 	defer b.writing.Unlock()
 	b.sending = nil
+	b.drain()
 }
 
 // write sends what does not leave at once, until ctx ends.
@@ -358,7 +360,6 @@ func (b *sibling) write(ctx context.Context) error {
 		if err := b.flush(); err != nil {
 			return err
 		}
-		b.drain()
 		select {
 		case <-b.wakes:
 		case <-ctx.Done():
@@ -383,7 +384,7 @@ func (b *sibling) flush() error {
 	if err := b.sending.Flush(); err != nil {
 		return err
 	}
-	b.unsent.Store(0)
+	b.drain()
 	if point != "" {
 		b.host.cfg.Faults.At(point, version)
 	}

@@ -136,3 +136,32 @@ func TestSiblingThatFreezesAfterItsChallengeIsAccused(t *testing.T) {
 		}
 	})
 }
+
+// A snapshot that waits keeps the version that it sends.
+func TestSnapshotsEndWithTheirSibling(t *testing.T) {
+	withFrozenSibling(t, wide, withCopies(4, here, here), func(t *testing.T, f *frozenSibling) {
+		for range 2 { // The first one is being written when the second comes.
+			f.send(otherTask, &wire.Header{Type: training.FrameSlot}, make([]byte, 2*maxWaitingBytes))
+			synctest.Wait()
+		}
+		var waiting atomic.Int32
+		for range 3 {
+			waiting.Add(1)
+			go func() {
+				defer waiting.Add(-1)
+				f.siblings.pace(otherTask)
+			}()
+		}
+		if synctest.Wait(); waiting.Load() != 3 {
+			t.Fatal("snapshots do not wait for a server that reads nothing")
+		}
+		without := withCopies(5, here, here)
+		without.Servers = without.Servers[:1]
+		if err := f.assign(without); err != nil {
+			t.Fatal(err)
+		}
+		if synctest.Wait(); waiting.Load() > 0 {
+			t.Errorf("%d snapshots wait for a server that has left the gang", waiting.Load())
+		}
+	})
+}

@@ -84,6 +84,7 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 		n := min(snapshotValues, p.length()-s.first)
 		s.values = sparse.Resize(s.values, n)
 		if !f.Read(s.values, s.slot, s.first) {
+			s.end()
 			return false, fmt.Errorf("partition %d: a snapshot was ended", p.index())
 		}
 		h := wire.Header{Type: training.FrameSlot, Version: f.Version, Hi: uint32(s.slot), Lo: uint32(s.first)}
@@ -94,6 +95,7 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 	case s.table < f.NumTables():
 		table := s.table
 		if s.place, err = f.Rows(&s.rows, table, s.place, snapshotValues/(f.Width(table)+6)+1); err != nil {
+			s.end()
 			return false, err
 		}
 		if s.place == 0 {
