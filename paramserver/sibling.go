@@ -20,16 +20,20 @@ import (
 // Servers speak with each other, too: a primary sends its updates to the copies that follow, and all ask the one with partition 0 for norms.
 
 const (
-	// maxWaitingBytes is how much a snapshot may add to what waits for a sibling. Updates have no limit: a version is not published before the
-	// last one has arrived.
+	// maxWaitingBytes is how much a snapshot may add to what waits for a sibling.
 	maxWaitingBytes = 8 << 20
+	// Updates for a copy that counts are few, since workers wait for it. They do not wait for one that joins. So the connection is given up when more
+	// than maxBacklogBytes wait, and among them maxBacklogSteps training steps of one partition.
+	maxBacklogBytes = 256 << 20
+	maxBacklogSteps = 4
 	// siblingSilence is how long a sibling may leave frames unanswered before it is asked whether it lives, and then accused.
 	siblingSilence = time.Second
 )
 
 // siblings are the other servers of a gang.
 type siblings struct {
-	host *host
+	host            *host
+	maxBacklogBytes int // the constant, but for tests
 
 	mu     sync.Mutex // guards the fields below
 	gang   *gang
@@ -38,7 +42,9 @@ type siblings struct {
 	some   atomic.Bool // there are such ones
 }
 
-func newSiblings(h *host) *siblings { return &siblings{host: h, byTask: make(map[string]*sibling)} }
+func newSiblings(h *host) *siblings {
+	return &siblings{host: h, maxBacklogBytes: maxBacklogBytes, byTask: make(map[string]*sibling)}
+}
 
 // follow ends the connections to servers that have left the gang.
 func (all *siblings) follow(g *gang) {
@@ -89,7 +95,10 @@ func (all *siblings) find(task string) *sibling {
 	}
 	ctx, cancel := context.WithCancel(all.host.ctx)
 	b = &sibling{host: all.host, member: member, wakes: make(chan struct{}, 1), end: cancel}
-	b.filling, b.drained.L = link.NewWriter(b), &b.mu
+	b.filling, b.drained.L, b.updates = link.NewWriter(b), &b.mu, make([]int, all.gang.GetPartitions())
+	if b.maxUpdates = maxBacklogSteps; all.host.spec.Mode == training.Async { // Each replica's gradient may be an update of its own.
+		b.maxUpdates *= int(all.gang.GetReplicas())
+	}
 	all.byTask[task] = b
 	all.host.group.Go(func() error { return b.run(ctx) })
 	return b
@@ -131,9 +140,10 @@ func (all *siblings) pace(task string) {
 
 // sibling is the connection to another server.
 type sibling struct {
-	host   *host
-	member *weirv1.Member
-	end    context.CancelFunc
+	host       *host
+	member     *weirv1.Member
+	end        context.CancelFunc
+	maxUpdates int // of one partition, see maxBacklogSteps
 
 	wakes chan struct{} // holds a token when there is something to write
 	peer  *peer         // its connection; of the goroutine that keeps it
@@ -144,19 +154,23 @@ type sibling struct {
 
 	mu      sync.Mutex // guards the fields below
 	filling *link.Writer
-	drained sync.Cond   // less waits for the sibling than before, or it has ended
-	ended   bool        // nothing will be written any more
-	noted   bool        // siblings.filled has it
-	asked   bool        // it has to say something
-	broken  bool        // the connection has ended, and not all partitions know it
-	missed  bool        // something was added since
-	passes  fault.Point // that is reached when this has left
-	version uint64      // of that point
+	updates []int                   // in filling, by partition
+	hangUp  context.CancelCauseFunc // ends the connection, or the try to open one; nil before the first
+	drained sync.Cond               // less waits for the sibling than before, or it has ended
+	ended   bool                    // nothing will be written any more
+	noted   bool                    // siblings.filled has it
+	asked   bool                    // it has to say something
+	broken  bool                    // the connection has ended, and not all partitions know it
+	missed  bool                    // something was added since
+	passes  fault.Point             // that is reached when this has left
+	version uint64                  // of that point
 	pieces  [][]byte
 }
 
 // Write is for frames that come before there is a connection.
 func (b *sibling) Write(data []byte) (int, error) { return b.peer.conn.Write(data) }
+
+var errBehind = errors.New("it has fallen too far behind")
 
 // add copies a frame. It leaves when the caller has done what else there is to do.
 func (b *sibling) add(h *wire.Header, parts [][]byte) {
@@ -174,6 +188,12 @@ func (b *sibling) add(h *wire.Header, parts [][]byte) {
 		b.pieces = append(b.pieces, part)
 	}
 	b.filling.Frame(h, b.pieces...)
+	if h.Type == training.FrameUpdate {
+		b.updates[h.Partition]++
+		if b.updates[h.Partition] > b.maxUpdates && b.filling.Pending() > b.host.siblings.maxBacklogBytes && b.hangUp != nil {
+			b.hangUp(errBehind)
+		}
+	}
 	if point := passes(h); point != "" {
 		b.passes, b.version = point, h.Version
 	}
@@ -226,6 +246,7 @@ func (b *sibling) swap() (point fault.Point, version uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.filling, b.sending, b.noted = b.sending, b.filling, false
+	clear(b.updates)
 	b.unsent.Store(int64(b.sending.Pending()) + 1) // Headers count, too.
 	point, version = b.passes, b.version
 	b.passes = ""
@@ -280,6 +301,7 @@ func (b *sibling) lose(reason error) error {
 		b.missed = false
 		if !missed {
 			b.filling, b.asked, b.broken, b.noted = link.NewWriter(b), false, false, false
+			clear(b.updates)
 			b.drained.Broadcast()
 		}
 		b.mu.Unlock()
@@ -307,10 +329,17 @@ func (s *host) loseFollower(task string, reason error) error {
 }
 
 // converse opens the connection, writes what is added and reads answers until one of both ends.
-func (b *sibling) converse(ctx context.Context) error {
+func (b *sibling) converse(ctx context.Context) (err error) {
 	g := b.host.siblings.inForce()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer func() {
+		if cancel(nil); errors.Is(context.Cause(ctx), errBehind) && !isPermanent(err) {
+			err = errBehind
+		}
+	}()
+	b.mu.Lock()
+	b.hangUp = cancel
+	b.mu.Unlock()
 	b.peer = &peer{ctx: ctx, assignment: g.Assignment, server: b.member, cfg: ClientConfig{
 		TaskID: b.host.cfg.TaskID, Dial: b.host.cfg.Dial, Fallbacks: b.host.fallbacks, Accuse: b.accuse,
 	}}
@@ -323,11 +352,11 @@ func (b *sibling) converse(ctx context.Context) error {
 	b.host.group.Go(func() error { // It accuses the sibling if any write hangs, the first one too.
 		err := b.listen()
 		heard <- err
-		cancel() // ends the writing
+		cancel(nil) // ends the writing
 		return nil
 	})
-	err := b.write(ctx)
-	cancel() // ends the reading
+	err = b.write(ctx)
+	cancel(nil) // ends the reading
 	return errors.Join(<-heard, err)
 }
 
@@ -338,6 +367,7 @@ func (b *sibling) open() error {
 	b.mu.Lock()
 	before := b.filling
 	b.filling, b.sending = link.NewWriter(b.peer.conn), link.NewWriter(b.peer.conn)
+	clear(b.updates)
 	b.mu.Unlock()
 	return before.Flush()
 }

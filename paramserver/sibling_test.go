@@ -3,10 +3,13 @@ package paramserver
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/link"
@@ -162,6 +165,24 @@ func TestSnapshotsEndWithTheirSibling(t *testing.T) {
 		}
 		if synctest.Wait(); waiting.Load() > 0 {
 			t.Errorf("%d snapshots wait for a server that has left the gang", waiting.Load())
+		}
+	})
+}
+
+// Training does not wait for a copy that joins, and without a quorum no assignment takes a frozen one off.
+func TestUpdatesDoNotPileUpForAFrozenJoiningCopy(t *testing.T) {
+	a := withCopies(4, here, here)
+	a.Copies[0].Joining = proto.Uint32(1)
+	withFrozenSibling(t, wide, a, func(t *testing.T, f *frozenSibling) {
+		synctest.Wait()
+		const most = 4 << 20
+		f.siblings.maxBacklogBytes = most / 2
+		for step := range uint64(most / (4 * f.gang.Load().partitions[0].length)) {
+			f.take(t, 0, wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2})
+		}
+		time.Sleep(2 * lossPause)
+		if report := f.lost.Load(); !strings.Contains(report.GetLost(), "behind") {
+			t.Errorf("%d MiB of updates were made, and the report about the copy is %v", most>>20, report)
 		}
 	})
 }
