@@ -88,15 +88,20 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 		}
 	}
 
+	// Reader and writer end each other. Both may wait for the connection, or for something that ctx ends.
+	hangUp := func() {
+		cancel()
+		_ = nc.Close() // There is nothing left to send.
+	}
 	var writer sync.WaitGroup
 	writer.Go(func() {
+		defer hangUp()
 		c.write(ctx)
-		_ = nc.Close() // ends the reader
 	})
 	if err = r.admit(ctx, nonce, hello); err == nil {
 		err = r.run(ctx)
 	}
-	cancel()
+	hangUp()
 	writer.Wait()
 	c.end()
 	return errors.Join(err, s.forget(c))
