@@ -51,8 +51,8 @@ func (s *host) assign(a *weirv1.Assignment) error {
 		err = s.takeOver(old, next)
 	} else {
 		if old != nil { // Its partitions are of no more use, and their memory may be needed for what is loaded now.
-			s.gang.Store(nil)
 			err = s.close(old, next)
+			s.gang.Store(nil) // Not before: a connection that ends has to find the partitions that may still write to its memory.
 		}
 		if err == nil {
 			next.partitions, err = s.load(next)

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/server"
 )
 
 // greeted returns a worker's end of a connection without any buffer, and a channel that is closed when the server has let go of it.
@@ -67,5 +68,26 @@ func TestReaderAndWriterEndEachOther(t *testing.T) {
 				t.Errorf("%s: the server keeps the connection", name)
 			}
 		})
+	}
+}
+
+// A connection that ends withdraws its pulls from the gang in force, and then unmaps their rooms. So that gang has to stay while a partition may answer.
+func TestGangStaysInForceUntilItsPartitionsAreClosed(t *testing.T) {
+	s, end := newTestServer(t, wide)
+	defer end()
+	old := s.gang.Load()
+	var whileClosing *gang
+	p := old.partitions[0]
+	push := server.Frame{
+		Task: workerTask, Header: wire.Header{Type: training.FramePush, Fence: old.fence, Hi: 1},
+		Payload: server.Payload{Dense: make([]float32, p.length), Lent: true, GiveBack: func() { whileClosing = s.gang.Load() }},
+	}
+	next := testAssignment()
+	next.Fence.Index, next.Lineage = 4, 2
+	if err := errors.Join(s.handle(p, &push, new(wakeList)), s.assign(next)); err != nil {
+		t.Fatal(err)
+	}
+	if whileClosing != old {
+		t.Error("a partition is closed while its gang is not in force")
 	}
 }
