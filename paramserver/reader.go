@@ -351,6 +351,9 @@ func (r *reader) follow(p *partition) (err error) {
 	h, payload := &r.frame.Header, &r.frame.Payload
 	switch h.Type {
 	case training.FrameSum, training.FrameSlot, training.FrameRowSums:
+		if h.PayloadBytes%4 != 0 {
+			return fmt.Errorf("%w: values of %d bytes for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
+		}
 		p.mu.Lock()
 		*payload, err = p.core.PlaceUpdate(h, int(h.PayloadBytes/4))
 		p.mu.Unlock()

@@ -2,6 +2,7 @@ package paramserver
 
 import (
 	"errors"
+	"io"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -89,5 +90,31 @@ func TestGangStaysInForceUntilItsPartitionsAreClosed(t *testing.T) {
 	}
 	if whileClosing != old {
 		t.Error("a partition is closed while its gang is not in force")
+	}
+}
+
+func TestMalformedFramesOfAPrimaryEndTheConnection(t *testing.T) {
+	for name, c := range map[string]struct {
+		header wire.Header
+		bytes  int
+	}{
+		"a part of a value":        {wire.Header{Type: training.FrameSum}, 3},
+		"a table that is not here": {wire.Header{Type: training.FrameTable, Lo: 1}, 0},
+		"a size that overflows":    {wire.Header{Type: training.FrameTable, Hi: 1 << 30, Records: 1<<32 - 6}, 0},
+	} {
+		s, end := newTestServer(t, trainings[0])
+		if err := s.assign(withCopies(4, []uint32{1, 0}, []uint32{1, 0})); err != nil {
+			t.Fatal(err)
+		}
+		nc := &script{}
+		nc.say(t, wire.Header{Type: training.FrameSnapshot, Lineage: 1}, []byte("{}"))
+		c.header.Lineage = 1
+		nc.say(t, c.header, make([]byte, c.bytes))
+		r := s.connect(nc)
+		r.frame.Task = otherTask
+		if err := r.run(t.Context()); errors.Is(err, io.EOF) || isPermanent(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+		end()
 	}
 }

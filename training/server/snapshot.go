@@ -148,6 +148,9 @@ func (p *Partition) takeSnapshot(f *Frame, out *Out) error {
 		return err
 	}
 	if h.Type == training.FrameTable {
+		if int(h.Lo) >= len(p.snapshot.begun.Tables) {
+			return fmt.Errorf("%w: rows of table %d, and there are %d", errMisled, h.Lo, len(p.snapshot.begun.Tables))
+		}
 		rows, err := decodeRows(h, f.Payload.Bytes)
 		if err != nil {
 			return err
@@ -185,7 +188,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 // decodeRows reads the payload of FrameTable.
 func decodeRows(h *wire.Header, b []byte) (rows sparse.Rows, err error) {
 	n, width := int(h.Hi), int(h.Records)
-	if want := uint64(n) * (3*8 + 4*uint64(width)); want != uint64(len(b)) {
+	if rowBytes := 3*8 + 4*width; n != len(b)/rowBytes || len(b)%rowBytes != 0 {
 		return rows, fmt.Errorf("%w: %d rows of %d values in %d bytes", errMisled, n, width, len(b))
 	}
 	rows = sparse.Rows{Keys: make([]uint64, n), Counts: make([]uint64, n), Used: make([]uint64, n), Width: width, Values: make([]float32, n*width)}
