@@ -222,7 +222,7 @@ func (r *reader) handle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if h.Lineage < g.GetLineage() || !g.Followed && h.Fence.Less(g.fence) {
+	if h.Lineage < g.GetLineage() { // Within a lineage, partitions and activations check fences under their own locks.
 		return r.refuse(g)
 	}
 	switch h.Type {

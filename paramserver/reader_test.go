@@ -118,3 +118,27 @@ func TestMalformedFramesOfAPrimaryEndTheConnection(t *testing.T) {
 		end()
 	}
 }
+
+func TestOldFramesAreRefused(t *testing.T) {
+	for _, kind := range []wire.Type{training.FramePull, training.FrameTake} {
+		for name, h := range map[string]wire.Header{
+			"lineage": {Type: kind, Fence: wire.Fence{Index: 3}},
+			"fence":   {Type: kind, Fence: wire.Fence{Index: 3}, Lineage: 1}, // of a gang whose partitions have no copies
+		} {
+			s, end := newTestServer(t, trainings[1])
+			next := testAssignment()
+			next.Fence.Index++
+			if err := s.assign(next); err != nil {
+				t.Fatal(err)
+			}
+			nc := &script{}
+			nc.say(t, h)
+			r := s.connect(nc)
+			err := r.run(t.Context())
+			if queue := r.conn.queue; !errors.Is(err, io.EOF) || len(queue) != 1 || queue[0].Header.Type != training.FrameRefused || len(queue[0].Bytes) == 0 {
+				t.Errorf("a frame of type %d with an old %s: %v, and the answers %+v", kind, name, err, queue)
+			}
+			end()
+		}
+	}
+}
