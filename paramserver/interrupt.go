@@ -82,8 +82,9 @@ func (p *peer) await(limit time.Duration) error {
 	if p.halted {
 		return errInterrupted
 	}
-	p.waiting = true
-	return p.conn.SetReadDeadline(time.Now().Add(limit))
+	err := p.conn.SetReadDeadline(time.Now().Add(limit))
+	p.waiting = err == nil
+	return err
 }
 
 // awaited ends the wait. It reports whether somebody has interrupted it.
