@@ -180,10 +180,22 @@ func (c *Client) meet(g *training.Gang) {
 	}
 	for _, p := range before {
 		if p != nil {
-			close(p.work)
-			p.disconnect()
+			c.drop(p)
 		}
 	}
+}
+
+// drop ends a peer whose server leads no partition any more. c.mu is held.
+func (c *Client) drop(p *peer) {
+	close(p.work)
+	p.disconnect()
+	for i := range c.parts {
+		if c.parts[i].peer == p {
+			c.parts[i].peer = nil // The partition has no primary.
+		}
+	}
+	// Nothing is open there. The worker only has to know that the server shares no memory with it any more.
+	c.worker.Next(&worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}, &p.out)
 }
 
 // reuse takes the peer of a server out of those before, or makes one.

@@ -2,6 +2,7 @@ package paramserver
 
 import (
 	"context"
+	"errors"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/worker"
 )
 
 // unconnected returns a client that reaches no server, until a minute has passed.
@@ -58,5 +60,40 @@ func TestAssignmentComesAfterAWaitThatCouldNotBegin(t *testing.T) {
 		}
 		p.disconnect()
 		c.Follow(withCopies(5, here, here))
+	})
+}
+
+// Coordinators send no such assignment today, but the state has one while a training is preempted.
+func TestClientWaitsWhileNoServerLeads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, withCopies(4, here, here))
+		c.Follow(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 5}, Lineage: 1, Replicas: 2, Partitions: 2})
+		if _, err := c.Newest(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want to wait for the next assignment", err)
+		}
+	})
+}
+
+// Both servers share memory with the worker. The second one leads nothing for a while, then again, and cannot be reached.
+func TestRequestsStayWithTheirServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		there := []uint32{1}
+		c := unconnected(t, withCopies(4, here, there))
+		for _, task := range []string{serverTask, otherTask} {
+			c.worker.Next(&worker.Event{Kind: worker.Connected, From: task}, &c.out)
+		}
+		for _, a := range []*weirv1.Assignment{withCopies(5, here, here), withCopies(6, here, there)} {
+			if c.Follow(a); c.catchUp() != nil {
+				t.Fatal("the client has ended")
+			}
+		}
+		if err := c.tell(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FrameNewest}}); err != nil {
+			t.Fatal(err)
+		}
+		p := c.parts[1].peer
+		p.again(&c.x)
+		if len(p.todo) != 1 || p.todo[0].To != otherTask {
+			t.Errorf("the second server is asked %+v", p.todo)
+		}
 	})
 }
