@@ -262,11 +262,14 @@ func (p *peer) questions() (n int) {
 	return n
 }
 
-// flush sends what was asked. More than a system keeps for a server that reads nothing must be on its way in some time.
+// flush sends what was asked. Whatever the system does not take at once has a deadline: the server may read nothing.
 func (p *peer) flush() error {
 	size := p.w.Pending()
-	if size < link.PipelineBytes || p.memory != nil {
+	if p.memory != nil { // Only headers pass, and a healthy server may work on each for long. The leader finds one that is frozen.
 		return p.w.Flush()
+	}
+	if size < link.PipelineBytes && p.w.TryFlush() {
+		return nil
 	}
 	if err := p.conn.SetWriteDeadline(time.Now().Add(allowance(size))); err != nil {
 		return err
@@ -337,7 +340,7 @@ func (p *peer) next(patience time.Duration) error {
 			silent += patience
 			ping := p.header(training.FramePing)
 			p.w.Frame(&ping, nil)
-			if err := p.w.Flush(); err != nil {
+			if err := p.flush(); err != nil {
 				return err
 			}
 		}

@@ -97,3 +97,15 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 		}
 	})
 }
+
+// What was sent before may have filled all buffers.
+func TestFewBytesHaveADeadlineToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := unconnected(t, withCopies(4, here, here)).peers[0]
+		pipe(t, p)
+		p.w.Frame(&wire.Header{Type: training.FramePull})
+		if err := p.flush(); !errors.Is(err, errStuck) {
+			t.Errorf("a write to a server that reads nothing ends with %v", err)
+		}
+	})
+}
