@@ -61,7 +61,7 @@ func FuzzAnswerFrame(f *testing.F) {
 		f.Add(uint8(i), uint8(q.answer), uint64(7), payload)
 		f.Add(uint8(i), uint8(q.answer), uint64(7), append(payload, 0))
 	}
-	newer, err := proto.Marshal(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 9}})
+	newer, err := proto.Marshal(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 9}, Partitions: 1})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -208,5 +208,8 @@ func (p *peer) refused(h *wire.Header) error {
 	if err := proto.Unmarshal(b, a); err != nil {
 		return fmt.Errorf("%w: an assignment that cannot be read: %w", wire.ErrCorrupt, err)
 	}
+	if got, want := a.GetPartitions(), p.assignment.GetPartitions(); got != want {
+		return fmt.Errorf("%w: an assignment of %d partitions, want %d", wire.ErrCorrupt, got, want)
+	}
 	return &ReassignedError{Assignment: a}
 }

@@ -321,6 +321,9 @@ func (p *peer) next(patience time.Duration) error {
 		p.heard = p.heard || err == nil
 		switch {
 		case err == nil && p.received.Type == training.FramePong:
+			if p.received.PayloadBytes > 0 {
+				return fmt.Errorf("%w: a pong with %d bytes", wire.ErrCorrupt, p.received.PayloadBytes)
+			}
 			silent = 0
 		case err == nil:
 			return p.limitPayload()

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/wire"
@@ -108,4 +110,26 @@ func TestFewBytesHaveADeadlineToo(t *testing.T) {
 			t.Errorf("a write to a server that reads nothing ends with %v", err)
 		}
 	})
+}
+
+func TestMalformedAnswersEndTheConnection(t *testing.T) {
+	other, err := proto.Marshal(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 9}, Lineage: 1, Partitions: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, kind := range []wire.Type{training.FramePong, training.FrameRefused} {
+		synctest.Test(t, func(t *testing.T) {
+			p := unconnected(t, withCopies(4, here, here)).peers[0]
+			w := link.NewWriter(pipe(t, p))
+			w.Frame(&wire.Header{Type: kind}, other)
+			go w.Flush()
+			err := p.next(quiet)
+			if err == nil {
+				err = p.refused(&p.received)
+			}
+			if !errors.Is(err, wire.ErrCorrupt) {
+				t.Errorf("a frame of type %d with the assignment of another training: %v", kind, err)
+			}
+		})
+	}
 }
