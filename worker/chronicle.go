@@ -42,7 +42,10 @@ type chronicle struct {
 
 	began, written time.Time // used by the training loop alone
 
-	mu        sync.Mutex // guards the fields below; held while a chunk is written, so that chunks come in order
+	// storing holds a token while the store is used, so that chunks come in order. The training loop waits for it only when it joins.
+	storing chan struct{}
+
+	mu        sync.Mutex // guards the fields below
 	run, step string
 	lineage   uint32
 	after     uint64       // training step behind which the lineage began
@@ -56,8 +59,22 @@ func newChronicle(t *trainer, b *book) *chronicle {
 		return nil // The servers may be of a release that keeps none.
 	}
 	now := time.Now()
-	return &chronicle{store: t.cfg.Store, logger: t.cfg.Logger, config: &t.config, book: b, faults: t.cfg.Faults, began: now, written: now}
+	return &chronicle{
+		store: t.cfg.Store, logger: t.cfg.Logger, config: &t.config, book: b, faults: t.cfg.Faults, began: now, written: now, storing: make(chan struct{}, 1),
+	}
 }
+
+// acquire waits until the store is not in use. release must follow, unless there is an error.
+func (c *chronicle) acquire(ctx context.Context) error {
+	select {
+	case c.storing <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (c *chronicle) release() { <-c.storing }
 
 // stepOf returns the training step, as users count them, that made a version. The last version may have fewer than the others.
 func (o *objective) stepOf(version uint64) uint64 { return min(version*o.perVersion(), o.plan.Steps()) }
@@ -69,6 +86,10 @@ func (o *objective) versionOf(step uint64) uint64 {
 
 // begin reads what is stored already under an assignment, and returns it.
 func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignment) (*points.Series, error) {
+	if err := c.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer c.release()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.run, c.step, _ = strings.Cut(a.GetTraining(), "/")
@@ -134,13 +155,20 @@ func (c *chronicle) write(ctx context.Context) error {
 	if c == nil {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := points.Write(ctx, c.store, c.run, c.step, points.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return err
 	}
-	c.pending = nil
-	c.faults.At(fault.PointsWritten, c.told)
+	defer c.release()
+	c.mu.Lock()
+	run, step, told, chunk := c.run, c.step, c.told, points.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}
+	c.mu.Unlock()
+	if err := points.Write(ctx, c.store, run, step, chunk); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.pending = c.pending[len(chunk.Points):]
+	c.mu.Unlock()
+	c.faults.At(fault.PointsWritten, told)
 	return c.book.write(ctx)
 }
 
@@ -166,9 +194,9 @@ func (c *chronicle) insist(ctx context.Context) error {
 // join puts all that is stored into one chunk.
 func (c *chronicle) join(ctx context.Context) error { return points.Join(ctx, c.store, c.run, c.step) }
 
-// isDue reports whether it is time for the next chunk, for those who watch.
+// isDue reports whether it is time for the next chunk, for those who watch. It is not while one is being written.
 func (c *chronicle) isDue(now time.Time) bool {
-	if c == nil || now.Sub(c.written) < max(firstChronicle, now.Sub(c.began)/chronicleShare) {
+	if c == nil || len(c.storing) > 0 || now.Sub(c.written) < max(firstChronicle, now.Sub(c.began)/chronicleShare) {
 		return false
 	}
 	c.written = now
