@@ -1,9 +1,14 @@
 package worker_test
 
 import (
+	"context"
+	"net"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
@@ -64,4 +69,36 @@ func TestTopKLearns(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Replica 0 is far ahead, so the digest of its checkpoint waits at a server in the background. Then that server is lost.
+func TestBackgroundClientsEndWithTheirLineage(t *testing.T) {
+	config := trainConfig(t)
+	config.Mode, config.Staleness, config.VerifyVersions = workflow.ModeSSP, 10, false
+	synctest.Test(t, func(t *testing.T) {
+		g := newGang(t, config)
+		var failed atomic.Int64
+		g.dialAs = func(task string) func(ctx context.Context, address string) (net.Conn, error) {
+			return func(ctx context.Context, address string) (net.Conn, error) {
+				if strings.HasSuffix(task, "worker/1/1") {
+					return nil, net.ErrClosed
+				}
+				conn, err := g.network.Dial(ctx, address)
+				if err != nil {
+					failed.Add(1)
+				}
+				return conn, err
+			}
+		}
+		g.begin(2, 1)
+		time.Sleep(time.Second)
+		g.replaceServer(0)
+		time.Sleep(time.Second)
+		failed.Store(0)
+		if time.Sleep(time.Minute); failed.Load() > 0 {
+			t.Errorf("the lost server is dialled %d times a minute", failed.Load())
+		}
+		g.replaceWorker(1)
+		g.wait()
+	})
 }

@@ -50,6 +50,7 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 	ctx, cancel := context.WithCancelCause(taskCtx)
 	defer cancel(nil)
 	t.heed(a)
+	t.clients.follow(a) // Those that read checkpoints in the background have outlived the last stay.
 	t.progress.resume()
 	carried := t.carries(a)
 	t.cfg.Logger.Info("assignment in force", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", carried)
