@@ -95,6 +95,7 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 		p.later(c.delay(), func() {
 			if w := c.workers[p.id]; w != nil {
 				w.committed = max(w.committed, version)
+				w.reportYielded()
 				return
 			}
 			side := c.servers[p.id]

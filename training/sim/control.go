@@ -117,8 +117,12 @@ func (c *control) follow() {
 		c.violate("a healthy training ends: %v", run.Failure)
 		return
 	}
-	if a := run.Steps[0].Assignment; a != nil && (c.gang == nil || training.Newer(a, c.gang.Assignment)) {
+	// The assignment of a preempted training has no members, so no process hears of it.
+	if a := run.Steps[0].Assignment; len(a.GetServers()) > 0 && (c.gang == nil || training.Newer(a, c.gang.Assignment)) {
 		c.assign(training.GangOf(a))
+	}
+	if yield := run.Steps[0].Yield; yield != nil {
+		c.askToYield(yield.Until.AsTime())
 	}
 	c.place()
 	c.dismiss()

@@ -65,6 +65,8 @@ func (w *world) happen(f fault, p *process) {
 		}
 	case drain:
 		w.control.after(0, func() { w.control.drain(p.node) })
+	case preempt:
+		w.control.after(0, w.control.preempt)
 	case grow:
 		w.control.after(0, func() { w.control.scale(1) })
 	case shrink:
@@ -98,7 +100,7 @@ func plan(random *rand.Rand, n int) (faults []fault) {
 }
 
 // weights say how often each kind is drawn.
-var weights = [numKinds]int{crash: 8, freeze: 5, cut: 3, drain: 2, grow: 1, shrink: 1, squeeze: 1, outage: 1}
+var weights = [numKinds]int{crash: 8, freeze: 5, cut: 3, drain: 2, grow: 1, shrink: 1, squeeze: 1, outage: 1, preempt: 1}
 
 func drawKind(random *rand.Rand) kind {
 	total := 0

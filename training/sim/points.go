@@ -51,10 +51,11 @@ const (
 	shrink              // one server less is wanted
 	squeeze             // a server needs its memory, and gives up a copy
 	outage              // the coordinators have no quorum for a while
+	preempt             // the training has to give its room back, and starts again
 	numKinds
 )
 
-var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shrink", "squeeze", "outage"}
+var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shrink", "squeeze", "outage", "preempt"}
 
 func (k kind) String() string { return kindNames[k] }
 

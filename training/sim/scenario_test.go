@@ -57,6 +57,10 @@ func TestScenarios(t *testing.T) {
 			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: crash, at: afterSnapshot, task: server0, version: 10},
 		}},
 		{"server-needs-its-memory", dense, []fault{{kind: squeeze, at: afterHandle, task: server0, version: 7}}},
+		{"training-is-preempted", withRows, []fault{{kind: preempt, at: afterHandle, task: server0, version: 7}}},
+		{"primary-dies-with-the-checkpoint-of-a-yield", dense, []fault{
+			{kind: preempt, at: afterHandle, task: server0, version: 7}, {kind: crash, at: partWritten, task: server0, version: 9},
+		}},
 		{"no-quorum", dense, []fault{{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 8 * time.Millisecond}}},
 		{"no-quorum-and-a-follower-dies", dense, []fault{
 			{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 40 * time.Millisecond}, {kind: crash, at: afterFollow, task: server1, version: 12},

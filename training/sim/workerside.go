@@ -24,6 +24,9 @@ type workerSide struct {
 	lineage   uint32
 	ended     bool // it has read the last version
 	askAgain  bool // for the last checkpoint, since a partition has another primary
+
+	// The leader has sent the order to yield, it has arrived, and the worker waits at a checkpoint for the end. See yield.go.
+	askedToYield, preempted, standsStill bool
 }
 
 // client is the shell around a worker's half of the training steps: it does what package paramserver's Client does, without sockets.
@@ -108,7 +111,7 @@ func (s *workerSide) assign(g *training.Gang) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
 	s.askAgain = s.askAgain || moved && s.model.async && s.ended
-	if first || s.idle() || s.askAgain && !s.clients[0].asks() {
+	if first || s.idle() || s.standsStill || s.askAgain && !s.clients[0].asks() {
 		s.clients[0].begin()
 	}
 }
@@ -134,6 +137,7 @@ func (c *client) begin() {
 		c.drop()
 		return
 	}
+	c.standsStill = false
 	if len(worker.Carried(c.gang, c.id)) == 0 {
 		c.epoch = 0
 		return
@@ -352,6 +356,9 @@ func (c *client) complete() {
 		}
 		return
 	}
+	if c.yields() {
+		return
+	}
 	epoch := c.epoch
 	c.later(c.computing(), func() {
 		if c.epoch != epoch {
@@ -396,7 +403,7 @@ func (s *workerSide) wants(version uint64) bool {
 		return false // A pull asks for it, when all replicas have ended.
 	}
 	wanted := version%s.checkpointEvery == 0 && s.wished <= s.committed
-	if wanted || version == s.steps {
+	if wanted || s.preempted || version == s.steps {
 		s.wished = version
 		return true
 	}
