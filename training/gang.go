@@ -17,7 +17,7 @@ type Peer uint64
 
 // Copies of a partition, as the log has them.
 type Copies struct {
-	// Fence is that of the entry that changed them last (F6).
+	// Fence is that of the entry that changed them last (B7).
 	Fence wire.Fence
 	// Listed are the tasks that have a copy. The first is the primary, with which workers speak.
 	Listed []string

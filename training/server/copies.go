@@ -13,7 +13,7 @@ type follower struct {
 	// session is that in which it follows: the number of the entry by which it began. All frames between both carry it, as Digest and as the Request
 	// of answers. What belongs to an earlier one, or to that of another primary, does not count.
 	session uint64
-	// counts says that nothing is answered that it lacks: it is listed, or the coordinators hear that it has joined (P3).
+	// counts says that nothing is answered that it lacks: it is listed, or the coordinators hear that it has joined (B4).
 	counts bool
 	// caughtUp says that a joining copy came close enough to count, at position from. It has joined when it holds that position, too: all that
 	// was answered without it.
@@ -280,7 +280,7 @@ func (p *Partition) announceRows(version uint64, tables []shard.RowGradients, ou
 	p.announce(out)
 }
 
-// announceUpdate completes the update that the frame in hand describes. Its norms travel with it, so that any copy can tell them again (P5).
+// announceUpdate completes the update that the frame in hand describes. Its norms travel with it, so that any copy can tell them again (P4).
 func (p *Partition) announceUpdate(part, total float64, work []byte, out *Out) {
 	p.norms = appendNorms(p.norms[:0], part, total)
 	p.frame.Type, p.parts = training.FrameUpdate, append(p.parts[:0], p.norms, work)

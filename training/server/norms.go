@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Norms finds the norm of the gradient over all partitions, for a training with a shard.Guard (P5). Every server tells the one with partition 0
+// Norms finds the norm of the gradient over all partitions, for a training with a shard.Guard (P4). Every server tells the one with partition 0
 // the parts of its own partitions; that one adds them up and answers. Only then is the next version made. Parts are named by version and
 // partition, so one that is told again does no harm.
 type Norms struct {

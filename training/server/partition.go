@@ -4,7 +4,7 @@
 //
 // A partition is a log: what changes it is one stream of updates, which the primary sends to all other copies, and the same stream makes the
 // same bits. A copy holds an update when it has the whole of it in memory; it says so, and applies it afterwards. The primary applies at once.
-// What waits are answers: nobody sees a position of the stream before all copies that count hold it (P1).
+// What waits are answers: nobody sees a position of the stream before all copies that count hold it (B3).
 //
 // All types are pure: they have no goroutine, lock, clock or socket. Calls to one value are serial; different ones may run at once.
 package server
@@ -375,7 +375,7 @@ type piecing struct {
 }
 
 // norm is the part that an update has in the squared norm over all partitions. It is kept as long as the update is the newest: whoever adds the
-// parts may have to ask again (P5).
+// parts may have to ask again (P4).
 type norm struct {
 	version uint64
 	part    float64

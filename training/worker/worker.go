@@ -231,7 +231,7 @@ func (w *Worker) ask(q Question, out *Out) {
 	}
 }
 
-// send adds the frames for one partition: contributions, then the question. All carry the fence of that partition (F6), and the same number, so
+// send adds the frames for one partition: contributions, then the question. All carry the fence of that partition (B7), and the same number, so
 // that the refusal of one is known as such.
 func (w *Worker) send(p int, out *Out) {
 	part, copies := &w.parts[p], &w.gang.Partitions[p]
@@ -328,7 +328,7 @@ func (w *Worker) mark(marks []uint64) {
 	}
 }
 
-// assign puts a newer assignment into force. It interrupts only what it changes (P7).
+// assign puts a newer assignment into force. It interrupts only what it changes.
 func (w *Worker) assign(next *training.Gang, out *Out) {
 	old := w.gang
 	if old != nil && !training.Newer(next.Assignment, old.Assignment) {

@@ -88,7 +88,7 @@ func told(out *Out) string {
 	return strings.Join(all, " ")
 }
 
-// TestAnAssignmentInterruptsOnlyWhatItChanges is rule P7. What a lost server has not answered goes to its successor, and nothing else is repeated.
+// What a lost server has not answered goes to its successor, and nothing else is repeated.
 func TestAnAssignmentInterruptsOnlyWhatItChanges(t *testing.T) {
 	w, out := stepping(t)
 	joined := assignment(2, halves, []uint32{0, 1, 2}, []uint32{0, 1}, []uint32{1, 2}, []uint32{2, 0})
