@@ -44,7 +44,6 @@ var questions = []question{
 	{training.FrameRead, training.FrameRange, 4 * 5, nil},
 	{training.FramePost, training.FramePosted, 0, nil},
 	{training.FrameNewest, training.FrameVersion, 0, nil},
-	{training.FrameNorm, training.FrameNormTotal, 0, nil},
 }
 
 // FuzzAnswerFrame reads anything as the answer of a server. What is accepted is what came, the next frame is found behind it, and all
@@ -73,7 +72,7 @@ func FuzzAnswerFrame(f *testing.F) {
 		p := &peer{cfg: cfg, assignment: &weirv1.Assignment{Replicas: 2, Partitions: 1}, slices: []slice{cfg.slice(0, 1)}}
 		x := &exchange{
 			request: q.request, version: 7, parameters: make([]float32, 5), digests: make([][]sparse.Digest, 1),
-			tables: []Rows{{Keys: []uint64{1}, Values: make([]float32, 3)}}, counts: make(map[uint32]uint64), norms: make([]float64, 1), points: new([]Point),
+			tables: []Rows{{Keys: []uint64{1}, Values: make([]float32, 3)}}, counts: make(map[uint32]uint64), points: new([]Point),
 		}
 		p.slices[0].rows[0] = [2]int{0, 1}
 		nc := &script{}

@@ -20,7 +20,6 @@ const maxQueuedAnswers = 1 << 16
 // not leave at once.
 type conn struct {
 	net.Conn
-	taskID string // known once it has said hello
 	peer   training.Peer
 	faults *fault.Plan // of this server
 

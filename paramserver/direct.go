@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// Some peers speak for themselves: with one server, about what concerns no other. They belong to seats, and to servers that ask each other for norms.
+// The peer of a Seat has no client: it speaks with one server, and keeps track of its requests itself. A sibling uses a peer only to connect.
 
 // begin prepares an exchange: a request for each of the peer's slices.
 func (p *peer) begin(x *exchange) {
@@ -31,9 +31,6 @@ func (p *peer) prepare(x *exchange) {
 		p.unanswered++
 	}
 }
-
-// exchange sends the requests and reads the answers.
-func (p *peer) exchange(x *exchange) error { return p.insist(x) }
 
 // header begins a frame that concerns no partition.
 func (p *peer) header(t wire.Type) wire.Header {
@@ -61,7 +58,7 @@ func (p *peer) note(s *slice, h *wire.Header) {
 	p.unanswered--
 	c := p.client
 	if c == nil {
-		s.answer, s.answered = *h, true
+		s.answered = true
 		return
 	}
 	c.mu.Lock()

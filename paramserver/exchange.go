@@ -28,7 +28,6 @@ type exchange struct {
 	counts        map[uint32]uint64 // filled by the server of partition 0
 	points        *[]Point          // the same
 	digests       [][]sparse.Digest // filled for each partition
-	norms         []float64         // squared norms to tell, by partition
 	last          bool              // the last version is asked for, without staleness
 	lost          uint32            // updates that disappeared
 }

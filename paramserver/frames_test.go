@@ -116,7 +116,7 @@ func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 
 // connect returns a server's side of a connection.
 func (s *host) connect(nc *script) *reader {
-	c := &conn{Conn: nc, taskID: workerTask, wake: make(chan struct{}, 1), out: link.NewWriter(nc)}
+	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: link.NewWriter(nc)}
 	s.peers.enter(c)
 	return &reader{host: s, frame: server.Frame{From: c.peer, Task: workerTask}, conn: c, frames: link.NewReader(nc), named: make(map[uint32]*lookup)}
 }

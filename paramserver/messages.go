@@ -47,8 +47,6 @@ func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
 		payload = append(p.payload.parts[:0], wire.Bytes(x.parameters))
 	case training.FrameTake:
 		h.Lo, h.Hi, h.Records = x.part.shard, x.part.phase, x.part.round
-	case training.FrameNorm:
-		h.Loss = x.norms[s.partition]
 	}
 	p.w.Frame(&h, payload...)
 }
@@ -105,8 +103,7 @@ func (p *peer) take(x *exchange, h *wire.Header) error {
 		if err := p.r.Payload(wire.Bytes(s.overlap(x))); err != nil {
 			return err
 		}
-	case h.Type == training.FramePosted && x.request == training.FramePost,
-		h.Type == training.FrameVersion && x.request == training.FrameNewest, h.Type == training.FrameNormTotal && x.request == training.FrameNorm:
+	case h.Type == training.FramePosted && x.request == training.FramePost, h.Type == training.FrameVersion && x.request == training.FrameNewest:
 		if err := p.r.Discard(); err != nil {
 			return err
 		}

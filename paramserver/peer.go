@@ -91,7 +91,6 @@ type slice struct {
 	// Of a peer that speaks for itself.
 	request  uint64
 	answered bool
-	answer   wire.Header
 }
 
 func newPeer(c *Client, server *weirv1.Member) *peer {

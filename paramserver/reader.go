@@ -166,7 +166,7 @@ func (r *reader) admit(ctx context.Context, nonce, hello []byte) error {
 	if !hmac.Equal(proof, prove(g.GetSecret(), nonce, taskID)) {
 		return fmt.Errorf("task %q does not know the secret of this gang", taskID)
 	}
-	r.conn.taskID, r.frame.Task, r.frame.From = taskID, taskID, r.conn.peer
+	r.frame.Task, r.frame.From = taskID, r.conn.peer
 	_, err = taskIndex(taskID)
 	return err
 }

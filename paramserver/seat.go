@@ -81,7 +81,7 @@ func (s *Seat) exchange(x exchange, shard, phase int) error {
 	x.part.shard, x.part.phase = uint32(shard), uint32(phase)
 	s.peer.slices[0].partition = s.name.replica
 	s.peer.begin(&x)
-	return s.peer.exchange(&x)
+	return s.peer.insist(&x)
 }
 
 // Close ends the connection.

@@ -52,8 +52,7 @@ func (n *Norms) Add(version uint64, partition uint32, part float64, from trainin
 	n.known[partition], n.parts[partition] = true, part
 	if from == 0 {
 		n.settled = false // This server leads a partition now that another one has not brought so far: the same parts give the same total.
-	}
-	if from != 0 {
+	} else {
 		// Several may ask for a partition: one that was its primary, and its successor.
 		n.asking = append(n.asking, request{from: from, header: *h})
 	}
