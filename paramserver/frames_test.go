@@ -146,7 +146,7 @@ func FuzzHello(f *testing.F) {
 			t.Error("admitted without the secret")
 		}
 		taskID := string(hello[proofBytes:])
-		_, wrong := taskIndex(taskID)
+		_, wrong := training.TaskIndex(taskID)
 		err = r.admit(t.Context(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
 		if (err == nil) != (wrong == nil) {
 			t.Errorf("task %q: %v, want %v", taskID, err, wrong)

@@ -36,7 +36,7 @@ type partition struct {
 // outs are used again: a call needs one until all that follows from it is done.
 var outs = sync.Pool{New: func() any { return new(server.Out) }}
 
-// call has one call of a partition's pure half, and does what follows from it.
+// call runs do under the partition's lock, and then acts on its answers and events. It allocates nothing.
 func (s *host) call(p *partition, woken *wakeList, do func(core *server.Partition, out *server.Out) error) error {
 	out := s.out()
 	defer putBack(out)
@@ -47,55 +47,38 @@ func (s *host) call(p *partition, woken *wakeList, do func(core *server.Partitio
 	return s.conclude(p, g, out, woken, err)
 }
 
-// handle does the same for a frame of a worker, and allocates nothing.
+// handle takes a frame of a worker.
 func (s *host) handle(p *partition, f *server.Frame, woken *wakeList) error {
 	if s.cfg.Faults.Planned() {
 		return s.handleWatched(p, f, woken)
 	}
-	out := s.out()
-	defer putBack(out)
-	p.mu.Lock()
-	err := p.core.Handle(f, out)
-	g := p.gang
-	p.mu.Unlock()
-	return s.conclude(p, g, out, woken, err)
+	return s.call(p, woken, func(core *server.Partition, out *server.Out) error { return core.Handle(f, out) })
 }
 
-// followFrame does the same for a frame of the partition's primary. It reports whether the partition has an update to apply: that can wait until
+// followFrame takes a frame of the partition's primary. It reports whether the partition has an update to apply: that can wait until
 // the primary has heard that it is here.
 func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behind bool, err error) {
-	out := s.out()
-	defer putBack(out)
-	p.mu.Lock()
-	err = p.core.Follow(f, out)
-	g := p.gang
-	p.mu.Unlock()
-	behind = out.Behind
-	return behind, s.conclude(p, g, out, woken, err)
+	err = s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+		err := core.Follow(f, out)
+		behind = out.Behind
+		return err
+	})
+	return behind, err
 }
 
-// hear does the same for what a follower says.
+// hear takes what a follower says.
 func (s *host) hear(p *partition, task string, h *wire.Header, woken *wakeList) error {
-	out := s.out()
-	defer putBack(out)
-	p.mu.Lock()
-	p.core.Heard(task, h, out)
-	g := p.gang
-	p.mu.Unlock()
-	return s.conclude(p, g, out, woken, nil)
+	return s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+		core.Heard(task, h, out)
+		return nil
+	})
 }
 
 // catchUp applies the updates that a copy has.
 func (s *host) catchUp(p *partition, woken *wakeList) error {
 	s.cfg.Faults.At(fault.UpdateConfirmed, fault.Whenever)
-	out := s.out()
-	defer putBack(out)
-	p.mu.Lock()
-	err := p.core.CatchUp(out)
-	g := p.gang
-	p.mu.Unlock()
-	s.cfg.Faults.At(fault.UpdateFollowed, fault.Whenever)
-	return s.conclude(p, g, out, woken, err)
+	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.Whenever)
+	return s.call(p, woken, (*server.Partition).CatchUp)
 }
 
 func (s *host) out() *server.Out {

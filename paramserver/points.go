@@ -1,10 +1,7 @@
 package paramserver
 
 import (
-	"encoding/binary"
 	"fmt"
-	"math"
-	"time"
 
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
@@ -21,8 +18,7 @@ func decodePoints(b []byte, after uint64) ([]Point, error) {
 	}
 	points := make([]Point, 0, len(b)/server.PointBytes)
 	for ; len(b) > 0; b = b[server.PointBytes:] {
-		field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
-		point := Point{Version: field(0), Records: field(1), Loss: math.Float64frombits(field(2)), Time: time.Unix(0, int64(field(3)))}
+		point := server.DecodePoint(b)
 		if point.Version <= after {
 			return nil, fmt.Errorf("%w: a point of version %d behind version %d", wire.ErrCorrupt, point.Version, after)
 		}

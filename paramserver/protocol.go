@@ -3,9 +3,6 @@ package paramserver
 import (
 	"crypto/hmac"
 	"crypto/sha256"
-	"fmt"
-	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,15 +34,4 @@ func withoutSecret(a *weirv1.Assignment) ([]byte, error) {
 	public := proto.CloneOf(a)
 	public.Secret = nil
 	return proto.Marshal(public)
-}
-
-// taskIndex returns the place of a task among those of its role: the last number but one in its id. It is called for every
-// version, so it allocates nothing.
-func taskIndex(taskID string) (uint32, error) {
-	rest := taskID[:max(strings.LastIndexByte(taskID, '/'), 0)]
-	index, err := strconv.ParseUint(rest[strings.LastIndexByte(rest, '/')+1:], 10, 32)
-	if err != nil {
-		return 0, fmt.Errorf("task id %q names no index", taskID)
-	}
-	return uint32(index), nil
 }

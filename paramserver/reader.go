@@ -167,7 +167,7 @@ func (r *reader) admit(ctx context.Context, nonce, hello []byte) error {
 		return fmt.Errorf("task %q does not know the secret of this gang", taskID)
 	}
 	r.frame.Task, r.frame.From = taskID, r.conn.peer
-	_, err = taskIndex(taskID)
+	_, err = training.TaskIndex(taskID)
 	return err
 }
 

@@ -6,7 +6,10 @@
 package training
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wire"
@@ -87,4 +90,15 @@ func FenceOf(f *weirv1.Fence) wire.Fence {
 // Newer reports whether assignment a replaces b. Either may be nil.
 func Newer(a, b *weirv1.Assignment) bool {
 	return a != nil && (b == nil || FenceOf(b.GetFence()).Less(FenceOf(a.GetFence())))
+}
+
+// TaskIndex returns the place of a task among those of its role: the last number but one in its id. It is called for every
+// version, so it allocates nothing.
+func TaskIndex(taskID string) (uint32, error) {
+	rest := taskID[:max(strings.LastIndexByte(taskID, '/'), 0)]
+	index, err := strconv.ParseUint(rest[strings.LastIndexByte(rest, '/')+1:], 10, 32)
+	if err != nil {
+		return 0, fmt.Errorf("task id %q names no index", taskID)
+	}
+	return uint32(index), nil
 }

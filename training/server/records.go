@@ -6,10 +6,9 @@ import (
 	"math"
 	"slices"
 	"sort"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
 )
 
@@ -26,7 +25,8 @@ func (p *Partition) countWork(contributions []shard.Name) (work []byte) {
 		return nil
 	}
 	for _, c := range contributions {
-		worker, leaves := workerOf(c.Source), uint64(c.Hi-c.Lo)
+		worker, _ := training.TaskIndex(c.Source) // The shell has checked the name.
+		leaves := uint64(c.Hi - c.Lo)
 		p.counts[worker] += leaves
 		if len(p.followers) > 0 {
 			work = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(work, worker), leaves)
@@ -49,14 +49,6 @@ func (c Counts) Encode() []byte {
 		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(b, worker), c[worker])
 	}
 	return b
-}
-
-// workerOf returns the place of a task among those of its role: the last number but one in its id. It is called for every version, so it
-// allocates nothing.
-func workerOf(task string) uint32 {
-	rest := task[:max(strings.LastIndexByte(task, '/'), 0)]
-	index, _ := strconv.ParseUint(rest[strings.LastIndexByte(rest, '/')+1:], 10, 32) // The shell has checked the name.
-	return uint32(index)
 }
 
 // PointBytes is the size of an encoded point: version, records, loss and nanoseconds since 1970, 8 bytes each.
@@ -99,8 +91,8 @@ func EncodePoints(points []Point, after uint64) []byte {
 	return b
 }
 
-// decodePoint reads one of them.
-func decodePoint(b []byte) Point {
+// DecodePoint reads the first of them from at least PointBytes.
+func DecodePoint(b []byte) Point {
 	field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	return Point{Version: field(0), Records: field(1), Loss: math.Float64frombits(field(2)), Time: time.Unix(0, int64(field(3)))}
 }

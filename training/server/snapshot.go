@@ -180,7 +180,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.wish, p.points, p.counts = head.Wish, nil, make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
-		p.points = append(p.points, decodePoint(b))
+		p.points = append(p.points, DecodePoint(b))
 	}
 	return nil
 }
