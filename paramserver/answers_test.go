@@ -86,7 +86,7 @@ func FuzzAnswerFrame(f *testing.F) {
 		var err error
 		allocs.Limit(t, len(payload), 100, func() { err = p.take(x, &h) })
 		if err != nil {
-			if !errors.Is(err, wire.ErrCorrupt) && !isVerdict(err) {
+			if !errors.Is(err, wire.ErrCorrupt) && !needsDecision(err) {
 				t.Errorf("an answer of type %d: %v", kind, err)
 			}
 			return

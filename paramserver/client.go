@@ -151,7 +151,7 @@ func (c *Client) Follow(a *weirv1.Assignment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		p.hear(next)
+		p.reassign(next)
 	}
 }
 

@@ -92,8 +92,8 @@ func (p *peers) find(peer training.Peer) *conn {
 type wakeList []sender
 
 type sender interface {
-	// hurry sends what takes no time, and reports false if something is left. Then signal tells the goroutine that sends the rest.
-	hurry() bool
+	// trySend sends what takes no time, and reports false if something is left. Then signal tells the goroutine that sends the rest.
+	trySend() bool
 	signal()
 }
 
@@ -105,7 +105,7 @@ func (l *wakeList) add(s sender) {
 
 func (l *wakeList) wake() {
 	for i, s := range *l {
-		if !s.hurry() {
+		if !s.trySend() {
 			s.signal()
 		}
 		(*l)[i] = nil
@@ -173,9 +173,9 @@ func (c *conn) flush() error {
 	return c.out.Flush()
 }
 
-// hurry sends what is queued from the goroutine that has an answer, if that takes no time: waking another one costs more than a few
+// trySend sends what is queued from the goroutine that has an answer, if that takes no time: waking another one costs more than a few
 // bytes. It reports false if something is left.
-func (c *conn) hurry() bool {
+func (c *conn) trySend() bool {
 	if !c.out.CanTry() || c.faults.Cut() || !c.writing.TryLock() {
 		return false
 	}

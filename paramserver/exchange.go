@@ -242,16 +242,16 @@ func (c *Client) talk() error {
 		return nil
 	}
 	if c.peers[0].memory != nil || !c.x.isLarge() {
-		if decided := c.hurry(); decided {
+		if decided := c.talkInTurn(); decided {
 			return context.Cause(c.ctx)
 		}
 	}
-	c.persist()
+	c.talkAtOnce()
 	return context.Cause(c.ctx)
 }
 
-// hurry talks to all servers that answer soon. It reports whether nothing is left to be done but a decision.
-func (c *Client) hurry() (decided bool) {
+// talkInTurn talks to all servers that answer soon. It reports whether nothing is left to be done but a decision.
+func (c *Client) talkInTurn() (decided bool) {
 	for _, p := range c.peers {
 		if p.unanswered > 0 && p.failing.IsZero() {
 			p.err = p.ask(&c.x)
@@ -262,7 +262,7 @@ func (c *Client) hurry() (decided bool) {
 		if p.unanswered > 0 && p.failing.IsZero() && p.err == nil {
 			p.err = p.listen(&c.x, soon)
 		}
-		if isVerdict(p.err) {
+		if needsDecision(p.err) {
 			return true
 		}
 		decided = decided && p.unanswered == 0
@@ -270,8 +270,8 @@ func (c *Client) hurry() (decided bool) {
 	return decided
 }
 
-// persist talks to all other servers at once, with the first one from the caller's goroutine.
-func (c *Client) persist() {
+// talkAtOnce talks to all other servers at once, with the first one from the caller's goroutine.
+func (c *Client) talkAtOnce() {
 	var mine *peer
 	for _, p := range c.peers {
 		if p.waited = p.unanswered > 0; !p.waited {

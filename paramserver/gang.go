@@ -106,7 +106,7 @@ func (s *host) begin(old, next *gang) error {
 	if s.spec.Guard.Active() {
 		s.beginNorms(old, next)
 	}
-	s.siblings.follow(next) // Other goroutines see next from here on.
+	s.siblings.assign(next) // Other goroutines see next from here on.
 	if old != nil && old.GetLineage() == next.GetLineage() {
 		for index, p := range old.partitions {
 			if next.partitions[index] == nil {

@@ -36,66 +36,66 @@ const (
 )
 
 // has reports whether frames for a partition are with the helper: then later ones must follow them.
-func (a *helper) has(p *partition) bool { return a.last[p.index] > a.done.Load() }
+func (h *helper) has(p *partition) bool { return h.last[p.index] > h.done.Load() }
 
 // isFree reports whether the helper has nothing to do, and there may be a processor for it: connections have one each at first.
-func (a *helper) isFree() bool {
-	return a.given == a.done.Load() && a.host.peers.count() < runtime.GOMAXPROCS(0)
+func (h *helper) isFree() bool {
+	return h.given == h.done.Load() && h.host.peers.count() < runtime.GOMAXPROCS(0)
 }
 
 // give hands a frame over. An error in it ends the connection.
-func (a *helper) give(p *partition, f *server.Frame, c *conn) {
-	if a.work == nil {
-		a.work, a.reached, a.ended = make(chan errand, maxErrands), make(chan struct{}), make(chan struct{})
-		a.last = make(map[uint32]uint64)
-		go a.run(c) // end waits for it
+func (h *helper) give(p *partition, f *server.Frame, c *conn) {
+	if h.work == nil {
+		h.work, h.reached, h.ended = make(chan errand, maxErrands), make(chan struct{}), make(chan struct{})
+		h.last = make(map[uint32]uint64)
+		go h.run(c) // end waits for it
 	}
-	a.given++
-	a.last[p.index] = a.given
-	a.work <- errand{p, *f}
+	h.given++
+	h.last[p.index] = h.given
+	h.work <- errand{p, *f}
 }
 
 // wait returns when everything that was given has been handled.
-func (a *helper) wait() {
-	a.given++
-	a.work <- errand{}
-	<-a.reached
+func (h *helper) wait() {
+	h.given++
+	h.work <- errand{}
+	<-h.reached
 }
 
 // end returns the error of the helper, and otherwise that of the reader.
-func (a *helper) end(err error) error {
-	if a.work == nil {
+func (h *helper) end(err error) error {
+	if h.work == nil {
 		return err
 	}
-	close(a.work)
-	<-a.ended
-	if a.err != nil {
-		return a.err
+	close(h.work)
+	<-h.ended
+	if h.err != nil {
+		return h.err
 	}
 	return err
 }
 
-func (a *helper) run(c *conn) {
-	defer close(a.ended)
+func (h *helper) run(c *conn) {
+	defer close(h.ended)
 	var woken wakeList
 	defer woken.wake()
-	for e := range a.work {
+	for e := range h.work {
 		switch {
 		case e.partition == nil:
 			woken.wake()
-			a.done.Add(1)
-			a.reached <- struct{}{}
+			h.done.Add(1)
+			h.reached <- struct{}{}
 			continue
-		case a.err == nil:
-			if a.err = a.host.handle(e.partition, &e.frame, &woken); a.err != nil {
+		case h.err == nil:
+			if h.err = h.host.handle(e.partition, &e.frame, &woken); h.err != nil {
 				_ = c.Close() // ends the reader
 			}
 		case e.frame.Payload.GiveBack != nil:
 			e.frame.Payload.GiveBack()
 		}
-		if len(a.work) == 0 {
+		if len(h.work) == 0 {
 			woken.wake()
 		}
-		a.done.Add(1)
+		h.done.Add(1)
 	}
 }

@@ -22,8 +22,8 @@ func (c *Client) interrupt() {
 	}
 }
 
-// hear ends the wait for a server since there is a newer assignment. If nobody speaks with it any more, the connection ends too, whatever travels.
-func (p *peer) hear(g *training.Gang) {
+// reassign ends the wait for a server since there is a newer assignment. If nobody speaks with it any more, the connection ends too, whatever travels.
+func (p *peer) reassign(g *training.Gang) {
 	for i := range g.Partitions {
 		if g.Partitions[i].Primary() == p.server.GetTaskId() {
 			p.wake()

@@ -34,7 +34,7 @@ const (
 	minBytesPerSecond = 1 << 20
 )
 
-// peer is a server as a client sees it. One goroutine uses it at a time, but for hear and wake.
+// peer is a server as a client sees it. One goroutine uses it at a time, but for reassign and wake.
 type peer struct {
 	// client decides what is asked; nil for a peer that speaks for itself, see direct.go.
 	client *Client
@@ -53,7 +53,7 @@ type peer struct {
 	work   chan struct{} // one for each call of insist in a goroutine of its own
 	done   chan struct{} // its end
 	err    error         // what ended the last talk
-	waited bool          // see Client.persist
+	waited bool          // see Client.talkAtOnce
 
 	conn     *link.Opened // nil while there is none
 	memory   *shm.Memory  // for messages to a server on the same machine, else nil
@@ -119,12 +119,12 @@ func (p *peer) insist(x *exchange) error {
 		if err == nil {
 			return nil
 		}
-		if isVerdict(err) || p.client != nil && p.memory != nil {
+		if needsDecision(err) || p.client != nil && p.memory != nil {
 			p.client.interrupt()
 			return err
 		}
 		if p.client != nil && p.ctx.Err() != nil {
-			return errInterrupted // by hear or wake
+			return errInterrupted // by reassign or wake
 		}
 		p.disconnect()
 		if p.failing.IsZero() {
@@ -190,18 +190,18 @@ func (p *peer) converse(x *exchange) error {
 		}
 	})
 	err := p.listen(x, quiet)
-	if err != nil && !isVerdict(err) {
+	if err != nil && !needsDecision(err) {
 		_ = conn.Close() // ends ask
 	}
 	sender.Wait()
-	if isVerdict(err) {
+	if needsDecision(err) {
 		return err
 	}
 	return cmp.Or(sendErr, err)
 }
 
-// isVerdict reports whether an error says that something has to be decided, while the connection is as good as before.
-func isVerdict(err error) bool {
+// needsDecision reports whether an error says that something has to be decided, while the connection is as good as before.
+func needsDecision(err error) bool {
 	return err != nil && (errors.Is(err, ErrGone) || isReassigned(err) || errors.Is(err, errInterrupted))
 }
 

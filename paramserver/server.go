@@ -86,7 +86,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	s.checkpoints.Written = func(version uint64) { cfg.Faults.At(fault.ChunkWritten, version) }
 	s.measureTables(cfg.Registry)
 	s.group, s.ctx = errgroup.WithContext(ctx)
-	s.group.Go(s.follow)
+	s.group.Go(s.obeyOrders)
 	s.group.Go(s.watchMemory)
 	s.group.Go(func() error { return link.Accept(s.ctx, cfg.Listener, s.attend) })
 	err = s.group.Wait()
@@ -130,7 +130,7 @@ type host struct {
 	// one.
 	spec    *training.Spec
 	earlier *earlier.Model
-	// undescribed is there as long as nobody knows the tensors of the model; only follow uses it. visited gets a value when a worker connects.
+	// undescribed is there as long as nobody knows the tensors of the model; only obeyOrders uses it. visited gets a value when a worker connects.
 	undescribed *undescribed
 	visited     chan struct{}
 
@@ -170,8 +170,8 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	return t, before, nil
 }
 
-// follow does what the coordinators say until the task shall stop.
-func (s *host) follow() error {
+// obeyOrders does what the coordinators say until they tell the task to stop.
+func (s *host) obeyOrders() error {
 	for {
 		select {
 		case order := <-s.session.Orders():

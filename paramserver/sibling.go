@@ -46,8 +46,8 @@ func newSiblings(h *host) *siblings {
 	return &siblings{host: h, maxBacklogBytes: maxBacklogBytes, byTask: make(map[string]*sibling)}
 }
 
-// follow ends the connections to servers that have left the gang.
-func (all *siblings) follow(g *gang) {
+// assign ends the connections to servers that have left the gang.
+func (all *siblings) assign(g *gang) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.gang = g
@@ -216,8 +216,8 @@ func (b *sibling) signal() {
 	}
 }
 
-// hurry sends what was added from the goroutine that has it, if that takes no time.
-func (b *sibling) hurry() bool {
+// trySend sends what was added from the goroutine that has it, if that takes no time.
+func (b *sibling) trySend() bool {
 	if b.host.cfg.Faults.Planned() || !b.writing.TryLock() {
 		return false
 	}
@@ -401,7 +401,7 @@ func (b *sibling) write(ctx context.Context) error {
 func (b *sibling) flush() error {
 	b.writing.Lock()
 	defer b.writing.Unlock()
-	if b.unsent.Load() > 0 { // hurry has left something.
+	if b.unsent.Load() > 0 { // trySend has left something.
 		if err := b.sending.Flush(); err != nil {
 			return err
 		}

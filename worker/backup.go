@@ -44,88 +44,88 @@ func (t *trainer) backUp(ctx context.Context, running *sync.WaitGroup, assignmen
 	if t.async || t.divided() || t.scripts != nil || len(carried) == 0 || len(carried) == t.plan.Replicas {
 		return nil
 	}
-	a := &backupWorker{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, place: int(carried[0]), late: make(chan struct{}, 1)}
-	a.timer = time.AfterFunc(time.Hour, a.hurry)
-	a.timer.Stop() // until begin
+	b := &backupWorker{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, place: int(carried[0]), late: make(chan struct{}, 1)}
+	b.timer = time.AfterFunc(time.Hour, b.wake)
+	b.timer.Stop() // until begin
 	running.Go(func() {
-		defer a.timer.Stop()
-		a.run(ctx)
+		defer b.timer.Stop()
+		b.run(ctx)
 	})
-	return a
+	return b
 }
 
-func (a *backupWorker) hurry() {
+func (b *backupWorker) wake() {
 	select {
-	case a.late <- struct{}{}:
+	case b.late <- struct{}{}:
 	default:
 	}
 }
 
 // takeOver is called when replicas of lost workers have come to this one, which still waits for them or will.
-func (a *backupWorker) takeOver(replicas []uint32) {
-	if a == nil || len(replicas) == 0 {
+func (b *backupWorker) takeOver(replicas []uint32) {
+	if b == nil || len(replicas) == 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.taken = append(a.taken, replicas...)
-	if a.waiting {
-		a.hurry()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.taken = append(b.taken, replicas...)
+	if b.waiting {
+		b.wake()
 	}
 }
 
 // begin is called when this worker has computed its part of a training step and begins to wait for the others. own is how long that took, or anyTime.
-func (a *backupWorker) begin(version uint64, freeze bool, own time.Duration) {
-	if a == nil {
+func (b *backupWorker) begin(version uint64, freeze bool, own time.Duration) {
+	if b == nil {
 		return
 	}
-	a.mu.Lock()
-	a.waiting, a.version, a.freeze = true, version, freeze
-	taken := len(a.taken) > 0
-	a.mu.Unlock()
+	b.mu.Lock()
+	b.waiting, b.version, b.freeze = true, version, freeze
+	taken := len(b.taken) > 0
+	b.mu.Unlock()
 	if taken {
-		a.hurry()
-	} else if a.factor > 0 && own != anyTime {
-		a.timer.Reset(max(time.Duration(a.factor*float64(own)), minPatience))
+		b.wake()
+	} else if b.factor > 0 && own != anyTime {
+		b.timer.Reset(max(time.Duration(b.factor*float64(own)), minPatience))
 	}
 }
 
 // end is called when it waits no longer. It reports whether the backup worker stood in for replica 0 in the step to this version.
-func (a *backupWorker) end(version uint64) (spoke bool) {
-	if a == nil {
+func (b *backupWorker) end(version uint64) (spoke bool) {
+	if b == nil {
 		return false
 	}
-	a.mu.Lock()
-	a.waiting = false
-	a.mu.Unlock()
-	a.timer.Stop()
-	return a.spoke.Load() == version
+	b.mu.Lock()
+	b.waiting = false
+	b.mu.Unlock()
+	b.timer.Stop()
+	return b.spoke.Load() == version
 }
 
-func (a *backupWorker) run(ctx context.Context) {
+func (b *backupWorker) run(ctx context.Context) {
 	var client *paramserver.Client
 	defer func() {
 		if client != nil {
-			a.trainer.clients.close(client)
+			b.trainer.clients.close(client)
 		}
 	}()
 	for {
 		select {
-		case <-a.late:
+		case <-b.late:
 		case <-ctx.Done():
 			return
 		}
 		if client == nil {
 			var err error
-			if client, err = a.trainer.connect(ctx, a.assignment); err != nil {
+			if client, err = b.trainer.connect(ctx, b.assignment); err != nil {
 				return // The worker's own client has the same reason to fail, and says so.
 			}
 		}
-		a.mu.Lock()
-		version, freeze, taken := a.version, a.freeze, slices.Clone(a.taken)
-		a.mu.Unlock()
+		b.mu.Lock()
+		version, freeze, taken := b.version, b.freeze, slices.Clone(b.taken)
+		b.mu.Unlock()
 		// ErrGone means that nobody waits any more. After any other error the assignment is over.
-		if err := a.help(client, version, freeze, taken); err != nil && !errors.Is(err, paramserver.ErrGone) {
+		if err := b.help(client, version, freeze, taken); err != nil && !errors.Is(err, paramserver.ErrGone) {
 			return
 		}
 	}
@@ -133,8 +133,8 @@ func (a *backupWorker) run(ctx context.Context) {
 
 // help computes what is missing in a training step, one replica after the other, until nothing is. If some were taken over, it leaves all others
 // to those who have them.
-func (a *backupWorker) help(client *paramserver.Client, version uint64, freeze bool, taken []uint32) error {
-	t := a.trainer
+func (b *backupWorker) help(client *paramserver.Client, version uint64, freeze bool, taken []uint32) error {
+	t := b.trainer
 	parameters := make([]float32, t.model.NumParameters())
 	for {
 		missing, err := client.Missing(version)
@@ -144,7 +144,7 @@ func (a *backupWorker) help(client *paramserver.Client, version uint64, freeze b
 		if err != nil || len(missing) == 0 {
 			return err
 		}
-		index := missing[a.place%len(missing)]
+		index := missing[b.place%len(missing)]
 		s := newShare(&t.objective, []uint32{index})
 		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (a *backupWorker) help(client *paramserver.Client, version uint64, freeze b
 			t.cfg.metrics.doubled.Inc()
 		}
 		if index == 0 {
-			a.spoke.Store(version + 1)
+			b.spoke.Store(version + 1)
 		}
 		contributions, err := s.compute(version, parameters)
 		if err != nil {

@@ -120,7 +120,7 @@ func (t *trainer) begin(ctx context.Context) (map[string]any, error) {
 }
 
 // join takes part in the training, with memory that servers may use until then.
-func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, a *backupWorker) (map[string]any, error) {
+func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, backup *backupWorker) (map[string]any, error) {
 	client, err := t.connect(ctx, t.assignment)
 	if err != nil {
 		return nil, err
@@ -130,13 +130,13 @@ func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, a *backup
 	if err := t.crew.join(ctx, client, len(carried)); err != nil {
 		return nil, err
 	}
-	return t.complete(ctx, taskCtx, client, share, a)
+	return t.complete(ctx, taskCtx, client, share, backup)
 }
 
 // complete goes on to the last version. The worker that carries replica 0 then returns the outputs; the others wait until ctx ends.
-func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *share, a *backupWorker) (map[string]any, error) {
+func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) (map[string]any, error) {
 	defer t.sit(ctx, s)()
-	if err := t.advance(ctx, taskCtx, client, s, a); err != nil {
+	if err := t.advance(ctx, taskCtx, client, s, backup); err != nil {
 		return nil, err
 	}
 	if s.speaks() {
@@ -181,7 +181,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 
 // advance reads the newest version that all partitions have and goes from there to the last one. Reports that it starts may
 // outlive the assignment; taskCtx ends them with the task.
-func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *share, a *backupWorker) error {
+func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) error {
 	version, err := t.resume(client, s)
 	if err != nil {
 		return err
@@ -242,14 +242,14 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if t.isJudged(version) || t.orders.preempted.Load() { // Replica 0 may be late with good reason, and no other may take its place.
 			own = anyTime
 		}
-		a.begin(version, wanted, own)
+		backup.begin(version, wanted, own)
 		summary, err := client.Step(version, contributions, freeze, t.parameters, s.prepare(version+1)...)
 		if err != nil {
 			return err
 		}
 		t.reached = summary
 		exchanged := time.Now()
-		speaks := a.end(version+1) || first
+		speaks := backup.end(version+1) || first
 		t.cfg.metrics.step(contributions, computed.Sub(began), exchanged.Sub(computed))
 		began = exchanged
 		t.cfg.Faults.At(fault.StepEnded, version+1)
