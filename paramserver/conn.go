@@ -239,8 +239,8 @@ func (c *conn) frame(a *answer) error {
 	return nil
 }
 
-// end lets nobody send answers any more, and gives back what was lent for those that did not leave. When it returns, nobody touches the memory
-// that the worker shares.
+// end refuses further answers, and gives back what was lent for those that did not leave. Pulls that wait may still write rows to the
+// worker's memory, until host.forget.
 func (c *conn) end() {
 	c.writing.Lock()
 	defer c.writing.Unlock()

@@ -75,7 +75,7 @@ func (c *Client) question() worker.Question {
 	return q
 }
 
-// soon is within what most exchanges are over.
+// soon is the time within which most exchanges are over.
 const soon = 100 * time.Millisecond
 
 // exchange asks all partitions, and returns when all have answered.
@@ -230,7 +230,7 @@ func (c *Client) talk() error {
 			open++
 		}
 	}
-	if open == 0 { // Nobody has what is still open. The next assignment names somebody.
+	if open == 0 { // The open partitions have no primary. The next assignment names one.
 		select {
 		case <-c.news:
 			return nil

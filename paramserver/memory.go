@@ -13,8 +13,8 @@ import (
 
 const (
 	memoryPause = time.Second
-	// mostMemory is the part of its memory that a server fills before it gives up copies. Copies are there for the day on which another server is
-	// lost; a server that runs out of memory would bring that day about.
+	// mostMemory is the part of its memory that a server fills before it gives up copies. Copies guard against the loss of a server, so they
+	// must not cause one.
 	mostMemory = 0.8
 )
 

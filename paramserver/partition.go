@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// partition is one of a server, with what its pure half leaves to others: a lock, and the writing of checkpoints.
+// partition is a server.Partition with what that leaves to its shell: a lock, and the writing of checkpoints.
 type partition struct {
 	index     uint32
 	length    int // dense values
@@ -203,7 +203,7 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 		if mayBeDead && !s.staysLost(report) {
 			return nil
 		}
-		// Without a quorum nobody takes it. Then the training waits until there is one.
+		// Deliver waits for a quorum, and fails only when the server ends.
 		_ = s.session.Deliver(s.ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Copy{Copy: report}})
 		if lost {
 			s.cfg.Faults.At(fault.CopyGivenUp, fault.Whenever)
@@ -214,10 +214,10 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	})
 }
 
-// lossPause is for the coordinators to hear by its agent that a process has ended. Before that they would let it join again.
+// lossPause lets the agent of a dead process report first. Otherwise the coordinators would give that process a new copy.
 const lossPause = 300 * time.Millisecond
 
-// staysLost waits, and reports whether the copies are still those among which one was lost.
+// staysLost waits for lossPause, and reports whether the partition still has the copies that the report is about.
 func (s *host) staysLost(report *weirv1.CopyReport) bool {
 	select {
 	case <-time.After(lossPause):

@@ -36,9 +36,9 @@ const (
 
 // peer is a server as a client sees it. One goroutine uses it at a time, but for reassign and wake.
 type peer struct {
-	// client decides what is asked; nil for a peer that speaks for itself, see direct.go.
+	// client decides what is asked; nil for the peer of a seat or a sibling, see direct.go.
 	client *Client
-	slices []slice // of one that does
+	slices []slice // of a seat
 	// ctx is the life of the peer: its connection is closed when it ends. It is a field since connections outlive the calls that open them.
 	ctx        context.Context
 	cancel     context.CancelFunc
@@ -88,7 +88,7 @@ type slice struct {
 	marks      []uint64   // answer to training.FrameMarks
 	missing    []uint32   // answer to training.FrameMissing
 
-	// Of a peer that speaks for itself.
+	// Of a seat.
 	request  uint64
 	answered bool
 }

@@ -1,11 +1,14 @@
 // Package paramserver carries the partitions of a model's parameters: Run is the server process, Client is the side of the
-// workers. What a partition does with gradients is decided by package shard; this package moves bytes, keeps to the newest
+// workers. Packages training/server and training/worker decide what becomes of a frame; this package moves bytes, keeps to the newest
 // assignment and writes checkpoints.
 //
-// Who runs where: Run owns one goroutine that follows the coordinator's orders, two for each connection (one reads, one
-// writes; some more where only HTTP/2 passes, see package link), and one for each partition that writes a checkpoint. A partition is
-// guarded by a mutex; whoever brings the last contribution to a training step computes the update. Reading never waits for writing,
-// so neither side can block the other.
+// Run owns these goroutines: one obeys the coordinators, and one watches memory. Each incoming connection has a reader, a writer and at times
+// a helper. Each connection to another server has a writer and a listener. Each checkpoint or snapshot of a partition has one more.
+// The goroutine that brings the last contribution to a training step computes the update. Reading never waits for writing, so neither side
+// can block the other.
+//
+// Locks are taken in this order: conn.writing or sibling.writing; then one of partition.mu, norms.mu and activations.mu; then one of the
+// others. Only the two writing locks are held while a socket blocks.
 package paramserver
 
 import (
@@ -130,7 +133,7 @@ type host struct {
 	// one.
 	spec    *training.Spec
 	earlier *earlier.Model
-	// undescribed is there as long as nobody knows the tensors of the model; only obeyOrders uses it. visited gets a value when a worker connects.
+	// undescribed is set until a worker has described the tensors of the model; only obeyOrders uses it. visited gets a value when a worker connects.
 	undescribed *undescribed
 	visited     chan struct{}
 
@@ -138,7 +141,7 @@ type host struct {
 	siblings *siblings // connections to other servers
 	send     func(task string, h *wire.Header, parts ...[]byte)
 
-	latest atomic.Pointer[weirv1.Assignment] // whether it is in force or not
+	latest atomic.Pointer[weirv1.Assignment] // newest that has come, in force or not
 	// committed is the newest checkpoint that this server knows to be committed; nil if none.
 	committed atomic.Pointer[weirv1.Checkpoint]
 

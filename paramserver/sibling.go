@@ -39,7 +39,7 @@ type siblings struct {
 	gang   *gang
 	byTask map[string]*sibling
 	filled []*sibling  // that have something new to send
-	some   atomic.Bool // there are such ones
+	some   atomic.Bool // filled is not empty; read without mu
 }
 
 func newSiblings(h *host) *siblings {
@@ -59,7 +59,7 @@ func (all *siblings) assign(g *gang) {
 	}
 }
 
-// inForce returns the gang whose partitions are told of each other: it may not take frames of workers yet.
+// inForce returns the gang as other servers concern it. That changes before host.gang does, and stays while a checkpoint is loaded.
 func (all *siblings) inForce() *gang {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -150,7 +150,7 @@ type sibling struct {
 
 	writing sync.Mutex   // guards sending and, with mu, filling while it is replaced; whoever has it may lock mu
 	sending *link.Writer // nil while there is no connection
-	unsent  atomic.Int64 // bytes in it
+	unsent  atomic.Int64 // bytes in sending
 
 	mu      sync.Mutex // guards the fields below
 	filling *link.Writer
@@ -159,15 +159,15 @@ type sibling struct {
 	drained sync.Cond               // less waits for the sibling than before, or it has ended
 	ended   bool                    // nothing will be written any more
 	noted   bool                    // siblings.filled has it
-	asked   bool                    // it has to say something
+	asked   bool                    // something was sent since it last spoke
 	broken  bool                    // the connection has ended, and not all partitions know it
-	missed  bool                    // something was added since
+	missed  bool                    // a frame was dropped while it was broken
 	passes  fault.Point             // that is reached when this has left
 	version uint64                  // of that point
 	pieces  [][]byte
 }
 
-// Write is for frames that come before there is a connection.
+// Write lets a link.Writer collect frames before there is a connection: open flushes it once there is one.
 func (b *sibling) Write(data []byte) (int, error) { return b.peer.conn.Write(data) }
 
 var errBehind = errors.New("it has fallen too far behind")

@@ -74,13 +74,13 @@ const (
 )
 
 const (
-	// FlagFreeze marks a push of replica 0: the version that its step makes shall become a checkpoint. It comes back with the values
+	// FlagFreeze marks a push of replica 0: the version that its step makes is to become a checkpoint. It comes back with the values
 	// of that version.
 	FlagFreeze = 1
 	// FlagNamed marks a push of gradients for the rows that the sender has pulled last from the partition, all of them: their keys are
 	// left out.
 	FlagNamed = 4
-	// FlagLast marks a pull of a training's last version: it takes no staleness, and the version shall become a checkpoint.
+	// FlagLast marks a pull of a training's last version: it takes no staleness, and the version is to become a checkpoint.
 	FlagLast = 2
 	// FlagEmpty marks a pull of a partition whose values the worker does not need. It has to know that they are there (C3).
 	FlagEmpty = 8

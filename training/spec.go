@@ -95,7 +95,7 @@ func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) 
 	return s, nil
 }
 
-// Repeatable reports whether a gradient has the same bits whenever it is computed. The program of a model may say that its has not.
+// Repeatable reports whether a gradient has the same bits whenever it is computed. The program of a model may declare otherwise.
 func (s *Spec) Repeatable() bool {
 	p := s.Config.Model.Program
 	return p == nil || p.Layout.Repeatable

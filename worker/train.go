@@ -320,7 +320,7 @@ func (t *trainer) remember(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// wantsCheckpoint reports whether a version shall be frozen: the last one always, others at the wished distance or when it is time, while
+// wantsCheckpoint reports whether a version is to be frozen: the last one always, others at the wished distance or when it is time, while
 // no checkpoint is on its way (rule H1).
 func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool, error) {
 	if version == t.versions() {

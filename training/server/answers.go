@@ -47,7 +47,7 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		return p.respondAsync(r, out)
 	}
 	if h.Version > p.state.Version() {
-		if h.Version > p.state.Version()+1 { // Nothing that the sender does would bring it about.
+		if h.Version > p.state.Version()+1 { // The sender cannot have contributed to that version.
 			r.gone(out)
 			return true
 		}

@@ -167,7 +167,7 @@ func (p *Partition) mostInFlight() int {
 	return 2
 }
 
-// errGap says that the stream of updates has one.
+// errGap says that the stream skips an update.
 var errGap = errors.New("an update is missing")
 
 // CatchUp applies the updates that this copy holds.

@@ -51,7 +51,7 @@ func (n *Norms) Add(version uint64, partition uint32, part float64, from trainin
 	}
 	n.known[partition], n.parts[partition] = true, part
 	if from == 0 {
-		n.settled = false // This server leads a partition now that another one has not brought so far: the same parts give the same total.
+		n.settled = false // A partition that came here after the round still needs the total. The same parts give the same one again.
 	} else {
 		// Several may ask for a partition: one that was its primary, and its successor.
 		n.asking = append(n.asking, request{from: from, header: *h})

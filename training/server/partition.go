@@ -60,7 +60,7 @@ type Partition struct {
 	parts     [][]byte
 	lengths   []uint64
 	norms     []byte
-	shown     uint64 // the first version of which nobody was told that it is published
+	shown     uint64 // the first version without an event Published
 
 	// Memory for the rows of reduced, see keepRows.
 	keptRows   []shard.RowGradients
@@ -79,7 +79,7 @@ type Partition struct {
 	vouched  wire.Fence // under which the primary has said that this copy has joined
 
 	// If replicas do not wait for each other:
-	wish uint64            // version that shall become a checkpoint; 0 if none
+	wish uint64            // version that is to become a checkpoint; 0 if none
 	lost map[string]uint64 // updates that went back with all partitions, as each worker counts them
 }
 
@@ -160,7 +160,7 @@ type EventKind uint8
 const (
 	// Published: all copies hold Version, so it can be read. There is one event for several versions.
 	Published EventKind = iota
-	// Froze: the newest version shall become a checkpoint, see Partition.Frozen.
+	// Froze: the newest version is to become a checkpoint, see Partition.Frozen.
 	Froze
 	// Measured: an update waits for the norm over all partitions; Norm is its part.
 	Measured
@@ -220,7 +220,7 @@ func (p *Partition) position() uint64 {
 // errMisled is returned for a frame that makes no sense here. The connection is of no further use.
 var errMisled = errors.New("a frame that makes no sense here")
 
-// Place gives memory for the payload of a push, which is about to arrive. Without dense its gradient lies in memory of the sender.
+// Place gives memory for the payload of a push that is about to arrive. dense is false if the dense gradient stays in the sender's memory.
 func (p *Partition) Place(dense bool) (payload Payload) {
 	if p.state == nil {
 		return Payload{Dense: make([]float32, p.length()), Rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}

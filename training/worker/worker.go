@@ -52,7 +52,7 @@ type Event struct {
 	Gang          *training.Gang
 	Question      Question
 	Contributions []Contribution // unchanged until Out.Done or Out.Join
-	Freeze        bool           // the version that the contributions make shall become a checkpoint (H1)
+	Freeze        bool           // the version that the contributions make is to become a checkpoint (H1)
 	From          string
 	Header        wire.Header
 	Marks         []uint64 // of an answer of type training.FrameMarked: steps by replica, then what was lost
