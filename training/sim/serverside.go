@@ -69,7 +69,13 @@ func (s *serverSide) fails(p int, err error) {
 	if errors.Is(err, shard.ErrNotFinite) || errors.Is(err, shard.ErrMismatch) {
 		s.say("%s gives a verdict on partition %d: %v", s.id, p, err)
 		fence := s.gang.Partitions[p].Fence
-		s.do(func() { s.control.hear(func() { s.control.verdict(s.id, p, fence, err) }) })
+		s.do(func() {
+			s.kill()
+			s.control.hear(func() {
+				s.control.verdict(s.id, p, fence, err)
+				s.control.lost(s.process) // A verdict takes effect when its process has ended.
+			})
+		})
 		return
 	}
 	if s.speaker == nil || errors.Is(err, shard.ErrFull) {
