@@ -2,9 +2,15 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -44,6 +50,27 @@ func TestJobStepWithoutTasksIsRefused(t *testing.T) {
 	if err := jobOn(new(runner)).RunTasks(srunStream{input: &weirv1.TasksInput{Start: start}}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("it ends with %v", err)
 	}
+}
+
+// submitit makes the folder of a job's output when sbatch has told it the job's id.
+func TestJobWaitsForTheFolderOfItsOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := jobOn(new(runner))
+		j.sharesFiles = true
+		defer j.runFinish()
+		late, never := filepath.Join(t.TempDir(), "7"), filepath.Join(t.TempDir(), "8")
+		time.AfterFunc(folderPatience/2, func() {
+			if err := os.Mkdir(late, 0o700); err != nil {
+				t.Error(err)
+			}
+		})
+		if _, err := j.outlet(filepath.Join(late, "out"), "%j/out", io.Discard); err != nil {
+			t.Errorf("a folder that comes late: %v", err)
+		}
+		if _, err := j.outlet(filepath.Join(never, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("a folder that never comes: %v", err)
+		}
+	})
 }
 
 func TestJobTasksAreBounded(t *testing.T) {
