@@ -68,6 +68,7 @@ func readFolder(ctx context.Context, name, path string, leftOut []string, inputs
 	if f.files, err = listCode(ctx, f.path); err != nil {
 		return f, err
 	}
+	f.files = withoutClusters(f.files)
 	for i := range leftOut {
 		if leftOut[i], err = filepath.Abs(leftOut[i]); err != nil {
 			return f, err
@@ -85,6 +86,25 @@ func readFolder(ctx context.Context, name, path string, leftOut []string, inputs
 		})
 	})
 	return f, f.limitSize(path)
+}
+
+// The data directory of a cluster on this machine has these two files.
+const (
+	ClusterFile = "cluster.json"
+	LockFile    = "lock"
+)
+
+// withoutClusters leaves out data directories of 'weir dev'. They hold the secret of their cluster, and all code that was submitted before.
+func withoutClusters(names []string) []string {
+	var clusters []string
+	for _, name := range names {
+		if folder, ok := strings.CutSuffix(name, "/"+ClusterFile); ok && slices.Contains(names, folder+"/"+LockFile) {
+			clusters = append(clusters, folder+"/")
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(clusters, func(folder string) bool { return strings.HasPrefix(name+"/", folder) })
+	})
 }
 
 // isCompiled reports whether Python has made a file beside the code when that ran. Commands would run again for nothing else.
@@ -164,6 +184,9 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 func walkCode(root, below string) (names []string, err error) {
 	top := filepath.Join(root, below)
 	err = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) && path != top {
+			return nil // It has gone meanwhile.
+		}
 		if err != nil || path == top {
 			return err
 		}

@@ -133,7 +133,7 @@ func TestFilesThatChangeMeanwhileAreNamed(t *testing.T) {
 
 func TestCodeIsWhatGitTracksOrWould(t *testing.T) {
 	folder := t.TempDir()
-	for _, name := range []string{"train.py", "lib/a b.py", ".hidden", "data/large.bin", "new.py", "flow.yaml", "lib/__pycache__/a.cpython-311.pyc"} {
+	for _, name := range []string{"train.py", "lib/a b.py", ".hidden", "data/large.bin", "new.py", "flow.yaml", "lib/__pycache__/a.cpython-311.pyc", "dev/cluster.json", "dev/lock", "dev/storage/a"} {
 		place(t, filepath.Join(folder, name), 10)
 	}
 	if err := os.WriteFile(filepath.Join(folder, ".gitignore"), []byte("data/\n"), 0o644); err != nil {

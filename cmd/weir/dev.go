@@ -26,6 +26,7 @@ import (
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
@@ -208,7 +209,7 @@ func killOnSecondSignal(ctx context.Context, children []*child, out io.Writer) f
 }
 
 // lockFile is locked for as long as a cluster lives. Its processes end when it is not, see whileLocked.
-const lockFile = "lock"
+const lockFile = client.LockFile
 
 // lockDirectory makes sure that one cluster uses a directory at a time.
 func lockDirectory(directory string) (unlock func(), err error) {
@@ -230,7 +231,7 @@ func lockDirectory(directory string) (unlock func(), err error) {
 }
 
 // clusterFile marks a directory as one of ours, so that --clean never deletes anything else.
-const clusterFile = "cluster.json"
+const clusterFile = client.ClusterFile
 
 func cleanDirectory(directory string) error {
 	entries, err := os.ReadDir(directory)

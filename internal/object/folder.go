@@ -22,6 +22,16 @@ var ArchiveTime = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
 // Archive writes what lies in a folder under some names, such as "src/a.py", or everything if names is nil. A name of a folder stands for
 // that alone. Sockets and devices are left out.
 func Archive(w io.Writer, folder string, names []string) error {
+	return writeArchive(w, folder, names, false)
+}
+
+// ArchiveRemaining does the same for a folder in which people work. It leaves out what has gone since it was named, as the temporary files
+// of editors do.
+func ArchiveRemaining(w io.Writer, folder string, names []string) error {
+	return writeArchive(w, folder, names, true)
+}
+
+func writeArchive(w io.Writer, folder string, names []string, mayVanish bool) error {
 	if names == nil {
 		var err error
 		if names, err = Below(folder); err != nil {
@@ -32,7 +42,7 @@ func Archive(w io.Writer, folder string, names []string) error {
 	slices.Sort(names)
 	archive := tar.NewWriter(w)
 	for _, name := range slices.Compact(names) {
-		if err := addTo(archive, folder, name); err != nil {
+		if err := addTo(archive, folder, name); err != nil && (!mayVanish || !errors.Is(err, fs.ErrNotExist)) {
 			return fmt.Errorf("pack %s: %w", filepath.Join(folder, name), err)
 		}
 	}
@@ -53,6 +63,7 @@ func Below(folder string) ([]string, error) {
 	return names, err
 }
 
+// addTo writes nothing if the file does not exist.
 func addTo(archive *tar.Writer, folder, name string) error {
 	file := filepath.Join(folder, filepath.FromSlash(name))
 	info, err := os.Lstat(file)
@@ -73,14 +84,17 @@ func addTo(archive *tar.Writer, folder, name string) error {
 	default:
 		return nil
 	}
-	if err := archive.WriteHeader(header); err != nil || header.Typeflag != tar.TypeReg {
-		return err
+	if header.Typeflag != tar.TypeReg {
+		return archive.WriteHeader(header)
 	}
 	content, err := os.Open(file)
 	if err != nil {
 		return err
 	}
 	defer content.Close() // was only read
+	if err := archive.WriteHeader(header); err != nil {
+		return err
+	}
 	_, err = io.Copy(archive, content)
 	if errors.Is(err, tar.ErrWriteTooLong) {
 		err = errors.New("it grows while it is read")

@@ -3,6 +3,8 @@ package object_test
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -86,5 +88,20 @@ func TestArchivesWriteNothingOutside(t *testing.T) {
 				t.Errorf("%+v wrote %s", entries, path)
 			}
 		}
+	}
+}
+
+func TestOnlyCodeMayVanish(t *testing.T) {
+	folder := t.TempDir()
+	if err := os.WriteFile(filepath.Join(folder, "train.py"), []byte("pass"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	names := []string{"train.py", "train.py~"}
+	var got, want bytes.Buffer
+	if err := errors.Join(object.ArchiveRemaining(&got, folder, names), object.Archive(&want, folder, nil)); err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
+		t.Errorf("a file that has gone leaves a trace: %v", err)
+	}
+	if err := object.Archive(io.Discard, folder, names); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("data that lacks a file is packed with %v", err)
 	}
 }
