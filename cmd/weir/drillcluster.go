@@ -158,6 +158,19 @@ func (c *drillCluster) hits(since time.Time) (hits []drill.Hit) {
 	return hits
 }
 
+// awaitCalm returns when the faults since some time are over. An agent or a coordinator that stands still for longer than a training takes would
+// disturb the next one, or be left over.
+func (c *drillCluster) awaitCalm(ctx context.Context, since time.Time) error {
+	for _, hit := range c.hits(since) {
+		select {
+		case <-time.After(time.Until(hit.At.Add(hit.Fault.For))):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // leftOver names processes and temporary files of a cluster that has ended.
 func (c *drillCluster) leftOver() (left []string) {
 	entries, _ := os.ReadDir(filepath.Join(c.folder, "tmp")) // It was there, and nobody else knows it.

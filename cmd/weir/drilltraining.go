@@ -255,6 +255,11 @@ func (d *driller) follow(ctx context.Context, faults []*weirv1.Fault, blows []dr
 		return nil, err
 	}
 	w.conclude()
+	if d.cluster != nil {
+		if err := d.cluster.awaitCalm(ctx, began); err != nil {
+			return nil, err
+		}
+	}
 	if err := w.readLogs(ctx); err != nil {
 		return nil, err
 	}

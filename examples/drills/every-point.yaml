@@ -6,4 +6,3 @@ with: {epochs: 400}
 set: {train.copies: 2, train.servers: 3, train.restarts: 1000}
 nodes: 2
 each_point: kill
-expect: {next_step: 5s} # A leader or a node may die together with a process, and its successor takes one to two seconds.

@@ -11,4 +11,6 @@ random:
   kinds: [kill, stop, delay, partition, slow, loss]
   roles: [ps, ps, worker, worker, coordinator, agent]
   for: 2s
-expect: {next_step: 5s} # A leader or a node may die together with a process, and its successor takes one to two seconds.
+# One fault takes less than 2 s. Here a leader may stand still at the moment at which a worker dies, and an election after silence takes up to 3 s.
+# The rest is a margin for busy machines.
+expect: {next_step: 5s}
