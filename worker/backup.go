@@ -74,6 +74,19 @@ func (b *backupWorker) takeOver(replicas []uint32) {
 	}
 }
 
+// recheck is called when the clients follow a newer assignment. A new primary lacks what was contributed to the one before, and a lost worker
+// sends nothing again (C4). So what is missing of its replicas has to be found out anew.
+func (b *backupWorker) recheck() {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.waiting && len(b.taken) > 0 {
+		b.wake()
+	}
+}
+
 // begin is called when this worker has computed its part of a training step and begins to wait for the others. own is how long that took, or anyTime.
 func (b *backupWorker) begin(version uint64, freeze bool, own time.Duration) {
 	if b == nil {

@@ -125,6 +125,7 @@ func (s *stay) watch(ctx context.Context, a *weirv1.Assignment) {
 			return
 		}
 		s.trainer.clients.follow(next)
+		s.backup.recheck()
 		a = next
 	}
 }

@@ -173,6 +173,17 @@ func (l *launcher) freeze(part string) {
 	}
 }
 
+// thaw lets the task whose id contains part go on.
+func (l *launcher) thaw(part string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, p := range l.running {
+		if strings.Contains(id, part) {
+			l.cluster.network.Resume(p.name)
+		}
+	}
+}
+
 // rejoin ends the isolation of the machine and its processes.
 func (l *launcher) rejoin() {
 	l.mu.Lock()

@@ -7,10 +7,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 )
@@ -245,6 +247,54 @@ func TestTrainingDoesNotWaitForSuccessorsOnADeadNode(t *testing.T) {
 			}
 		})
 		if took := run.Steps[1].EndedAt.AsTime().Sub(died); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || took > 4*time.Second {
+			t.Errorf("the training ended %v later: %s", took, describe(run))
+		}
+		wantNothingLost(t, run)
+	})
+}
+
+// Within one training step a worker dies, another one contributes its replica, and the primary that has this contribution dies too. It has to be
+// made again. The worker's successor hangs, so it is of no help.
+func TestReplicaOfALostWorkerOutlivesAPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.network.SetLatency(2 * time.Millisecond)
+		c.began = func(launch agent.Launch) (ended func()) {
+			if !strings.HasSuffix(launch.Spec.TaskId, "/train/1/worker/1/2") {
+				return func() {}
+			}
+			host := fmt.Sprintf("%s-%d", launch.Spec.Node, c.lastPID.Load())
+			c.network.Stall(host)
+			t.Cleanup(func() { c.network.Resume(host) })
+			return func() {}
+		}
+		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
+		client := c.client(secret)
+		c.awaitRoom(client, len(nodes))
+		all := func(do func(l *launcher)) {
+			for _, l := range nodes {
+				do(l)
+			}
+		}
+		var disturbing sync.WaitGroup
+		defer disturbing.Wait()
+		disturb := func() {
+			all(func(l *launcher) { l.freeze("/worker/2/") }) // It holds the step open, and is back before the leader misses it.
+			killTask(t, nodes, "/worker/1/")
+			<-time.After(150 * time.Millisecond)
+			killTask(t, nodes, "/ps/0/")
+			<-time.After(150 * time.Millisecond)
+			all(func(l *launcher) { l.thaw("/worker/2/") })
+		}
+		var began time.Time
+		spec := strings.Replace(withCopies, "copies: 2", "copies: 2\n      workers: 3", 1)
+		run := c.watch(client, c.submit(client, spec, digits(t)).Id, func(now *weirv1.WatchRunResponse) {
+			if began.IsZero() && now.Run.Steps[1].Checkpoint != nil {
+				began = time.Now()
+				disturbing.Go(disturb)
+			}
+		})
+		if took := run.Steps[1].EndedAt.AsTime().Sub(began); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || took > 10*time.Second {
 			t.Errorf("the training ended %v later: %s", took, describe(run))
 		}
 		wantNothingLost(t, run)
