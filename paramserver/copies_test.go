@@ -1,12 +1,14 @@
 package paramserver_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -216,4 +218,43 @@ func TestNothingIsLostWithAServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// distantConn hears everything some time after it has arrived.
+type distantConn struct{ net.Conn }
+
+func (c distantConn) Read(b []byte) (int, error) {
+	defer time.Sleep(10 * time.Millisecond)
+	return c.Conn.Read(b)
+}
+
+// A copy whose answers take longer than a training step never holds the newest version when its primary hears of it.
+func TestDistantCopyJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFlock(t, spec(t, numUnits), 2, 1)
+		defer f.stop(t)
+		near := f.dial
+		client := f.connect(t, f.now, numParameters, noAccusation(t))
+		defer client.disconnect()
+		f.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := near(ctx, address)
+			return distantConn{conn}, err
+		}
+		f.alive = append(f.alive, training.Server{Task: f.task(1), Node: "1"})
+		f.arrange()
+		values := make([]float32, numParameters)
+		for step := range uint64(500) {
+			if _, err := client.Step(step, gradient(0, 2, 4), false, values); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond) // to compute
+			if len(f.sessions[0].delivered) > 0 {
+				if report := (<-f.sessions[0].delivered).GetCopy(); report.GetTaskId() != f.task(1) || report.GetLost() != "" {
+					t.Errorf("the primary reports %v", report)
+				}
+				return
+			}
+		}
+		t.Error("the copy has not joined")
+	})
 }

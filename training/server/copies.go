@@ -19,6 +19,8 @@ type follower struct {
 	// was answered without it.
 	caughtUp, joined bool
 	from             uint64
+	// leastLag is the closest that a joining copy has come to the newest position, and stuck how often it has answered since.
+	leastLag, stuck uint64
 	// known says that it has told what it holds: everything up to position held, and it can give every version from since on.
 	known       bool
 	held, since uint64
@@ -206,7 +208,7 @@ func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
 			return
 		}
 		f.known, f.held, f.since = true, max(f.held, h.Version), h.Digest
-		if !f.counts && !f.caughtUp && p.mayJoin(f) {
+		if !f.counts && !f.caughtUp && (p.mayJoin(f) || f.isStuck(p.position())) {
 			f.caughtUp, f.counts, f.from = true, !planted.Is(planted.JoiningIgnored), p.position()
 		}
 		if f.caughtUp && !f.joined && f.held >= f.from {
@@ -230,6 +232,23 @@ func (p *Partition) mayJoin(f *follower) bool {
 		return f.held+2*uint64(p.cfg.Shard.Replicas) >= p.position()
 	}
 	return f.held >= p.position() && f.since <= p.state.Oldest()
+}
+
+// stuckAnswers is after how many answers that bring a joining copy no closer its primary begins to wait for it.
+const stuckAnswers = 8
+
+// isStuck takes an answer of a joining copy, and reports whether it will not catch up by itself: it is slower than the training, or its answers
+// take longer than a step. It has at least one update to apply, and has both versions then.
+func (f *follower) isStuck(position uint64) bool {
+	if f.held >= position {
+		return false
+	}
+	if lag := position - f.held; f.leastLag == 0 || lag < f.leastLag {
+		f.leastLag, f.stuck = lag, 0
+		return false
+	}
+	f.stuck++
+	return f.stuck >= stuckAnswers
 }
 
 // Lose notes that a follower does not get the stream any more. Answers wait until an assignment takes it off the list: a new primary that was
