@@ -17,18 +17,18 @@ import (
 
 // startWriting brings the version that was frozen last into the blob store, in the background.
 func (s *host) startWriting(g *gang, p *partition) {
-	ctx, cancel := context.WithCancel(s.ctx)
 	p.mu.Lock()
 	f := p.core.Frozen()
+	if f == nil || f == p.writing { // The events of two versions may both come after the second one. A version is read only once.
+		p.mu.Unlock()
+		return
+	}
 	if p.cancel != nil {
 		p.cancel() // What was being written before can no longer be the newest checkpoint.
 	}
-	p.cancel = cancel
+	ctx, cancel := context.WithCancel(s.ctx)
+	p.writing, p.cancel = f, cancel
 	p.mu.Unlock()
-	if f == nil {
-		cancel()
-		return
-	}
 	s.group.Go(func() error {
 		defer cancel()
 		defer p.thaw(f)
@@ -44,7 +44,7 @@ func (p *partition) thaw(f *server.Frozen) {
 	f.Thaw()
 }
 
-// learn notes a committed checkpoint, with which the next one shares what has not changed. Only follow calls it.
+// learn notes a committed checkpoint, with which the next one shares what has not changed. Only obeyOrders calls it.
 func (s *host) learn(c *weirv1.Checkpoint) {
 	if c.GetVersion() > s.committed.Load().GetVersion() {
 		s.committed.Store(c)
@@ -64,7 +64,7 @@ func (p *partition) forgetFrozen(committed uint64) {
 	p.core.Committed(committed)
 	if p.core.Frozen() == nil && p.cancel != nil {
 		p.cancel()
-		p.cancel = nil
+		p.writing, p.cancel = nil, nil
 	}
 }
 

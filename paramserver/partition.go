@@ -28,6 +28,7 @@ type partition struct {
 	mu      sync.Mutex // guards the fields below
 	core    *server.Partition
 	gang    *gang                // that it follows
+	writing *server.Frozen       // the version whose writing began last; may be nil
 	cancel  context.CancelFunc   // ends the writing of a frozen version; may be nil
 	chunks  [][]checkpoint.Chunk // of the pieces of each table, in the version that was written last
 	skipped uint64               // training steps that changed nothing, as far as they were counted
@@ -273,6 +274,7 @@ func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 		err := core.Assign(g.Partitions[p.index], !g.Followed, out)
 		if core.Frozen() == nil && p.cancel != nil {
 			p.cancel()
+			p.writing = nil
 		}
 		leads = core.Leads()
 		return err

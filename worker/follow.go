@@ -29,6 +29,7 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
 			t.frozen, t.rhythm.last = 0, time.Now()
+			t.abandoned.Store(0) // Versions are made again.
 		}
 		outputs, err := t.follow(ctx, next)
 		var reassigned *paramserver.ReassignedError

@@ -283,7 +283,7 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 }
 
 // shareOut gives workers their replicas. While one is missing, the others keep what they have, since an assignment interrupts only what it
-// changes (P7), and those with the fewest take its part. One that comes gets an equal share, even if others are still missing.
+// changes (B7), and those with the fewest take its part. One that comes gets an equal share, even if others are still missing.
 func shareOut(leaves uint32, before []*weirv1.Member, crew crew) []*weirv1.Member {
 	workers := make([]*weirv1.Member, len(crew.workers))
 	for i, task := range crew.workers {

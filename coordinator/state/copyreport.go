@@ -18,7 +18,7 @@ import (
 // togetherWithin is the time within which the losses of a gang whose partitions have copies count as one: a node took them with it.
 const togetherWithin = time.Second
 
-// takeCopy lists a copy that has joined, or takes one off that is lost (P3). Only what the primary says under the copies in force counts: it has
+// takeCopy lists a copy that has joined, or takes one off that is lost (B4). Only what the primary says under the copies in force counts: it has
 // promised to publish nothing that the joined one lacks, and would have to promise it again for others. A primary reports itself lost
 // if it was promoted without a state that it may go on with.
 func (c change) takeCopy(report *weirv1.CopyReport) error {
@@ -167,7 +167,7 @@ func (c change) diedJustNow(o owned) bool {
 }
 
 // isVerdict reports whether a process may say that its training can never succeed. Where partitions have copies, a server may do so only as the
-// primary of the partition under the newest fence (F4): one that was replaced may have worked with gradients that were changed since.
+// primary of the partition under the newest fence: one that was replaced may have worked with gradients that were changed since.
 func isVerdict(o owned, failure *weirv1.TaskFailure) bool {
 	if o.id.Role != weirv1.Role_ROLE_PS || len(o.step.GetAssignment().GetCopies()) == 0 || planted.Is(planted.AnyVerdict) {
 		return true

@@ -22,6 +22,7 @@ var ErrPartlyIn = errors.New("it is in for some of these replicas only")
 // is dropped without an error; one that would leave a gap makes no sense here.
 func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	if err := p.check(&c); err != nil {
+		c.refuse()
 		return false, false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 	}
 	defer p.Drop(&c)

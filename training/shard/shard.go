@@ -113,6 +113,13 @@ type Contribution struct {
 	Tables []RowGradients
 }
 
+// refuse ends the loan of a contribution whose memory does not fit the partition.
+func (c *Contribution) refuse() {
+	if c.Lent && c.GiveBack != nil {
+		c.GiveBack()
+	}
+}
+
 // Update is a reduced training step: all that a follower needs to make the next version.
 type Update struct {
 	// Version that the update makes.
@@ -287,10 +294,12 @@ func (p *Partition) Recycle(gradient []float32) { p.free = append(p.free, gradie
 // contribution makes no sense here.
 func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	if err := p.check(&c); err != nil {
+		c.refuse()
 		return false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 	}
 	switch version := p.current.Version; {
 	case c.Step > version:
+		p.Drop(&c)
 		return false, fmt.Errorf("partition %d: contribution to step %d, but version %d is the newest: %w", p.cfg.Partition, c.Step, version, ErrNotYet)
 	case c.Step < version:
 		defer p.Drop(&c)
