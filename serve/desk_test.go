@@ -153,9 +153,11 @@ func TestModelsThatTakeTurnsHaveOnePlace(t *testing.T) {
 		for range 20 {
 			c.ask(t.Context(), c.model, 100, 0)
 		}
+		c.desk.mu.Lock()
 		if c.desk.working != 1 || c.desk.queue.Len() != 20 {
 			t.Errorf("%d batches are worked on, %d requests wait", c.desk.working, c.desk.queue.Len())
 		}
+		c.desk.mu.Unlock()
 		c.all.Wait()
 		if took := time.Since(began); took != time.Second {
 			t.Errorf("all took %v", took)

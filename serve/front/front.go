@@ -70,12 +70,11 @@ type Server struct {
 	others *passing
 	conns  conns
 
-	begin sync.Once
 	owned sync.WaitGroup
-	stop  context.CancelFunc // ends the watch; nil before the first listener
 
-	mu        sync.Mutex // guards listeners
+	mu        sync.Mutex // guards the fields below, which stay as they are once it drains
 	listeners []net.Listener
+	stop      context.CancelFunc // ends the watch; nil before the first listener
 }
 
 // idleTimeout is how long a connection stays that nobody uses.
@@ -110,13 +109,6 @@ func New(cfg Config) *Server {
 
 // Serve takes requests until Shutdown, and then returns nil. It closes the listener, of which there may be several.
 func (s *Server) Serve(listener net.Listener) error {
-	s.begin.Do(func() {
-		var ctx context.Context
-		ctx, s.stop = context.WithCancel(context.Background())
-		s.watch.tick()
-		s.owned.Go(func() { s.watch.run(ctx, s) })
-		s.owned.Go(func() { _ = s.http.Serve(s.others) }) // It ends with Shutdown.
-	})
 	all := []net.Listener{listener}
 	if tcp, ok := listener.Addr().(*net.TCPAddr); ok && s.frames != nil {
 		if beside := transport.ListenUnix(tcp.String()); beside != nil { // Gateways on this machine have a shorter way.
@@ -127,6 +119,8 @@ func (s *Server) Serve(listener net.Listener) error {
 	s.listeners = append(s.listeners, all...)
 	if s.draining.Load() {
 		s.closeListeners()
+	} else if s.stop == nil {
+		s.begin()
 	}
 	s.talking.Add(1)
 	s.mu.Unlock()
@@ -138,6 +132,15 @@ func (s *Server) Serve(listener net.Listener) error {
 		return err
 	}
 	return nil
+}
+
+// begin starts what all listeners share, and what Shutdown ends. The caller holds mu, so it never comes after that.
+func (s *Server) begin() {
+	var ctx context.Context
+	ctx, s.stop = context.WithCancel(context.Background())
+	s.watch.tick()
+	s.owned.Go(func() { s.watch.run(ctx, s) })
+	s.owned.Go(func() { _ = s.http.Serve(s.others) }) // It ends with Shutdown.
 }
 
 // closeListeners lets nobody connect any more. The caller holds mu.
