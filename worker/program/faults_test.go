@@ -36,7 +36,7 @@ func TestPythonTellsWhatIsWrongWithAModule(t *testing.T) {
 		{class: "faults:Hangs", late: true, dies: true, want: []string{"has not answered for 2s", "at faults.py:6", ", in fail", "It stands here:"}},
 	} {
 		t.Run(c.class, func(t *testing.T) {
-			var printed strings.Builder
+			var printed transcript
 			p, err := program.Start(t.Context(), program.Config{
 				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Folder: "testdata", Output: &printed,
 				Python: interpreter, Parent: openParent(t, interpreter),

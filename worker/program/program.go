@@ -35,7 +35,7 @@ type Config struct {
 	Threads int
 	// Numerics is the class of the training, once that is known: Layout.Numerics. The program computes in it if this machine can.
 	Numerics string
-	// Output takes what it prints, and tracebacks; nil means the standard error of this process.
+	// Output takes what it prints, and tracebacks, from two goroutines at once; nil means the standard error of this process.
 	Output io.Writer
 	// Python is the interpreter for classes; default: $WEIR_PYTHON, or else python3.
 	Python string

@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weir-ml/weir/model"
@@ -118,13 +119,31 @@ func line() {
 	}
 }
 
-func startLine(t *testing.T) (p *program.Program, printed *strings.Builder) {
+// transcript is a Config.Output that can be read while the program runs.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (t *transcript) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.Write(b)
+}
+
+func (t *transcript) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.String()
+}
+
+func startLine(t *testing.T) (p *program.Program, printed *transcript) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	printed = new(strings.Builder)
+	printed = new(transcript)
 	p, err = program.Start(t.Context(), program.Config{
 		Program: model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`)},
 		Schema:  model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
