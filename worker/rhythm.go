@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -43,9 +44,11 @@ func (r *rhythm) pause(now time.Time) time.Duration {
 
 func (r *rhythm) due(now time.Time) bool { return now.Sub(r.last) >= r.pause(now) }
 
-// affords reports whether another checkpoint would take a small part of the time since the last one. Where a death loses nothing, that goes before
-// what the settings say.
-func (r *rhythm) affords(now time.Time) bool { return !r.copied || now.Sub(r.last) >= leastGap*r.cost }
+// affords reports whether a checkpoint is taken at a version that checkpoint_every divides. Whoever has chosen that distance gets it. At the
+// default, where a death loses nothing, it has to take a small part of the time since the last one.
+func (r *rhythm) affords(every int, now time.Time) bool {
+	return every != workflow.DefaultCheckpointEvery || !r.copied || now.Sub(r.last) >= leastGap*r.cost
+}
 
 // follow notes an assignment. The names of tasks count how often each was replaced, also after preemptions.
 func (r *rhythm) follow(a *weirv1.Assignment) {

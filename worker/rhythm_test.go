@@ -47,7 +47,10 @@ func TestRhythmFollowsWhatHappens(t *testing.T) {
 		t.Errorf("after a checkpoint that took 1 s the pause is %v", r.pause(now))
 	}
 	r.follow(&weirv1.Assignment{Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/9"}}, Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}})
-	if now = now.Add(50 * time.Second); r.affords(now) || r.due(now) || !r.affords(now.Add(50*time.Second)) {
-		t.Errorf("where a death loses nothing a checkpoint of 1 s is due after %v, and affordable: %v", r.pause(now), r.affords(now))
+	if now = now.Add(50 * time.Second); r.affords(100, now) || r.due(now) || !r.affords(100, now.Add(50*time.Second)) {
+		t.Errorf("where a death loses nothing a checkpoint of 1 s is due after %v, and affordable: %v", r.pause(now), r.affords(100, now))
+	}
+	if !r.affords(50, now) {
+		t.Error("a distance that somebody has chosen does not count")
 	}
 }

@@ -330,7 +330,7 @@ func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool
 		return true, nil // It may be the best one.
 	}
 	every := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
-	wanted := (version%every == 0 && t.rhythm.affords(now) || t.rhythm.due(now)) && t.mayFreeze()
+	wanted := (version%every == 0 && t.rhythm.affords(t.config.CheckpointEvery, now) || t.rhythm.due(now)) && t.mayFreeze()
 	wanted = wanted || t.orders.preempted.Load() && !t.async
 	if !t.divided() {
 		return wanted, nil

@@ -9,6 +9,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
+// DefaultCheckpointEvery is the one distance between checkpoints that a training may exceed to save time.
+const DefaultCheckpointEvery = 100
+
 // gangSettings are those of all trainings: who carries what, and how it goes on after a failure.
 var gangSettings = []Setting{
 	{Name: "replicas", Default: 4, Early: true, Type: Type{Kind: Integer, Range: between(1, maxGang)}, Doc: "Number of logical data-parallel workers. Part of the experiment: it changes the result."},
@@ -16,7 +19,7 @@ var gangSettings = []Setting{
 	{Name: "workers", Default: 2, Early: true, Type: Type{Kind: Elastic, Range: between(1, maxGang)}, Doc: "Processes that carry the replicas, at most one for each. They change the speed, not the result. With a range such as 2..8 the training starts with the least number, grows into idle room, and gives that back when other work needs it."},
 	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: between(1, maxGang)}, Doc: "Processes that carry the partitions, at most one for each. They change the speed, not the result."},
 	{Name: "copies", Type: Type{Kind: Integer, Range: between(1, 16)}, Doc: "Copies of each partition, each on another server. While one of them lives, a lost server or node takes nothing with it; they change the memory of the servers and the speed, not the result. By default 2 where the servers are on several nodes, otherwise 1."},
-	{Name: "checkpoint_every", Default: 100, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one."},
+	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. One is left out while another is being written. At the default, a training with two copies spends at most 1 % of its time on them."},
 	// One to go back to, and two in case that it is damaged: storage fails in batches.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: between(1, 1000)}, Doc: "Checkpoints that are kept, the newest ones. Older ones are deleted."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: above(0)}, Doc: "Greatest norm of the mean gradient over all parameters; a longer one is scaled down to it. No limit by default."},

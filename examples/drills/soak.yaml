@@ -4,7 +4,7 @@ apiVersion: weir/v1
 kind: Drill
 workflow: ../digits/digits.yaml
 with: {epochs: 400}
-set: {train.copies: 2, train.servers: 3, train.restarts: 1000}
+set: {train.copies: 2, train.checkpoint_every: 100, train.servers: 3, train.restarts: 1000}
 nodes: 2
 random:
   faults: 20
