@@ -128,12 +128,16 @@ func printRecord(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		if a := step.GetAssignment(); len(a.GetWorkers()) > 0 {
 			copies := ""
-			if a.GetCopiesWanted() > 1 {
-				copies = fmt.Sprintf(" with %d copies of each", a.CopiesWanted)
+			fewest := int(a.GetCopiesWanted())
+			for _, c := range a.GetCopies() {
+				fewest = min(fewest, len(c.GetListed()))
+			}
+			if fewest > 1 {
+				copies = fmt.Sprintf(" with %d copies of each", fewest)
 			}
 			fmt.Fprintf(w, "%-9s %d replicas on %s, %d partitions on %s%s, fence %d\n", step.GetName(),
 				a.GetReplicas(), plural(len(a.GetWorkers()), "worker", "workers"), a.GetPartitions(), plural(len(a.GetServers()), "server", "servers"), copies, a.GetFence().GetIndex())
-			if degraded := cause.Degraded(step, time.Now()); degraded != "" {
+			if degraded := cause.Degraded(step); degraded != "" {
 				fmt.Fprintf(w, "%-9s %s\n", "", degraded)
 			}
 		}

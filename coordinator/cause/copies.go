@@ -5,19 +5,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// soonWhole is how long a training may lack a process before that is worth a word. Usually a successor is there within a second.
-const soonWhole = 10 * time.Second
-
 // Degraded says why a training that goes on has fewer copies of some partitions than it shall have, so that the loss of a server would take it
-// back to a checkpoint. It is empty if all is well, or will be in a moment.
-func Degraded(step *weirv1.Step, now time.Time) string {
+// back to a checkpoint. It is empty if all is well.
+func Degraded(step *weirv1.Step) string {
 	a := step.GetAssignment()
-	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING || a.GetShortSince() != nil && now.Sub(a.ShortSince.AsTime()) < soonWhole {
+	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
 		return ""
 	}
 	lacking, joining, fewest := 0, 0, int(a.GetCopiesWanted())

@@ -3,7 +3,6 @@ package cause
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"google.golang.org/protobuf/proto"
@@ -37,19 +36,15 @@ func TestDegradedTrainingSaysWhy(t *testing.T) {
 			alone(s)
 			s.Tasks[1].Full = true
 		}, "degraded: 1 of 2 partitions have 1 instead of 2 copies, since server 1 has no memory for more"},
-		"lost a moment ago": {func(s *weirv1.Step) {
-			alone(s)
-			s.Assignment.ShortSince = timestamppb.New(noon.Add(-time.Second))
-		}, ""},
 		"no node for the successor": {func(s *weirv1.Step) {
 			alone(s)
-			s.Assignment.ShortSince = timestamppb.New(noon.Add(-time.Minute))
+			s.Assignment.ShortSince = timestamppb.New(noon)
 			s.Tasks[1].State = weirv1.TaskState_TASK_STATE_LOST
 		}, "degraded: 1 of 2 partitions have 1 instead of 2 copies, since server 1 waits for a node"},
 	} {
 		step := proto.CloneOf(whole)
 		c.change(step)
-		if got := Degraded(step, noon); got != c.want {
+		if got := Degraded(step); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

@@ -95,7 +95,7 @@ func (f Facts) tellGoing(waits []*weirv1.Wait, headway []*weirv1.Headway) (step,
 				sentence += "; it waits: " + wait.Reason
 			}
 		}
-		if degraded := Degraded(stepNamed(f.Run, h.Step), f.Now); degraded != "" {
+		if degraded := Degraded(stepNamed(f.Run, h.Step)); degraded != "" {
 			sentence += "; " + degraded
 		}
 		return h.Step, sentence

@@ -69,7 +69,7 @@ func summarise(r *weirv1.Ledger) string {
 		text    string
 	}{
 		{Recovery, r.RecoverySeconds, "recovery"},
-		{Repeated, r.RepeatedSeconds, "steps that were made again"},
+		{Repeated, r.RepeatedSeconds, "steps that were made again after a return to a checkpoint"},
 		{Waiting, r.WaitingSeconds, "waiting"},
 		{Checkpoint, r.CheckpointSeconds, "checkpoints"},
 	}
