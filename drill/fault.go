@@ -49,6 +49,9 @@ func ParsePlace(text string) (f Fault, err error) {
 	if !ok || !indexed {
 		return f, errors.New("write ROLE/INDEX@POINT:VERSION, such as ps/0@held:40")
 	}
+	if role, _, named := strings.Cut(index, "/"); named {
+		return f, fmt.Errorf("a plan is about one training, so leave out its name: %s%s", role, text[strings.LastIndex(who, "/"):])
+	}
 	roles := []string{string(fault.Server), string(fault.Worker), string(fault.Agent), string(fault.Coordinator)}
 	if !slices.Contains(roles, role) {
 		return f, fmt.Errorf("no process has the role %q%s", role, workflow.Suggest(role, roles))

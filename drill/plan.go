@@ -155,7 +155,7 @@ func Read(file, source string) (*Plan, error) {
 			document.Refuse(fmt.Sprintf("random.points[%d]: there is no point %q%s", i, point, workflow.Suggest(string(point), names)), "random", "points", i)
 		}
 	}
-	if len(plan.Faults) == 0 && plan.Random.Faults == 0 && plan.Each == "" {
+	if len(written.Faults) == 0 && plan.Random.Faults == 0 && plan.Each == "" {
 		document.Refuse("nothing happens: name faults, or let some be drawn by random: {faults: 10}")
 	}
 	slices.SortStableFunc(plan.Faults, func(a, b Fault) int { return int(min(a.Version, 1<<40)) - int(min(b.Version, 1<<40)) })

@@ -69,6 +69,7 @@ func TestMistakesHaveTheirPlace(t *testing.T) {
 		"random: {faults: 2, points: [publish]}":         `there is no point "publish" (did you mean "published"?)`,
 		"step: train":                                    "nothing happens",
 		"faults: [{at: ps/0@computed:4}]":                `reaches a point "computed"`,
+		"faults: [{at: train/ps/0@held:4}]":              "leave out its name: ps/0@held:4",
 		"faults: [{at: ps/first@4}]":                     "no number of a process",
 		"faults: [{at: worker/0@computed:many}]":         "no version",
 		"nodes: 0\nfaults: [{at: worker/0@computed:10}]": "nodes must be",

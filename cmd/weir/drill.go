@@ -78,7 +78,8 @@ It uses the cluster that other commands talk to, and breaks nothing there but th
 training. Steps behind the training do not run: nothing is exported or deployed. Without a cluster, or
 with --local, it starts one on this machine for the drill, whose agents and coordinators may die too.
 
-If a promise was not kept, it looks for the fewest faults that show this, and ends with exit code 1.`,
+If a promise was not kept, it looks for the fewest faults that show this, and ends with exit code 1.
+If nothing was tested, since the plan is wrong or none of its faults happened, the code is 2.`,
 		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill points --role ps",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -105,6 +106,9 @@ If a promise was not kept, it looks for the fewest faults that show this, and en
 				return err
 			}
 			violations := result.Violations()
+			if len(violations) == 0 && result.Report().Faults == 0 {
+				return usageError("none of the faults of %s happened, so nothing was tested", o.file)
+			}
 			if len(violations) == 0 {
 				return nil
 			}

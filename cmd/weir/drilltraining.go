@@ -17,6 +17,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/drill"
 	"github.com/weir-ml/weir/internal/fault"
@@ -41,7 +44,7 @@ func (d *driller) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.R
 	}
 	submission, err := prepare(ctx, file, parameters)
 	if err != nil {
-		return nil, "", err
+		return nil, "", usageError("%s: 'workflow' or 'with' is wrong:\n%w", d.file, err)
 	}
 	step, err := d.training(submission.Workflow.Steps())
 	if err != nil {
@@ -65,6 +68,9 @@ func (d *driller) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.R
 		return nil, "", err
 	}
 	response, err := d.client.SubmitRun(ctx, request)
+	if status.Code(err) == codes.InvalidArgument && len(d.plan.Set) > 0 {
+		err = usageError("%s: with the values under 'set' in its workflow:\n%s", d.file, status.Convert(err).Message())
+	}
 	return response.GetRun(), step, err
 }
 
@@ -111,7 +117,7 @@ func (d *driller) trainClean(ctx context.Context) (o drill.Observation, shape dr
 		return o, shape, err
 	}
 	if w.o.Digest == "" {
-		return o, shape, fmt.Errorf("the training fails without any fault: %s", w.o.Failure)
+		return o, shape, usageError("the training of run %d fails without any fault: %s", w.run.GetNumber(), cmp.Or(w.run.GetFailure().GetMessage(), w.o.Failure))
 	}
 	if n := len(w.o.Told); n > 0 {
 		d.pace = w.o.Told[n-1].At.Sub(w.o.Told[0].At) / time.Duration(max(w.o.Versions, 1))

@@ -13,9 +13,8 @@ import (
 	"github.com/weir-ml/weir/drill"
 )
 
-// drilled runs a drill of one of the trainings below testdata/drill, on a cluster of its own, and returns its report and what it told. plan says what
-// happens.
-func drilled(t *testing.T, workflow string, epochs int, seed int, plan string) (report drill.Report, told string) {
+// runDrill runs a drill of one of the trainings below testdata/drill, on a cluster of its own. plan says what happens.
+func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) result {
 	t.Helper()
 	binary, err := buildWeir("v1")
 	if err != nil {
@@ -33,12 +32,19 @@ func drilled(t *testing.T, workflow string, epochs int, seed int, plan string) (
 	}
 	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + directory, "TMPDIR=" + directory, "WEIR_CONTEXT=" + filepath.Join(directory, "context.json")}
 	r := run(t, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
-	if err := json.Unmarshal([]byte(r.stdout), &report); err != nil || r.code != 0 || report.Violations != 0 {
-		t.Fatalf("the drill ended with code %d: %v\n%s%s\n%s", r.code, err, r.stdout, r.stderr, plan)
-	}
 	left, err := filepath.Glob(filepath.Join(directory, "weir-*"))
 	if err != nil || len(left) > 0 {
 		t.Errorf("left over: %v, %v", left, err)
+	}
+	return r
+}
+
+// drilled returns the report of a drill that kept its promises, and what it told.
+func drilled(t *testing.T, workflow string, epochs int, seed int, plan string) (report drill.Report, told string) {
+	t.Helper()
+	r := runDrill(t, workflow, epochs, seed, plan)
+	if err := json.Unmarshal([]byte(r.stdout), &report); err != nil || r.code != 0 || report.Violations != 0 {
+		t.Fatalf("the drill ended with code %d: %v\n%s%s\n%s", r.code, err, r.stdout, r.stderr, plan)
 	}
 	return report, r.stderr
 }
@@ -60,6 +66,12 @@ func TestDrill(t *testing.T) {
 		report, _ := drilled(t, workflow, epochs, 1, "set: {train.copies: 2}\nrandom: {faults: 4}")
 		checkDrill(t, report, 3)
 		t.Logf("%s: %+v", workflow, report)
+	}
+}
+
+func TestDrillThatTestsNothingFails(t *testing.T) {
+	if r := runDrill(t, "digits.yaml", 2, 1, "faults: [{at: ps/5@held:10}]"); r.code != 2 || !strings.Contains(r.stderr, "nothing was tested") {
+		t.Errorf("code %d:\n%s", r.code, r.stderr)
 	}
 }
 
