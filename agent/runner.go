@@ -91,6 +91,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 		refuse(err)
 		return
 	}
+	defer saver.close()
 	allotted, release, err := r.devices.take(ctx, spec)
 	if err != nil {
 		refuse(err)

@@ -40,6 +40,9 @@ type saver struct {
 	stored  entry // what is in the store
 	last    entry // the newest at the last look
 	refused string
+	// renamed reports whether a name has come by a rename, until unwatch.
+	renamed func(name string) bool
+	unwatch func()
 }
 
 // entry is a file or folder that a command has saved.
@@ -80,7 +83,14 @@ func (r *runner) openSaved(ctx context.Context, launch *Launch, w *workplace, te
 		}
 	}
 	s.stored = s.newest()
+	s.renamed, s.unwatch = watchRenames(s.folder)
 	return s, nil
+}
+
+func (s *saver) close() {
+	if s != nil {
+		s.unwatch()
+	}
 }
 
 // start stores what is saved while the command runs. The returned function is called when it has ended; whole says that it has done all its
@@ -118,7 +128,7 @@ func (s *saver) start() (end func(whole bool)) {
 // has to stay as it is from one look to the next.
 func (s *saver) look(ctx context.Context, ended bool) {
 	found := s.newest()
-	quiet := found == s.last || found.changed > found.modified
+	quiet := found == s.last || found.changed > found.modified || ended && s.renamed(found.name)
 	if s.last = found; found == s.stored || found.name == "" || !quiet {
 		return
 	}
