@@ -1,9 +1,6 @@
 package agent
 
 import (
-	"bufio"
-	"bytes"
-	"fmt"
 	"io/fs"
 	"path"
 	"strconv"
@@ -87,24 +84,4 @@ func groups(root fs.FS, controller string) []string {
 		}
 	}
 	return nil
-}
-
-// read returns the trimmed content of a small file, or nothing if it cannot be read.
-func read(root fs.FS, name string) string {
-	content, _ := fs.ReadFile(root, name)
-	return string(bytes.TrimSpace(content))
-}
-
-// field returns the number after a name in a file with a name and a number on each line.
-func field(root fs.FS, file, name string) (uint64, error) {
-	content, err := fs.ReadFile(root, file)
-	if err != nil {
-		return 0, err
-	}
-	for scanner := bufio.NewScanner(bytes.NewReader(content)); scanner.Scan(); {
-		if fields := strings.Fields(scanner.Text()); len(fields) >= 2 && fields[0] == name {
-			return strconv.ParseUint(fields[1], 10, 64)
-		}
-	}
-	return 0, fmt.Errorf("%s has no line %s", file, name)
 }
