@@ -19,10 +19,11 @@ test: ## run all tests (needs no network once the modules are there)
 	go test -timeout 15m $$(go list ./... | grep -v /test/e2e)
 	go test -v -count 1 -timeout 15m ./test/e2e # runs a program that the cache of test results does not know
 
-test-faults: build ## simulate 10,000 trainings with bad luck, find the planted bugs, and drill a cluster for a minute
+test-faults: build ## simulate 10,000 trainings with bad luck, find the planted bugs, drill a cluster for a minute, and train with other builds
 	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules 10000
 	go test -count 1 -tags planted -run TestPlantedBugsAreFound ./training/sim
 	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
+	WEIR_TEST_LEVELS=1 go test -count 1 -run TestProcessorChangesNoBit/GOAMD64=v3 ./test/e2e
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs these once

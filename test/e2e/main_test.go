@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -10,7 +8,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
 )
 
 func TestMain(m *testing.M) {
@@ -68,21 +65,16 @@ func sharedCluster(t *testing.T) *cluster {
 }
 
 // buildWeir builds the program for a level of the processor architecture (GOAMD64), once, and says where it is.
-func buildWeir(level string) (string, error) { return buildWeirWithin(context.Background(), level) }
-
-// buildWeirWithin gives up when ctx ends.
-func buildWeirWithin(ctx context.Context, level string) (string, error) {
+func buildWeir(level string) (string, error) {
 	binary := filepath.Join(folder, "weir-"+level)
 	if _, err := os.Stat(binary); err == nil {
 		return binary, nil
 	}
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
-	build.Cancel = func() error { return build.Process.Signal(os.Interrupt) } // it ends its compilers
-	build.WaitDelay = 10 * time.Second
+	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
 	build.Dir = filepath.Join("..", "..")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOAMD64="+level)
 	if output, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build weir for %s: %w\n%s", level, errors.Join(ctx.Err(), err), output)
+		return "", fmt.Errorf("build weir for %s: %w\n%s", level, err, output)
 	}
 	return binary, nil
 }

@@ -1,8 +1,7 @@
 package e2e
 
 import (
-	"context"
-	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -12,8 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// TestProcessorChangesNoBit trains with the instructions of other processors, each time on a cluster of its own. It is the
-// last test, since a build for another level compiles everything anew the first time: it may have the time that is left.
+// TestProcessorChangesNoBit trains with the instructions of other processors, each time on a cluster of its own.
 func TestProcessorChangesNoBit(t *testing.T) {
 	want := undisturbed(t)
 	table := newTrainingTable(t, "PROCESSOR\tKERNELS")
@@ -45,10 +43,10 @@ func TestProcessorChangesNoBit(t *testing.T) {
 			if test.level != "v1" && runtime.GOARCH != "amd64" {
 				t.Skipf("SKIPPED: %s has no levels", runtime.GOARCH)
 			}
-			binary, err := buildInTime(t, test.level)
-			if errors.Is(err, context.DeadlineExceeded) {
-				t.Skipf("SKIPPED: no time left for a build for %s; the next one goes on where it stopped", test.level)
+			if test.level != "v1" && os.Getenv("WEIR_TEST_LEVELS") == "" {
+				t.Skipf("SKIPPED: a build for %s compiles everything anew; 'make test-faults' runs it", test.level)
 			}
+			binary, err := buildWeir(test.level)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -75,17 +73,6 @@ func TestProcessorChangesNoBit(t *testing.T) {
 			}
 		})
 	}
-}
-
-// buildInTime leaves enough time for the tests that follow.
-func buildInTime(t *testing.T, level string) (string, error) {
-	ctx := t.Context()
-	if deadline, ok := t.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-patience))
-		defer cancel()
-	}
-	return buildWeirWithin(ctx, level)
 }
 
 // available reports whether this machine can run kernels of a class.
