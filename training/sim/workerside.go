@@ -36,7 +36,8 @@ type client struct {
 	help    []uint32 // replicas that it computes once; nil for the client that makes training steps
 	links   map[string]*link
 	memory  *memory
-	epoch   int // grows when what it waits for is of no more use
+	epoch   int  // grows when what it waits for is of no more use
+	begun   bool // it carries replicas, and has joined the others
 	version uint64
 	sent    uint64 // version that the last gradients make
 }
@@ -118,7 +119,7 @@ func (s *workerSide) assign(g *training.Gang) {
 
 // idle reports whether the worker carries replicas and does nothing, since it had none before.
 func (s *workerSide) idle() bool {
-	return s.clients[0].epoch == 0 && len(worker.Carried(s.gang, s.id)) > 0
+	return !s.clients[0].begun && len(worker.Carried(s.gang, s.id)) > 0
 }
 
 // asks reports whether some partition has not answered.
@@ -138,11 +139,10 @@ func (c *client) begin() {
 		return
 	}
 	c.standsStill = false
-	if len(worker.Carried(c.gang, c.id)) == 0 {
-		c.epoch = 0
+	c.epoch++
+	if c.begun = len(worker.Carried(c.gang, c.id)) > 0; !c.begun {
 		return
 	}
-	c.epoch++
 	c.ended, c.askAgain, c.sent = false, false, 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
@@ -171,7 +171,7 @@ func (c *client) next(e *worker.Event) {
 		c.reach(beforeRequest, c.process)
 		c.request(&out.Requests[i])
 	}
-	if len(out.Help) > 0 && c.help == nil && c.epoch > 0 {
+	if len(out.Help) > 0 && c.help == nil && c.begun {
 		c.compensate(out.Help)
 	}
 	switch {
