@@ -425,7 +425,8 @@ func (w *drilled) deal(ctx context.Context) error {
 		}
 	}
 	if len(request.GetFaults()) > 0 {
-		if _, err := w.client.PlanFaults(ctx, request); err != nil {
+		// The training may have ended just now. Then the blow counts as missed, and the next training gets it.
+		if _, err := w.client.PlanFaults(ctx, request); err != nil && status.Code(err) != codes.FailedPrecondition {
 			return err
 		}
 	}
@@ -459,43 +460,56 @@ func (w *drilled) conclude() {
 	}
 }
 
-// readLogs finds what the processes of the training have told.
-func (w *drilled) readLogs(ctx context.Context) error {
-	stream, err := w.client.ReadLogs(ctx, &weirv1.ReadLogsRequest{
+// lines returns what the processes of the training have written. A blow may still hit the leader that tells it: then the next one is asked.
+func (w *drilled) lines(ctx context.Context) (lines []*weirv1.LogLine, err error) {
+	request := &weirv1.ReadLogsRequest{
 		Run: w.run.GetId(), Step: w.step,
 		Follow: w.run.GetEndedAt() != nil, // until its processes have ended too, and their last lines are stored
-	})
-	for err == nil {
-		var response *weirv1.ReadLogsResponse
-		if response, err = stream.Recv(); err != nil {
-			break
+	}
+	for began := time.Now(); ; lines = nil {
+		stream, err := w.client.ReadLogs(ctx, request)
+		for err == nil {
+			var response *weirv1.ReadLogsResponse
+			response, err = stream.Recv()
+			lines = append(lines, response.GetLines()...)
 		}
-		for _, line := range response.GetLines() {
-			w.log = append(w.log, fmt.Sprintf("%s  %s  %s", line.GetTime().AsTime().Format(clockTime), nameOfTask(line), line.GetText()))
-			if count, ok := fault.ParseCount(line.GetText()); ok {
-				w.o.Count = count
-			}
-			h, ok := fault.ParseHappened(line.GetText())
-			if !ok {
-				continue
-			}
-			role, index := placeOfTask(line.GetTaskId())
-			switch {
-			case h.Fault.Kind != fault.Tell:
-				h.Fault.Version = h.Version // So people can plan the same again.
-				w.o.Hits = append(w.o.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
-			case h.Fault.For == 0:
-				w.reached = append(w.reached, reachedPoint{role, h.Fault.Point, h.Version})
-			default:
-				w.o.Told = append(w.o.Told, drill.Told{Task: line.GetTaskId(), Happened: h})
-			}
+		if err == io.EOF {
+			return lines, nil
+		}
+		if status.Code(err) != codes.Unavailable || ctx.Err() != nil || time.Since(began) > standstill {
+			return nil, err
+		}
+	}
+}
+
+// readLogs finds what the processes of the training have told.
+func (w *drilled) readLogs(ctx context.Context) error {
+	lines, err := w.lines(ctx)
+	if err != nil {
+		return err
+	}
+	for _, line := range lines {
+		w.log = append(w.log, fmt.Sprintf("%s  %s  %s", line.GetTime().AsTime().Format(clockTime), nameOfTask(line), line.GetText()))
+		if count, ok := fault.ParseCount(line.GetText()); ok {
+			w.o.Count = count
+		}
+		h, ok := fault.ParseHappened(line.GetText())
+		if !ok {
+			continue
+		}
+		role, index := placeOfTask(line.GetTaskId())
+		switch {
+		case h.Fault.Kind != fault.Tell:
+			h.Fault.Version = h.Version // So people can plan the same again.
+			w.o.Hits = append(w.o.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
+		case h.Fault.For == 0:
+			w.reached = append(w.reached, reachedPoint{role, h.Fault.Point, h.Version})
+		default:
+			w.o.Told = append(w.o.Told, drill.Told{Task: line.GetTaskId(), Happened: h})
 		}
 	}
 	slices.SortStableFunc(w.o.Told, func(a, b drill.Told) int { return a.At.Compare(b.At) })
-	if err == io.EOF {
-		err = nil
-	}
-	return err
+	return nil
 }
 
 // placeOfTask reads role and index from the id of a task: "<run>/<step>/<attempt>/<role>/<index>/<incarnation>".

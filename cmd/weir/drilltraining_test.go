@@ -1,8 +1,14 @@
 package main
 
 import (
+	"context"
+	"io"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -23,5 +29,33 @@ func TestDrillWaitsForAKillThatIsLate(t *testing.T) {
 	}
 	if w.struck, step.Tasks[1].Leaving = nil, true; w.isWhole() {
 		t.Error("the next blow does not wait for a server that moves")
+	}
+}
+
+// dyingLeaders tell one line of a log each, and then end as ends says.
+type dyingLeaders struct {
+	weirv1.ControlClient
+	weirv1.Control_ReadLogsClient
+	ends []error
+	told bool
+}
+
+func (l *dyingLeaders) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...grpc.CallOption) (weirv1.Control_ReadLogsClient, error) {
+	return l, nil
+}
+
+func (l *dyingLeaders) Recv() (*weirv1.ReadLogsResponse, error) {
+	if l.told = !l.told; l.told {
+		return &weirv1.ReadLogsResponse{Lines: []*weirv1.LogLine{{Text: "a line"}}}, nil
+	}
+	end := l.ends[0]
+	l.ends = l.ends[1:]
+	return nil, end
+}
+
+func TestDrillOutlivesTheLeaderThatTellsItTheLog(t *testing.T) {
+	w := &drilled{driller: &driller{client: &dyingLeaders{ends: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
+	if lines, err := w.lines(t.Context()); err != nil || len(lines) != 1 {
+		t.Errorf("%d lines of one: %v", len(lines), err)
 	}
 }
