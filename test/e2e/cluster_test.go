@@ -160,7 +160,12 @@ func (c *cluster) weir(t *testing.T, arguments ...string) result {
 
 func run(t *testing.T, binary string, environment []string, arguments ...string) result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	return runWithin(t, patience, binary, environment, arguments...)
+}
+
+func runWithin(t *testing.T, limit time.Duration, binary string, environment []string, arguments ...string) result {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	command := exec.CommandContext(ctx, binary, arguments...)
 	command.Env = environment

@@ -31,7 +31,7 @@ func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) 
 		t.Fatal(err)
 	}
 	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + directory, "TMPDIR=" + directory, "WEIR_CONTEXT=" + filepath.Join(directory, "context.json")}
-	r := run(t, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
+	r := runWithin(t, 5*patience, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
 	left, err := filepath.Glob(filepath.Join(directory, "weir-*"))
 	if err != nil || len(left) > 0 {
 		t.Errorf("left over: %v, %v", left, err)

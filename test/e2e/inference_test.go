@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os/exec"
 	"path/filepath"
@@ -140,13 +141,14 @@ func TestSwapsUnderLoad(t *testing.T) {
 	onlyInSoak(t)
 	const swaps, atLeast = 10, time.Minute
 	c := sharedCluster(t)
-	address, _ := c.deploy(t, 1)
+	address, first := c.deploy(t, 1)
 	began := time.Now()
 	l := startLoad(t, address, 4)
+	deployed := []string{first}
 	for swap := 1; swap <= swaps; swap++ {
 		time.Sleep(time.Until(began.Add(time.Duration(swap) * atLeast / (swaps + 1)))) // so that every version has its share
 		now, version := c.deploy(t, 1+swap)
-		if now != address {
+		if deployed = append(deployed, version); now != address {
 			t.Errorf("version %s is at %s, not at %s", version, now, address)
 		}
 		for deadline := time.Now().Add(patience); l.newest.Load() != version; {
@@ -160,6 +162,8 @@ func TestSwapsUnderLoad(t *testing.T) {
 	l.stop()
 	took := time.Since(began)
 
+	// What an earlier test has deployed may answer the first requests.
+	maps.DeleteFunc(l.answers, func(version, _ string) bool { return !slices.Contains(deployed, version) })
 	distinct := make(map[string]bool)
 	for _, answer := range l.answers {
 		distinct[answer] = true

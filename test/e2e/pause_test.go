@@ -163,7 +163,7 @@ func TestFrozenProcessesHoldNobodyUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3").Replace(string(example))
+	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100").Replace(string(example))
 	train := func() string {
 		return p.submit(t, spec, map[string]string{"data": strconv.Quote(data), "epochs": "6000"})
 	}
