@@ -55,7 +55,7 @@ func (p *process) freeze(d time.Duration) {
 		p.late = nil
 		for i, f := range late {
 			if p.frozen > 0 || p.dead { // again, by what it has just done
-				p.late = append(late[i:], p.late...)
+				p.late = append(p.late, late[i:]...) // It ends that first, as it would under its lock.
 				return
 			}
 			f()
