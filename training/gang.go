@@ -28,6 +28,8 @@ type Copies struct {
 	Joining string
 	// Inherited is set if the primary was still joining when the last listed copy was lost: the fence at that time (B9).
 	Inherited wire.Fence
+	// Promoted is the fence since which the primary is the same. Whoever has missed assignments sees by it that another one was in between.
+	Promoted wire.Fence
 }
 
 // Primary returns the task with which workers speak; empty if all copies are lost.
@@ -72,6 +74,7 @@ func GangOf(a *weirv1.Assignment) *Gang {
 	}
 	for i, copies := range a.GetCopies()[:min(len(a.GetCopies()), len(g.Partitions))] {
 		g.Partitions[i].Fence, g.Partitions[i].Inherited = FenceOf(copies.GetFence()), FenceOf(copies.GetInherited())
+		g.Partitions[i].Promoted = FenceOf(copies.GetPromoted())
 		for _, place := range copies.GetListed() {
 			g.Partitions[i].Listed = append(g.Partitions[i].Listed, name(place))
 		}
@@ -80,6 +83,17 @@ func GangOf(a *weirv1.Assignment) *Gang {
 		}
 	}
 	return g
+}
+
+// Moved reports whether some partition has had another primary since an earlier assignment, also if it is back where it was. What only a primary
+// holds may be lost then: contributions to the step in hand, and a version that is frozen for a checkpoint.
+func (g *Gang) Moved(since *Gang) bool {
+	for p := range min(len(g.Partitions), len(since.Partitions)) {
+		if now, then := &g.Partitions[p], &since.Partitions[p]; now.Primary() != then.Primary() || now.Promoted != then.Promoted {
+			return true
+		}
+	}
+	return false
 }
 
 // FenceOf reads a fence.

@@ -90,16 +90,7 @@ func (t *trainer) heed(a *weirv1.Assignment) {
 
 // changesPrimaries reports whether a partition of a lineage has got another primary.
 func changesPrimaries(before, after *weirv1.Assignment) bool {
-	if before.GetLineage() != after.GetLineage() || len(after.GetCopies()) == 0 {
-		return false
-	}
-	old, next := training.GangOf(before), training.GangOf(after)
-	for p := range min(len(old.Partitions), len(next.Partitions)) {
-		if old.Partitions[p].Primary() != next.Partitions[p].Primary() {
-			return true
-		}
-	}
-	return false
+	return before.GetLineage() == after.GetLineage() && len(after.GetCopies()) > 0 && training.GangOf(after).Moved(training.GangOf(before))
 }
 
 // stay is the time in which a worker carries the same replicas.

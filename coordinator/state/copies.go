@@ -160,6 +160,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		if anew {
 			copies[i].Inherited = wire.Fence{}
 		}
+		if copies[i].Promoted = before[i].Promoted; anew || copies[i].Primary() != before[i].Primary() {
+			copies[i].Promoted = copies[i].Fence
+		}
 	}
 	next.Workers = shareOut(config.leaves(), old.GetWorkers(), crew)
 	list(next, crew.servers, copies, func(task string) bool {
@@ -257,7 +260,7 @@ func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
 	}
 	next.Copies = nil
 	for p, c := range copies {
-		listed := &weirv1.Copies{Fence: fenceOf(c.Fence), Inherited: fenceOf(c.Inherited)}
+		listed := &weirv1.Copies{Fence: fenceOf(c.Fence), Inherited: fenceOf(c.Inherited), Promoted: fenceOf(c.Promoted)}
 		for _, task := range c.Listed {
 			listed.Listed = append(listed.Listed, place[task])
 		}

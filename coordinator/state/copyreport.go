@@ -35,6 +35,7 @@ func (c change) takeCopy(report *weirv1.CopyReport) error {
 	if copies.Fence != training.FenceOf(report.Fence) || !copies.Has(report.TaskId) || report.Lost == "" && copies.Joining != report.TaskId {
 		return fmt.Errorf("%w: partition %d of %s has other copies by now", ErrStale, report.Partition, report.Training)
 	}
+	led := copies.Primary()
 	if copies.Joining == report.TaskId {
 		copies.Joining = ""
 	}
@@ -52,6 +53,9 @@ func (c change) takeCopy(report *weirv1.CopyReport) error {
 			return err
 		}
 		copies.Fence = wire.Fence{Incarnation: c.state.Incarnation, Index: c.index}
+		if copies.Primary() != led {
+			copies.Promoted = copies.Fence
+		}
 		step.Assignment = amend(a, now, copies.Fence)
 		return nil
 	})

@@ -46,6 +46,7 @@ func pull(t *testing.T, p *Partition, keys ...uint64) *Lookup {
 
 func handle(t *testing.T, p *Partition, h wire.Header, payload Payload) {
 	t.Helper()
+	h.Fence = p.copies.Fence
 	if err := p.Handle(&Frame{From: 1, Task: "A/train/1/worker/0/1", Header: h, Payload: payload}, new(Out)); err != nil {
 		t.Fatal(err)
 	}

@@ -248,7 +248,7 @@ func (p *Partition) drop(f *Frame) {
 // Handle takes a frame of a worker. An error ends the connection; shard.ErrMismatch, ErrNotFinite and ErrFull end the training.
 func (p *Partition) Handle(f *Frame, out *Out) error {
 	h := &f.Header
-	if refused := p.strict && h.Fence.Less(p.copies.Fence) || !p.Leads(); refused && !planted.Is(planted.OldFence) || p.state == nil {
+	if !p.takes(h.Fence) && !planted.Is(planted.OldFence) || p.state == nil {
 		if h.Type == training.FramePush {
 			p.drop(f)
 		}
@@ -293,6 +293,15 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 		return fmt.Errorf("%w: its type is %d", errMisled, h.Type)
 	}
 	return nil
+}
+
+// takes reports whether a worker's frame under this fence counts here. An older fence does if this copy has led ever since. Otherwise the frame may
+// follow contributions that it dropped when it stopped leading. A worker that missed the entries in between sends them again only if it is refused (B7).
+func (p *Partition) takes(fence wire.Fence) bool {
+	if p.strict {
+		return p.Leads() && !fence.Less(p.copies.Fence)
+	}
+	return p.Leads() && !fence.Less(p.copies.Promoted)
 }
 
 // answer replies to a frame with bytes.

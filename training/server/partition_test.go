@@ -38,7 +38,11 @@ func primary(t *testing.T, async, strict bool) *Partition {
 
 func assign(t *testing.T, p *Partition, fence uint64, strict bool, listed ...string) {
 	t.Helper()
-	if err := p.Assign(training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed}, strict, new(Out)); err != nil {
+	next := training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed, Promoted: p.copies.Promoted}
+	if led := p.copies.Primary(); led != "" && led != next.Primary() {
+		next.Promoted = next.Fence
+	}
+	if err := p.Assign(next, strict, new(Out)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -58,18 +62,21 @@ func push(t *testing.T, p *Partition, fence uint64, lo, hi uint32, flags uint16)
 
 func TestWhichPushesAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
-		strict, moved bool
-		fence         uint64
-		refused       bool
+		strict  bool
+		later   [][]string // the copies under the fences 6, 7, …
+		fence   uint64
+		refused bool
 	}{
 		"the fence in force":                               {strict: true, fence: 5},
-		"an older fence, in a gang of an earlier release":  {strict: true, fence: 4, refused: true},
-		"an older fence, while the primary stays the same": {fence: 4},
-		"an older fence, after a move":                     {moved: true, fence: 5, refused: true},
+		"an older fence, in a gang of an earlier release":  {strict: true, later: [][]string{{me}}, fence: 5, refused: true},
+		"an older fence, while the primary stays the same": {later: [][]string{{me}}, fence: 5},
+		"an older fence, after a move":                     {later: [][]string{{other, me}}, fence: 5, refused: true},
+		"an older fence, after a move there and back":      {later: [][]string{{other, me}, {me}}, fence: 5, refused: true},
+		"the fence in force, after a move there and back":  {later: [][]string{{other, me}, {me}}, fence: 7},
 	} {
 		p := primary(t, false, c.strict)
-		if c.moved {
-			assign(t, p, 6, false, other, me)
+		for i, listed := range c.later {
+			assign(t, p, 6+uint64(i), c.strict, listed...)
 		}
 		out := push(t, p, c.fence, 0, 2, 0)
 		refused := slices.ContainsFunc(out.Answers, func(a Answer) bool { return a.Refused })

@@ -36,6 +36,17 @@ func TestAnySchedule(t *testing.T) {
 	try(t, *first, func(hard uint64) bool { return hard < *schedules })
 }
 
+// TestSeedsThatFailed runs the seeds by which long runs have found faults that few schedules show.
+func TestSeedsThatFailed(t *testing.T) {
+	for fault, seed := range map[string]uint64{
+		"a partition moves away and back between a worker's push and its pull": 1885594529584822,
+	} {
+		if r := Run(seed, Options{Kind: -1}); r.Violation != "" {
+			t.Errorf("%s: %s", fault, r.Violation)
+		}
+	}
+}
+
 // TestSoak tries new seeds for as long as it is told to.
 func TestSoak(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {

@@ -99,10 +99,8 @@ func (s *workerSide) assign(g *training.Gang) {
 	if s.lineage != g.GetLineage() {
 		s.lineage, s.wished = g.GetLineage(), 0
 	}
-	first, moved := s.gang == nil, false
-	for p := range g.Partitions {
-		moved = moved || !first && s.gang.Partitions[p].Primary() != g.Partitions[p].Primary()
-	}
+	first := s.gang == nil
+	moved := !first && g.Moved(s.gang)
 	if moved && !planted.Is(planted.FrozenIsLost) { // What was frozen there may have died with it.
 		s.wished = 0
 	}

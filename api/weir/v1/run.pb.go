@@ -1937,7 +1937,9 @@ type Copies struct {
 	Joining *uint32 `protobuf:"varint,3,opt,name=joining,proto3,oneof" json:"joining,omitempty"`
 	// Set if the primary was still joining when the last listed copy was lost: the fence of the copies at that time. It goes on only if the lost
 	// primary had vouched for it under that fence. Otherwise it reports itself lost.
-	Inherited     *Fence `protobuf:"bytes,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	Inherited *Fence `protobuf:"bytes,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	// Of the entry since which the first of the list is the primary.
+	Promoted      *Fence `protobuf:"bytes,5,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1996,6 +1998,13 @@ func (x *Copies) GetJoining() uint32 {
 func (x *Copies) GetInherited() *Fence {
 	if x != nil {
 		return x.Inherited
+	}
+	return nil
+}
+
+func (x *Copies) GetPromoted() *Fence {
+	if x != nil {
+		return x.Promoted
 	}
 	return nil
 }
@@ -5095,12 +5104,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\rcopies_wanted\x18\xa1\x01 \x01(\rR\fcopiesWanted\x12<\n" +
 	"\vshort_since\x18\xa2\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"shortSince\x12!\n" +
-	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\"\x9f\x01\n" +
+	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\"\xcb\x01\n" +
 	"\x06Copies\x12$\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x16\n" +
 	"\x06listed\x18\x02 \x03(\rR\x06listed\x12\x1d\n" +
 	"\ajoining\x18\x03 \x01(\rH\x00R\ajoining\x88\x01\x01\x12,\n" +
-	"\tinherited\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\tinheritedB\n" +
+	"\tinherited\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\tinherited\x12*\n" +
+	"\bpromoted\x18\x05 \x01(\v2\x0e.weir.v1.FenceR\bpromotedB\n" +
 	"\n" +
 	"\b_joining\"\xd6\x02\n" +
 	"\n" +
@@ -5613,83 +5623,84 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	56,  // 39: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
 	6,   // 40: weir.v1.Copies.fence:type_name -> weir.v1.Fence
 	6,   // 41: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	56,  // 42: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 43: weir.v1.Fault.role:type_name -> weir.v1.Role
-	56,  // 44: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 45: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 46: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 47: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 48: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 49: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	44,  // 50: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 51: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 52: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 53: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 54: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 55: weir.v1.Run.events:type_name -> weir.v1.Event
-	56,  // 56: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	56,  // 57: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	56,  // 58: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	45,  // 59: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	46,  // 60: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	47,  // 61: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	48,  // 62: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	49,  // 63: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 64: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	56,  // 65: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 66: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 67: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	63,  // 68: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 69: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	64,  // 70: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 71: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	56,  // 72: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 73: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	50,  // 74: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 75: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	60,  // 76: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	56,  // 77: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 78: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 79: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	56,  // 80: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	56,  // 81: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 82: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 83: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	65,  // 84: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	66,  // 85: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 86: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 87: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	58,  // 88: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	67,  // 89: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	56,  // 90: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	66,  // 91: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 92: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	56,  // 93: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 94: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 95: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 96: weir.v1.Node.used:type_name -> weir.v1.Resources
-	56,  // 97: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	56,  // 98: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	56,  // 99: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	56,  // 100: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	51,  // 101: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	52,  // 102: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 103: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	25,  // 104: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 105: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	37,  // 106: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	0,   // 107: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	56,  // 108: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	56,  // 109: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	56,  // 110: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	53,  // 111: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	54,  // 112: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	55,  // 113: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	6,   // 42: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	56,  // 43: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 44: weir.v1.Fault.role:type_name -> weir.v1.Role
+	56,  // 45: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 46: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 47: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 48: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 49: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 50: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	44,  // 51: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 52: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 53: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 54: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 55: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 56: weir.v1.Run.events:type_name -> weir.v1.Event
+	56,  // 57: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	56,  // 58: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 59: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	45,  // 60: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	46,  // 61: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	47,  // 62: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	48,  // 63: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	49,  // 64: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 65: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	56,  // 66: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 67: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 68: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	63,  // 69: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 70: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	64,  // 71: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 72: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	56,  // 73: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 74: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	50,  // 75: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 76: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	60,  // 77: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	56,  // 78: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 79: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 80: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	56,  // 81: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	56,  // 82: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 83: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 84: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	65,  // 85: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	66,  // 86: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 87: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 88: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	58,  // 89: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	67,  // 90: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	56,  // 91: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	66,  // 92: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 93: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	56,  // 94: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 95: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 96: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 97: weir.v1.Node.used:type_name -> weir.v1.Resources
+	56,  // 98: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	56,  // 99: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	56,  // 100: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	56,  // 101: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	51,  // 102: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	52,  // 103: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 104: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	25,  // 105: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 106: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	37,  // 107: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	0,   // 108: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	56,  // 109: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	56,  // 110: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	56,  // 111: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	53,  // 112: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	54,  // 113: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	55,  // 114: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
