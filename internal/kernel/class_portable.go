@@ -34,6 +34,8 @@ func tanhGrad(dst, grad, out []float32)            { tanhGradPortable(dst, grad,
 func sigmoidGrad(dst, grad, out []float32)         { sigmoidGradPortable(dst, grad, out) }
 func momentum(w, m, g []float32, rate, mu float32) { momentumPortable(w, m, g, rate, mu) }
 
+func prefetch(pieces []*byte, size int) { prefetchPortable(pieces, size) }
+
 func adagrad(w, s, g []float32, rate, epsilon float32) {
 	adagradPortable(w, s, g, rate, epsilon)
 }

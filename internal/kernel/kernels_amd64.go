@@ -114,6 +114,11 @@ func maximumAVX2(x []float32) float32
 //go:noescape
 func fingerprintAVX2(lanes *[32]uint32, words []uint32, factor uint32)
 
+// prefetch asks for each cache line of the pieces.
+//
+//go:noescape
+func prefetch(pieces []*byte, size int)
+
 // philoxAVX2 is the loop of philoxPortable for a multiple of 32 elements.
 //
 //go:noescape

@@ -3416,6 +3416,31 @@ done:
 	VZEROUPPER
 	RET
 
+// func prefetch(pieces []*byte, size int)
+// Requires: MMX+
+TEXT ·prefetch(SB), NOSPLIT, $0-32
+	MOVQ pieces_base+0(FP), AX
+	MOVQ pieces_len+8(FP), CX
+	MOVQ size+24(FP), DX
+
+piece:
+	DECQ CX
+	JS   done
+	MOVQ (AX), BX
+	ADDQ $0x08, AX
+	LEAQ (BX)(DX*1), SI
+	ANDQ $-64, BX
+
+line:
+	PREFETCHT0 (BX)
+	ADDQ       $0x40, BX
+	CMPQ       BX, SI
+	JB         line
+	JMP        piece
+
+done:
+	RET
+
 // func philoxAVX2(dst []float32, block uint64, stream uint64, key0 uint32, key1 uint32)
 // Requires: AVX, AVX2
 TEXT ·philoxAVX2(SB), NOSPLIT, $0-48

@@ -43,7 +43,7 @@ const (
 	// blockBits is the logarithm of the number of records in a block, for a table that stays in memory.
 	blockBits = 10
 	blockRows = 1 << blockBits
-	// together is how many records are asked of memory before the first one is used: enough for the loads to overlap, few
+	// together is how many records are in hand at once, while memory is asked for as many more: enough for the loads to overlap, few
 	// enough to stay in the first-level cache.
 	together = 32
 )
@@ -67,8 +67,8 @@ type records struct {
 	relics  [][]uint64 // blocks of records as they were; a disk has its own file for that
 	changes changes
 
-	held    []record // see hold
-	touched uint64   // what was read only to have it in the cache
+	held     []record // see hold
+	expected []*byte  // see expect
 }
 
 // entry belongs to a record if its place is not 0. hash begins with the number of the entry where a search begins.
@@ -128,25 +128,35 @@ func first(hash uint32, entries int) int { return int(uint64(hash) * uint64(entr
 
 // find sets the places of some keys, 0 where there is no record.
 func (s *records) find(places []place, keys []uint64) {
+	s.guess(places, keys)
+	for first, end := range s.batches(places, 1) {
+		s.confirm(places[first:end], keys[first:end])
+	}
+}
+
+// guess is find by the index alone. A place may be that of another key with the same hash, until confirm has seen it.
+func (s *records) guess(places []place, keys []uint64) {
 	if s.length == 0 {
 		clear(places)
 		return
 	}
-	for len(keys) > 0 {
-		s.shrink()
-		n := min(together, len(keys))
-		for _, key := range keys[:n] {
-			s.touched += uint64(s.index[first(spread(key), len(s.index))].hash)
+	s.expectEntries(keys)
+	for first := 0; first < len(keys); first += together {
+		end := min(first+together, len(keys))
+		s.expectEntries(keys[end:])
+		for i := first; i < end; i++ {
+			places[i] = s.index[s.search(spread(keys[i]))].at
 		}
-		for i, key := range keys[:n] {
-			places[i] = s.index[s.search(spread(key))].at
+	}
+}
+
+// confirm corrects the places that were guessed for a batch of keys.
+func (s *records) confirm(places []place, keys []uint64) {
+	s.shrink()
+	for i, key := range keys {
+		if places[i] != 0 && s.keyAt(places[i]) != key {
+			places[i] = s.index[s.searchKey(key)].at
 		}
-		for i, key := range keys[:n] {
-			if places[i] != 0 && s.keyAt(places[i]) != key {
-				places[i] = s.index[s.searchKey(key)].at // another key with the same hash
-			}
-		}
-		places, keys = places[n:], keys[n:]
 	}
 }
 
@@ -282,65 +292,3 @@ func (s *records) grow(size int) {
 	}
 }
 
-// lineWords is the size of a cache line.
-const lineWords = 8
-
-// hold returns the records at some places, nil for place 0; if they will be changed, it has to know that. They are valid until the
-// next hold or shrink. Up to a number of words of each are brought into the cache: so all are waited for together.
-func (s *records) hold(places []place, words int, change bool) []record {
-	if s.disk == nil {
-		if change && len(s.past.open) > 0 {
-			for _, at := range places {
-				s.keep(at)
-			}
-		} else if change {
-			for _, at := range places {
-				s.changes.note(at, s.past.newest)
-			}
-		}
-		return s.holdInMemory(places, words)
-	}
-	s.shrink()
-	s.held = s.held[:0]
-	sum := uint64(0)
-	for _, at := range places {
-		if at == 0 {
-			s.held = append(s.held, nil)
-			continue
-		}
-		r := s.record(at)
-		s.disk.marks[at>>s.bits] |= blockUsed
-		if change {
-			s.keep(at)
-			s.disk.marks[at>>s.bits] |= blockChanged
-		}
-		for i := 0; i < words; i += lineWords {
-			sum += r[i]
-		}
-		s.held = append(s.held, r)
-	}
-	s.touched += sum
-	return s.held
-}
-
-// holdInMemory is hold for a table without a disk, where a row is worth less than a call.
-func (s *records) holdInMemory(places []place, words int) []record {
-	if cap(s.held) < together {
-		s.held = make([]record, together)
-	}
-	held, size, sum := s.held[:len(places)], s.words, uint64(0)
-	for i, at := range places {
-		if at == 0 {
-			held[i] = nil
-			continue
-		}
-		first := int(at%blockRows) * size
-		r := s.blocks[at>>blockBits][first : first+size : first+size]
-		for j := 0; j < words; j += lineWords {
-			sum += r[j]
-		}
-		held[i] = r
-	}
-	s.touched += sum
-	return held
-}

@@ -89,7 +89,9 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 	}
 	records.reserve(records.length + n)
 	for i, key := range s.Keys {
-		records.shrink()
+		if records.shrink(); i%together == 0 && len(records.index) > 0 {
+			records.expectEntries(s.Keys[i:])
+		}
 		at, born := records.insert(key)
 		if !born {
 			return fmt.Errorf("table %s: key %016x is there twice", r.Name, key)
@@ -154,13 +156,11 @@ func (r *rows) readBefore(dst []float32, names *Names) error {
 func (r *rows) load(dst []float32, names *Names, absent uint64) {
 	d := r.Dimension
 	names.places = sparse.Resize(names.places, len(names.Keys))
-	for first := 0; first < len(names.Keys); first += together {
-		places, keys := names.places[first:], names.Keys[first:]
-		if len(keys) > together {
-			places, keys = places[:together], keys[:together]
-		}
-		r.records.find(places, keys)
-		for i, row := range r.records.hold(places, headerWords+(r.floats+1)/2, false) {
+	r.records.guess(names.places, names.Keys)
+	for first, end := range r.records.batches(names.places, headerWords+(r.floats+1)/2) {
+		places, keys := names.places[first:end], names.Keys[first:end]
+		r.records.confirm(places, keys)
+		for i, row := range r.records.hold(places, false) {
 			switch {
 			case row == nil || row.is(absent):
 				places[i] = 0
@@ -197,10 +197,9 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 	r.keys = append(r.keys[:0], u.Keys...)
 	r.before = sparse.Resize(r.before, n*d)
 	step := r.Optimizer.Step(0, updates)
-	for first := 0; first < n; first += together {
-		end := min(first+together, n)
+	for first, end := range r.records.batches(r.places, r.records.words) {
 		before, gradient := r.before[first*d:end*d], u.Values[first*d:end*d]
-		named := r.records.hold(r.places[first:end], r.records.words, true)
+		named := r.records.hold(r.places[first:end], true)
 		r.count(version, named, r.places[first:end], u.Counts[first:end])
 		if u.lent && !planted.Is(planted.ScalesLent) {
 			r.block = append(r.block[:0], gradient...)

@@ -16,6 +16,7 @@ func main() {
 	mathFunctions()
 	reductions()
 	fingerprint()
+	prefetch()
 	philox()
 	halves()
 	int8s()

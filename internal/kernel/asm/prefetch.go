@@ -1,0 +1,33 @@
+package main
+
+import (
+	. "github.com/mmcloughlin/avo/build"
+	. "github.com/mmcloughlin/avo/operand"
+)
+
+// prefetch writes the function behind kernel.Prefetch. Every processor of this architecture has its instruction.
+func prefetch() {
+	const lineBytes, pointerBytes = 64, 8
+	TEXT("prefetch", NOSPLIT, "func(pieces []*byte, size int)")
+	Pragma("noescape")
+	Doc("prefetch asks for each cache line of the pieces.")
+	next := Load(Param("pieces").Base(), GP64())
+	left := Load(Param("pieces").Len(), GP64())
+	size := Load(Param("size"), GP64())
+	line, end := GP64(), GP64()
+	Label("piece")
+	DECQ(left)
+	JS(LabelRef("done"))
+	MOVQ(Mem{Base: next}, line)
+	ADDQ(Imm(pointerBytes), next)
+	LEAQ(Mem{Base: line, Index: size, Scale: 1}, end)
+	ANDQ(I32(-lineBytes), line)
+	Label("line")
+	PREFETCHT0(Mem{Base: line})
+	ADDQ(Imm(lineBytes), line)
+	CMPQ(line, end)
+	JB(LabelRef("line"))
+	JMP(LabelRef("piece"))
+	Label("done")
+	RET()
+}
