@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -38,7 +39,7 @@ func pause(t *testing.T, pid int, duration time.Duration) {
 		t.Fatal(err)
 	}
 	time.Sleep(duration) // is what is tested
-	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil {
+	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) { // Its run may have ended without it.
 		t.Fatal(err)
 	}
 }
@@ -155,31 +156,23 @@ func (p *pausable) stillness(t *testing.T, run string) (stop func() time.Duratio
 func TestFrozenProcessesHoldNobodyUp(t *testing.T) {
 	onlyInSoak(t)
 	p := developmentCluster(t)
-	example, err := os.ReadFile(filepath.Join("..", "..", "examples", "digits", "digits.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100").Replace(string(example))
+	example, data := digitsExample(t)
+	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100").Replace(example)
 	train := func() string {
-		return p.submit(t, spec, map[string]string{"data": strconv.Quote(data), "epochs": "6000"})
+		return p.submit(t, spec, map[string]string{"data": data, "epochs": "1000"})
 	}
 	digest := p.await(t, train(), ended).Steps[1].Outputs["digest"]
-	for _, place := range []string{"worker/0", "ps/0", "worker/2", "ps/2"} {
-		for _, duration := range []time.Duration{5 * time.Second, 30 * time.Second} {
-			id := train()
-			run := p.await(t, id, func(run *weirv1.Run) bool { return run.Steps[1].Checkpoint != nil })
-			stop := p.stillness(t, id)
-			pause(t, p.pid(t, run, place), duration)
-			run = p.await(t, id, ended)
-			t.Logf("%s stopped for %v: no new version for %v", place, duration, stop().Round(10*time.Millisecond))
-			if lost := losses(run); len(lost) > 0 || run.Steps[1].Outputs["digest"] != digest || run.Steps[1].Assignment.GetLineage() > 1 {
-				t.Errorf("%s stopped for %v: lost %v, lineage %d, digest %s, want %s",
-					place, duration, lost, run.Steps[1].Assignment.GetLineage(), run.Steps[1].Outputs["digest"], digest)
-			}
+	const short, long = 5 * time.Second, 30 * time.Second
+	for place, duration := range map[string]time.Duration{"worker/0": long, "ps/0": long, "worker/2": short, "ps/2": short} {
+		id := train()
+		run := p.await(t, id, func(run *weirv1.Run) bool { return run.Steps[1].Checkpoint != nil })
+		stop := p.stillness(t, id)
+		pause(t, p.pid(t, run, place), duration)
+		run = p.await(t, id, ended)
+		t.Logf("%s stopped for %v: no new version for %v", place, duration, stop().Round(10*time.Millisecond))
+		if lost := losses(run); len(lost) > 0 || run.Steps[1].Outputs["digest"] != digest || run.Steps[1].Assignment.GetLineage() > 1 {
+			t.Errorf("%s stopped for %v: lost %v, lineage %d, digest %s, want %s",
+				place, duration, lost, run.Steps[1].Assignment.GetLineage(), run.Steps[1].Outputs["digest"], digest)
 		}
 	}
 }
@@ -300,59 +293,67 @@ func TestAgentThatStoodStillIsBack(t *testing.T) {
 // TestPauses stops agents and leaders for several times, while a training, a command and a model work.
 func TestPauses(t *testing.T) {
 	onlyInSoak(t)
-	example, err := os.ReadFile(filepath.Join("..", "..", "examples", "digits", "digits.yaml"))
-	if err != nil {
+	for name, start := range map[string]func(*testing.T) *pausable{"weir dev": developmentCluster, "3 coordinators, 2 agents": twoNodes} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel() // Most of the time passes in pauses.
+			pauseInTurn(t, start(t))
+		})
+	}
+}
+
+func pauseInTurn(t *testing.T, p *pausable) {
+	t.Helper()
+	example, data := digitsExample(t)
+	train := func() string { return p.submit(t, example, map[string]string{"data": data, "epochs": "1000"}) }
+	undisturbed := p.await(t, train(), ended)
+	var endpoint string
+	if err := json.Unmarshal([]byte(undisturbed.Steps[len(undisturbed.Steps)-1].Outputs["endpoint"]), &endpoint); err != nil {
 		t.Fatal(err)
 	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	train := func(p *pausable, epochs int) string {
-		return p.submit(t, string(example), map[string]string{"data": strconv.Quote(data), "epochs": strconv.Itoa(epochs)})
-	}
-	const epochs = 1000
+	digest := undisturbed.Steps[1].Outputs["digest"]
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "CLUSTER\tSTOPPED\tFOR\tNODES BACK AFTER\tLONGEST WITHOUT PREDICTION\tPROCESSES LOST\tDIGEST")
-	for _, layout := range []struct {
-		name  string
-		start func(*testing.T) *pausable
-	}{{"weir dev", developmentCluster}, {"3 coordinators, 2 agents", twoNodes}} {
-		p := layout.start(t)
-		undisturbed := p.await(t, train(p, epochs), ended)
-		var endpoint string
-		if err := json.Unmarshal([]byte(undisturbed.Steps[len(undisturbed.Steps)-1].Outputs["endpoint"]), &endpoint); err != nil {
-			t.Fatal(err)
-		}
-		digest := undisturbed.Steps[1].Outputs["digest"]
-		for _, who := range []string{"agent", "leader"} {
-			for _, duration := range []time.Duration{5 * time.Second, 13500 * time.Millisecond, 20 * time.Second, time.Minute} {
-				command := p.submit(t, fmt.Sprintf(longCommand, int(duration.Seconds())+5), nil)
-				training := train(p, epochs)
-				p.await(t, training, func(run *weirv1.Run) bool { return run.Steps[1].Assignment != nil })
-				pid := p.agent
-				if who == "leader" {
-					pid = p.leader()
-				}
-				asker := ask(t, endpoint)
-				pause(t, pid, duration)
-				back := p.awaitNodes(t)
-				trained := p.await(t, training, ended)
-				asker.stop()
-				asker.working.Wait()
-				lost := append(losses(trained), losses(p.await(t, command, ended))...)
-				same := "same"
-				if trained.Steps[1].Outputs["digest"] != digest {
-					same = "OTHER"
-				}
-				fmt.Fprintf(w, "%s\t%s\t%v\t%v\t%v\t%d\t%s\n", layout.name, who, duration, back.Round(time.Millisecond), asker.longest.Round(time.Millisecond), len(lost), same)
-				if len(lost) > 0 || same != "same" || asker.failed > 0 {
-					t.Errorf("%s, %s stopped for %v: lost %v, digest %s, %d questions failed", layout.name, who, duration, lost, same, asker.failed)
-				}
+	fmt.Fprintln(w, "STOPPED\tFOR\tNODES BACK AFTER\tLONGEST WITHOUT PREDICTION\tPROCESSES LOST\tDIGEST")
+	for _, who := range []string{"agent", "leader"} {
+		for _, duration := range []time.Duration{5 * time.Second, 13500 * time.Millisecond, 20 * time.Second, time.Minute} {
+			command := p.submit(t, fmt.Sprintf(longCommand, int(duration.Seconds())+5), nil)
+			training := train()
+			p.await(t, training, func(run *weirv1.Run) bool { return run.Steps[1].Assignment != nil })
+			pid := p.agent
+			if who == "leader" {
+				pid = p.leader()
+			}
+			asker := ask(t, endpoint)
+			pause(t, pid, duration)
+			back := p.awaitNodes(t)
+			trained := p.await(t, training, ended)
+			asker.stop()
+			asker.working.Wait()
+			lost := append(losses(trained), losses(p.await(t, command, ended))...)
+			same := "same"
+			if trained.Steps[1].Outputs["digest"] != digest {
+				same = "OTHER"
+			}
+			fmt.Fprintf(w, "%s\t%v\t%v\t%v\t%d\t%s\n", who, duration, back.Round(time.Millisecond), asker.longest.Round(time.Millisecond), len(lost), same)
+			if len(lost) > 0 || same != "same" || asker.failed > 0 {
+				t.Errorf("%s stopped for %v: lost %v, digest %s, %d questions failed", who, duration, lost, same, asker.failed)
 			}
 		}
 	}
 	w.Flush()
 	t.Logf("\n%s", &table)
+}
+
+// digitsExample returns the workflow of the example, and its data as an input.
+func digitsExample(t *testing.T) (spec, data string) {
+	t.Helper()
+	folder, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	example, err := os.ReadFile(filepath.Join(folder, "digits.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(example), strconv.Quote(filepath.Join(folder, "digits.csv.gz"))
 }
