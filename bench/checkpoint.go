@@ -156,6 +156,9 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	next := proto.CloneOf(s.assignment)
 	next.Fence.Index++
 	next.Lineage++
+	for _, copies := range next.Copies {
+		copies.Fence = next.Fence
+	}
 	next.Restore = s.committed
 	s.assignment = next
 	began = wall()

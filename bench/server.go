@@ -117,6 +117,9 @@ func startServer(ctx context.Context, m medium, c serverConfig) (*server, error)
 		Training: "bench/train", Fence: &weirv1.Fence{Index: 1}, Lineage: 1, Replicas: 1, Partitions: uint32(partitions),
 		Secret: []byte("bench"), Servers: []*weirv1.Member{member},
 	}
+	for range partitions {
+		s.assignment.Copies = append(s.assignment.Copies, &weirv1.Copies{Fence: s.assignment.Fence, Listed: []uint32{0}})
+	}
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: &weirv1.TaskSpec{Config: string(encoded), Seed: 1}}}
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: s.assignment}}
 	go func() {
@@ -171,16 +174,20 @@ func (t *trainer) close() {
 	t.cancel(nil)
 }
 
-// useRows prepares lists of keys for a model with a table, spread as evenly as those of categories.
+// useRows prepares lists of keys for a model with a table, spread as evenly as those of categories. Like a worker it has the same memory for
+// the rows of each step, and two pieces in turn for their gradients, where a server on its machine reaches them.
 func (t *trainer) useRows(lists, rows, dimension int) {
+	vectors := t.client.Vectors(rows*dimension, rows*dimension, rows*dimension)
+	copy(vectors[1], numbers(rows*dimension, 7))
+	copy(vectors[2], vectors[1])
 	for i := range lists {
-		g := shard.RowGradients{Keys: make([]uint64, rows), Counts: make([]uint32, rows), Values: numbers(rows*dimension, 7)}
+		g := shard.RowGradients{Keys: make([]uint64, rows), Counts: make([]uint32, rows), Values: vectors[1+i%2]}
 		for j := range g.Keys {
 			g.Keys[j], g.Counts[j] = random.Uint64(random.Key{Stream: uint64(i)}, uint64(j)), 1
 		}
 		slices.Sort(g.Keys)
 		t.gradients = append(t.gradients, g)
-		t.rows = append(t.rows, paramserver.Rows{Keys: g.Keys, Values: make([]float32, rows*dimension)})
+		t.rows = append(t.rows, paramserver.Rows{Keys: g.Keys, Values: vectors[0]})
 	}
 }
 

@@ -208,10 +208,8 @@ func (c *conn) release() {
 // isLarge reports whether a part of the payload is written from where it is, which may take a while.
 func (a *answer) isLarge() bool {
 	large := len(a.Bytes) > link.CopyBytes || a.Values != nil && 4*len(a.Values.Data) > link.CopyBytes
-	if a.Lookup != nil {
-		for _, rows := range a.Lookup.Into {
-			large = large || 4*len(rows) > link.CopyBytes
-		}
+	for _, rows := range a.Lookup.Sent() {
+		large = large || 4*len(rows) > link.CopyBytes
 	}
 	return large
 }
@@ -221,10 +219,8 @@ func (a *answer) parts(dst [][]byte) [][]byte {
 	if a.Values != nil {
 		dst = append(dst, wire.Bytes(a.Values.Data))
 	}
-	if a.Lookup != nil {
-		for _, rows := range a.Lookup.Into {
-			dst = append(dst, wire.Bytes(rows))
-		}
+	for _, rows := range a.Lookup.Sent() {
+		dst = append(dst, wire.Bytes(rows))
 	}
 	return append(dst, a.Bytes)
 }

@@ -24,16 +24,24 @@ func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
 		h.Digest = digestOf(parts...)
 		if named {
 			h.Flags |= training.FlagNamed
-			parts = p.payload.withoutKeys()
+			p.payload.withoutKeys()
 		}
-		p.w.Frame(&h, parts...)
+		if p.mayPlace() && p.payload.placeGradients(p.w) {
+			h.Flags |= training.FlagPlaced
+		}
+		p.w.Frame(&h, p.payload.parts...)
 		return
 	}
 	var payload [][]byte
 	switch h.Type {
 	case training.FramePull:
-		if len(x.tables) > 0 {
-			payload = p.payload.keys(x.tables, s)
+		if s.placed = false; len(x.tables) > 0 {
+			p.payload.keys(x.tables, s)
+			s.placed = p.mayPlace() && p.payload.placeRows(p.w, x.tables, p.cfg.Dimensions, s)
+			payload = p.payload.parts
+		}
+		if s.placed {
+			h.Flags |= training.FlagPlaced
 		}
 		h.Room = p.w.RoomFor(wire.Bytes(s.of(x)), p.size(s))
 		if !s.held {
@@ -51,11 +59,17 @@ func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
 	p.w.Frame(&h, payload...)
 }
 
-// size is that of the values and rows that are asked for, in bytes.
+// mayPlace reports whether the server can be told where rows lie in shared memory. Those of a gang without copies may be of an earlier release.
+func (p *peer) mayPlace() bool { return p.memory != nil && len(p.assignment.GetCopies()) > 0 }
+
+// size is that of the answer's payload to a pull, in bytes.
 func (p *peer) size(s *slice) int {
 	size := 0
 	if s.held {
 		size = 4 * (s.end - s.first)
+	}
+	if s.placed {
+		return size
 	}
 	for i, rows := range s.rows {
 		size += 4 * (rows[1] - rows[0]) * p.cfg.Dimensions[i]
@@ -137,14 +151,15 @@ func (p *peer) values(x *exchange, s *slice, h *wire.Header) error {
 		return fmt.Errorf("%w: version %d with %d bytes, want version %d with %d", wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
 	}
 	err := p.r.Part(wire.Bytes(s.of(x)))
-	for i, rows := range s.rows {
-		if err != nil {
-			break
-		}
-		d := p.cfg.Dimensions[i]
-		err = p.r.Part(wire.Bytes(x.tables[i].Values[rows[0]*d : rows[1]*d]))
+	for i := 0; i < len(s.rows) && !s.placed && err == nil; i++ {
+		err = p.r.Part(wire.Bytes(s.rowsOf(x.tables, i, p.cfg.Dimensions[i])))
 	}
 	return err
+}
+
+// rowsOf returns the caller's memory for the rows that it has asked of a partition.
+func (s *slice) rowsOf(tables []Rows, table, dimension int) []float32 {
+	return tables[table].Values[s.rows[table][0]*dimension : s.rows[table][1]*dimension]
 }
 
 // of returns what the caller has of a partition's values; nothing if this worker does not hold them.

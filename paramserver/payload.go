@@ -3,8 +3,10 @@ package paramserver
 import (
 	"slices"
 
+	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/training/codec"
 )
 
 // payload collects the parts of a frame for one partition. Its memory is used again for the next frame.
@@ -12,7 +14,9 @@ type payload struct {
 	parts   [][]byte
 	lengths []uint64
 	encoder encoder
-	keyed   []int // places of keys among the parts of a push
+	keyed   []int // which parts of a push are keys
+	valued  []int // and which the gradients of rows, unless these are encoded
+	places  []uint64
 }
 
 // keys makes the payload of a pull. The slice remembers which rows it asks for.
@@ -35,7 +39,7 @@ func (b *payload) keys(tables []Rows, s *slice) [][]byte {
 // can be left out.
 func (b *payload) gradients(c *Contribution, dimensions []int, s *slice) (parts [][]byte, named bool) {
 	b.parts = b.encoder.append(b.parts[:0], b.encoder.codec, c.Gradient[s.within:][:s.end-s.first], s.first)
-	b.keyed = b.keyed[:0]
+	b.keyed, b.valued = b.keyed[:0], b.valued[:0]
 	if len(c.Tables) == 0 {
 		return b.parts, false
 	}
@@ -50,6 +54,9 @@ func (b *payload) gradients(c *Contribution, dimensions []int, s *slice) (parts 
 		named = named && slices.Equal(g.Keys[first:end], s.named[i])
 		b.keyed = append(b.keyed, len(b.parts))
 		b.parts = append(b.parts, wire.Bytes(g.Keys[first:end]), wire.Bytes(g.Counts[first:end]))
+		if b.encoder.codec.ForRows() == codec.None {
+			b.valued = append(b.valued, len(b.parts))
+		}
 		b.parts = b.encoder.append(b.parts, b.encoder.codec.ForRows(), g.Values[first*d:end*d], values+first*d)
 		values += len(g.Values)
 	}
@@ -58,9 +65,42 @@ func (b *payload) gradients(c *Contribution, dimensions []int, s *slice) (parts 
 }
 
 // withoutKeys takes the keys out of a push.
-func (b *payload) withoutKeys() [][]byte {
+func (b *payload) withoutKeys() {
 	for _, i := range b.keyed {
 		b.parts[i] = nil
 	}
-	return b.parts
+}
+
+// placeGradients names the places of a push's gradients for rows instead of sending them. It reports false unless all lie in shared memory.
+func (b *payload) placeGradients(w *link.Writer) bool {
+	if !b.place(w, len(b.valued), func(table int) []byte { return b.parts[b.valued[table]] }) {
+		return false
+	}
+	for _, i := range b.valued {
+		b.parts[i] = nil
+	}
+	return true
+}
+
+// placeRows does the same for the rows that a pull asks for.
+func (b *payload) placeRows(w *link.Writer, tables []Rows, dimensions []int, s *slice) bool {
+	return b.place(w, len(tables), func(table int) []byte { return wire.Bytes(s.rowsOf(tables, table, dimensions[table])) })
+}
+
+// place adds the places of rows to the payload, if there are some and all lie in shared memory.
+func (b *payload) place(w *link.Writer, tables int, rows func(table int) []byte) bool {
+	b.places = b.places[:0]
+	some := false
+	for table := range tables {
+		memory := rows(table)
+		place := w.PlaceOf(memory)
+		if place == 0 && len(memory) > 0 {
+			return false
+		}
+		b.places, some = append(b.places, place), some || place != 0
+	}
+	if some {
+		b.parts = append(b.parts, wire.Bytes(b.places))
+	}
+	return some
 }

@@ -85,6 +85,7 @@ type slice struct {
 	rows       [][2]int   // which of the rows asked for are its own, for each table: [first, end)
 	pulled     bool       // this connection has asked for rows
 	named      [][]uint64 // their keys, for each table
+	placed     bool       // the server writes them to where the caller reads them
 	marks      []uint64   // answer to training.FrameMarks
 	missing    []uint32   // answer to training.FrameMissing
 

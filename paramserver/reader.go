@@ -359,7 +359,7 @@ func (r *reader) follow(p *partition) (err error) {
 		p.mu.Unlock()
 		if err == nil && h.Type == training.FrameRowSums {
 			r.rows.decoder, r.rows.tables, r.rows.named = new(decoder), r.host.spec.Tables, nil
-			err = r.rows.read(r.frames, int(h.PayloadBytes), payload.Rows)
+			err = r.rows.read(r.frames, h, int(h.PayloadBytes), payload.Rows)
 		} else if err == nil {
 			err = r.frames.Payload(wire.Bytes(payload.Dense))
 		}
@@ -402,7 +402,7 @@ func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Pa
 		}
 		r.rows.named, dst.Named = last.Names, &last.Lookup
 	}
-	return r.rows.read(r.frames, payloadBytes, dst.Rows)
+	return r.rows.read(r.frames, &r.frame.Header, payloadBytes, dst.Rows)
 }
 
 // await returns the gang in force once it is at least as new as the fence of the frame in hand. While it waits it lets the

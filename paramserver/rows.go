@@ -7,6 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -21,6 +22,9 @@ import (
 //	        for each table: uint64 number of keys
 //	        for each table: its keys, uint64, ascending, unless training.FlagNamed is set; how often the records name each, uint32;
 //	        gradients, Dimension for each
+//
+// With training.FlagPlaced a pull and a push end with a uint64 for each table: the place of its rows in shared memory, or 0 if there are none. Then
+// the push has no gradients of rows, and the answer to the pull no rows.
 //
 // Numbers of keys are believed only as far as the payload, whose length was verified, has room for them.
 
@@ -38,6 +42,7 @@ type lookup struct {
 	busy atomic.Bool // until the answer is written
 
 	lengths []uint64
+	places  []uint64
 	keys    [][]uint64
 	memory  []float32 // for rows that are sent
 }
@@ -49,7 +54,7 @@ func newLookup() *lookup {
 }
 
 // readLengths reads the number of keys of each table from a payload with some bytes left. size returns the bytes that some
-// rows of a table take in what follows: at least 8 for each.
+// rows of a table take in what follows: at least 4 for each.
 func readLengths(r *link.Reader, lengths []uint64, left int, size func(table, rows int) int) error {
 	if left < 8*len(lengths) {
 		return fmt.Errorf("%w: %d bytes for the rows of %d tables", wire.ErrCorrupt, left, len(lengths))
@@ -59,7 +64,7 @@ func readLengths(r *link.Reader, lengths []uint64, left int, size func(table, ro
 	}
 	left -= 8 * len(lengths)
 	for i, n := range lengths {
-		if n > uint64(left/8) || size(i, int(n)) > left {
+		if n > uint64(left/4) || size(i, int(n)) > left {
 			return fmt.Errorf("%w: %d rows of table %d in %d bytes", wire.ErrCorrupt, n, i, left)
 		}
 		left -= size(i, int(n))
@@ -70,11 +75,31 @@ func readLengths(r *link.Reader, lengths []uint64, left int, size func(table, ro
 	return nil
 }
 
-// read takes the payload of a pull. The rows go where the worker has room for them, behind the dense values, if it has.
+// placeBytes is the size of the places at the end of a payload.
+func placeBytes(h *wire.Header, tables int) int {
+	if h.Flags&training.FlagPlaced == 0 {
+		return 0
+	}
+	return 8 * tables
+}
+
+// placed returns some values that lie in shared memory.
+func placed(r *link.Reader, place uint64, values int) ([]float32, error) {
+	if values == 0 {
+		return nil, nil
+	}
+	if place%4 != 1 { // Places count from 1.
+		return nil, fmt.Errorf("%w: rows at place %d, which is inside a value", wire.ErrCorrupt, place)
+	}
+	memory, err := r.At(place, 4*values)
+	return wire.Floats(memory), err
+}
+
+// read takes the payload of a pull. The rows go to their places, or to the room for the answer behind the dense values, if the worker names either.
 func (l *lookup) read(r *link.Reader, h *wire.Header, denseBytes int, tables []shard.Table) error {
 	l.lengths, l.keys = sparse.Resize(l.lengths, len(tables)), sparse.Resize(l.keys, len(tables))
 	l.Names, l.Into = sparse.Resize(l.Names, len(tables)), sparse.Resize(l.Into, len(tables))
-	if err := readLengths(r, l.lengths, int(h.PayloadBytes), func(_, rows int) int { return 8 * rows }); err != nil {
+	if err := readLengths(r, l.lengths, int(h.PayloadBytes)-placeBytes(h, len(tables)), func(_, rows int) int { return 8 * rows }); err != nil {
 		return err
 	}
 	answerBytes := 0
@@ -91,10 +116,13 @@ func (l *lookup) read(r *link.Reader, h *wire.Header, denseBytes int, tables []s
 			return err
 		}
 	}
+	if l.Placed = h.Flags&training.FlagPlaced != 0; l.Placed {
+		return l.readPlaces(r, tables)
+	}
 	var room []byte
 	if h.Room != 0 {
 		var err error
-		if room, err = r.Room(h, denseBytes+answerBytes); err != nil {
+		if room, err = r.At(h.Room, denseBytes+answerBytes); err != nil {
 			return err
 		}
 		room = room[denseBytes:]
@@ -109,28 +137,47 @@ func (l *lookup) read(r *link.Reader, h *wire.Header, denseBytes int, tables []s
 	return nil
 }
 
+func (l *lookup) readPlaces(r *link.Reader, tables []shard.Table) error {
+	l.places = sparse.Resize(l.places, len(tables))
+	err := r.Part(wire.Bytes(l.places))
+	for i := 0; i < len(tables) && err == nil; i++ {
+		l.Into[i], err = placed(r, l.places[i], int(l.lengths[i])*tables[i].Dimension)
+	}
+	return err
+}
+
 // gradients is what reads the rows of a push.
 type gradients struct {
 	decoder *decoder
 	tables  []shard.Table
 	named   []shard.Names // rows that the sender has pulled last, if it does not name them again
 	lengths []uint64
+	places  []uint64
 }
 
 // read takes what follows the dense gradient, a number of bytes. Gradients that lie in shared memory stay there.
-func (g *gradients) read(r *link.Reader, payloadBytes int, dst []shard.RowGradients) error {
+func (g *gradients) read(r *link.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
+	isPlaced := h.Flags&training.FlagPlaced != 0
 	keyBytes := 8
 	if g.named != nil {
 		keyBytes = 0
 	}
 	codec := g.decoder.codec.ForRows()
 	g.lengths = sparse.Resize(g.lengths, len(g.tables))
-	size := func(i, rows int) int { return (keyBytes+4)*rows + codec.Bytes(rows*g.tables[i].Dimension) }
-	if err := readLengths(r, g.lengths, payloadBytes, size); err != nil {
+	size := func(i, rows int) int {
+		if isPlaced {
+			return (keyBytes + 4) * rows
+		}
+		return (keyBytes+4)*rows + codec.Bytes(rows*g.tables[i].Dimension)
+	}
+	if err := readLengths(r, g.lengths, payloadBytes-placeBytes(h, len(g.tables)), size); err != nil {
 		return err
 	}
 	for i, n := range g.lengths {
 		rows, dimension := &dst[i], g.tables[i].Dimension
+		if isPlaced && 4*int(n)*dimension > maxRowBytes { // The payload does not bound them.
+			return fmt.Errorf("%w: gradients for %d rows of table %d", wire.ErrCorrupt, n, i)
+		}
 		if g.named == nil {
 			rows.Resize(int(n), dimension)
 			if err := r.Part(wire.Bytes(rows.Keys)); err != nil {
@@ -145,11 +192,32 @@ func (g *gradients) read(r *link.Reader, payloadBytes int, dst []shard.RowGradie
 		if err := r.Part(wire.Bytes(rows.Counts)); err != nil {
 			return err
 		}
+		if isPlaced {
+			continue
+		}
 		if values, _ := g.decoder.view(r, codec, len(rows.Values)); values != nil {
 			rows.Lend(values)
 		} else if err := g.decoder.read(r, codec, rows.Values); err != nil {
 			return err
 		}
+	}
+	if isPlaced {
+		return g.readPlaces(r, dst)
+	}
+	return nil
+}
+
+func (g *gradients) readPlaces(r *link.Reader, dst []shard.RowGradients) error {
+	g.places = sparse.Resize(g.places, len(g.tables))
+	if err := r.Part(wire.Bytes(g.places)); err != nil {
+		return err
+	}
+	for i, place := range g.places {
+		values, err := placed(r, place, len(dst[i].Values))
+		if err != nil {
+			return err
+		}
+		dst[i].Lend(values)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package paramserver
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"
 )
 
@@ -70,14 +73,15 @@ func TestRowsComeToTheirPartition(t *testing.T) {
 		}
 		push := gradients{decoder: new(decoder), tables: twoTables()}
 		if named {
-			parts, push.named = b.withoutKeys(), l.Names
+			b.withoutKeys()
+			push.named = l.Names
 		}
 		r, size = frame(t, parts...)
 		if err := r.Part(make([]byte, 16)); err != nil {
 			t.Fatal(err)
 		}
 		read := make([]shard.RowGradients, 2)
-		if err := push.read(r, size-16, read); err != nil {
+		if err := push.read(r, new(wire.Header), size-16, read); err != nil {
 			t.Fatal(err)
 		}
 		for i := range read {
@@ -102,6 +106,90 @@ func TestRowsComeToTheirPartition(t *testing.T) {
 	}
 }
 
+// Without its key, a row of one encoded value takes less room than any other.
+func TestSmallestRowsAreRead(t *testing.T) {
+	for _, c := range []codec.Codec{codec.Float16, codec.Int8} {
+		keys, tables := make([]uint64, 100), twoTables()[:1]
+		b := payload{encoder: encoder{codec: c}}
+		rows := shard.RowGradients{Keys: keys, Counts: make([]uint32, len(keys)), Values: make([]float32, len(keys))}
+		b.gradients(&Contribution{Tables: []shard.RowGradients{rows}}, []int{1}, &slice{partitions: 1})
+		b.withoutKeys()
+		r, size := frame(t, b.parts...)
+		push := gradients{decoder: &decoder{codec: c}, tables: tables, named: []shard.Names{{Keys: keys}}}
+		if err := push.read(r, new(wire.Header), size, make([]shard.RowGradients, 1)); err != nil {
+			t.Errorf("%v: %v", c, err)
+		}
+	}
+}
+
+// The second table has no rows in this partition.
+func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
+	vectors := make([]float32, 8)
+	shared := link.Shared{Scratch: make([]byte, 1024), Vectors: wire.Bytes(vectors)}
+	var connection bytes.Buffer
+	w, r := link.NewWriter(&connection), link.NewReader(&connection)
+	w.Share(shared)
+	r.Share(shared)
+	var b payload
+	send := func() *wire.Header {
+		h := &wire.Header{Flags: training.FlagPlaced}
+		w.Frame(h, b.parts...)
+		if err := errors.Join(w.Flush(), r.Next(h)); err != nil {
+			t.Fatal(err)
+		}
+		return h
+	}
+	keys, dimensions := []uint64{7, 8}, []int{1, 3}
+	s := &slice{partitions: 1, rows: make([][2]int, 2), named: make([][]uint64, 2)}
+
+	wanted := []Rows{{Keys: keys, Values: make([]float32, 2)}, {}}
+	if b.keys(wanted, s); b.placeRows(w, wanted, dimensions, s) {
+		t.Error("rows have a place although they do not lie in shared memory")
+	}
+	wanted[0].Values = vectors[2:4]
+	if b.keys(wanted, s); !b.placeRows(w, wanted, dimensions, s) {
+		t.Fatal("rows in shared memory have no place")
+	}
+	var l lookup
+	if err := l.read(r, send(), 0, twoTables()); err != nil {
+		t.Fatal(err)
+	}
+	if &l.Into[0][0] != &vectors[2] || len(l.Into[0]) != 2 || len(l.Into[1]) != 0 || l.Sent() != nil {
+		t.Errorf("the server writes %d and %d values, sends %v, and not in place", len(l.Into[0]), len(l.Into[1]), l.Sent())
+	}
+
+	c := Contribution{Tables: []shard.RowGradients{{Keys: keys, Counts: []uint32{1, 2}, Values: vectors[6:8]}, {}}}
+	if b.gradients(&c, dimensions, s); !b.placeGradients(w) {
+		t.Fatal("gradients in shared memory have no place")
+	}
+	read, push, h := make([]shard.RowGradients, 2), gradients{decoder: new(decoder), tables: twoTables()}, send()
+	if err := push.read(r, h, int(h.PayloadBytes), read); err != nil {
+		t.Fatal(err)
+	}
+	if got := read[0]; &got.Values[0] != &vectors[6] || len(got.Values) != 2 || !slices.Equal(got.Keys, keys) || !slices.Equal(got.Counts, c.Tables[0].Counts) {
+		t.Errorf("the server has %+v, and not in place", got)
+	}
+}
+
+// FuzzPlacedRows lets a worker name any places: rows are refused, or lie within the memory that it shares.
+func FuzzPlacedRows(f *testing.F) {
+	f.Add(uint8(2), uint64(1))
+	f.Add(uint8(2), uint64(0))
+	f.Add(uint8(1), uint64(2))
+	f.Add(uint8(2), uint64(61))
+	f.Add(uint8(1), uint64(math.MaxUint64-2))
+	f.Fuzz(func(t *testing.T, rows uint8, place uint64) {
+		const sharedValues = 16
+		r, size := frame(t, wire.Bytes([]uint64{uint64(rows), 0}), make([]byte, 8*int(rows)), wire.Bytes([]uint64{place, 0}))
+		r.Share(link.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
+		var l lookup
+		err := l.read(r, &wire.Header{Flags: training.FlagPlaced, PayloadBytes: uint32(size)}, 0, twoTables())
+		if fits := rows == 0 || place%4 == 1 && place/4+uint64(rows) <= sharedValues; fits != (err == nil) {
+			t.Errorf("%d rows at place %d: %v", rows, place, err)
+		}
+	})
+}
+
 // FuzzRows reads anything as a pull and as a push: no panic, and no memory beyond a few times what has arrived.
 func FuzzRows(f *testing.F) {
 	le := binary.LittleEndian
@@ -121,14 +209,14 @@ func FuzzRows(f *testing.F) {
 		}
 		read, push := make([]shard.RowGradients, 2), gradients{decoder: new(decoder), tables: twoTables()}
 		r, size = frame(t, data)
-		if err := push.read(r, size, read); err == nil {
+		if err := push.read(r, new(wire.Header), size, read); err == nil {
 			if n := 16*len(read[0].Keys) + 24*len(read[1].Keys); 16+n != len(data) {
 				t.Errorf("rows of %d bytes in %d", n, len(data))
 			}
 		}
 		push.named = []shard.Names{{Keys: make([]uint64, 1)}, {}}
 		r, size = frame(t, data)
-		if err := push.read(r, size, read); err == nil && len(data) != 16+4+4 {
+		if err := push.read(r, new(wire.Header), size, read); err == nil && len(data) != 16+4+4 {
 			t.Errorf("the gradient of one value in %d bytes", len(data))
 		}
 	})

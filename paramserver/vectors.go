@@ -8,8 +8,8 @@ import (
 // vectors is memory of a worker that servers on its machine read and write in place.
 type vectors struct{ memory *shm.Memory }
 
-// Vectors returns room for vectors of some lengths, all 0, which is valid until Close. What is pushed from there or pulled to there is
-// not copied on its way to servers on this machine. Such a gradient must stay as it is until Step has returned; Contribute is not for
+// Vectors returns room for vectors of some lengths, all 0, which is valid until Close. What is pushed from there or pulled to there, rows
+// too, is not copied on its way to servers on this machine. Such a gradient must stay as it is until Step has returned; Contribute is not for
 // it. Vectors is called before anything else, if at all.
 func (c *Client) Vectors(lengths ...int) [][]float32 {
 	const page = 4096 // no two vectors share one
@@ -30,7 +30,7 @@ func (c *Client) Vectors(lengths ...int) [][]float32 {
 	}
 	made := make([][]float32, len(lengths))
 	for i, n := range lengths {
-		made[i] = wire.Floats(room[:4*n])
+		made[i] = wire.Floats(room[:4*n])[:n:n]
 		room = room[size(n):]
 	}
 	return made

@@ -86,4 +86,6 @@ const (
 	FlagEmpty = 8
 	// FlagFull marks FrameUnfit of a server that has no memory for copies.
 	FlagFull = 16
+	// FlagPlaced marks a push or a pull whose rows lie in memory that the worker shares: it names their places, and no values of rows travel (W2).
+	FlagPlaced = 32
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -198,20 +199,31 @@ func newShare(o *objective, carried []uint32, gradients ...[]float32) *share {
 	for _, r := range s.replicas {
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
-	s.cover = s.singles
-	if o.codec == codec.None { // C5: what a codec rounds has not been added to anything
-		s.cover = nil
-		for m := range o.division.NumShards() {
-			for _, node := range shard.Cover(o.plan.Replicas, func(index int) bool { return s.find(m, index) != nil }) {
-				s.cover = append(s.cover, subtree{m, node})
-			}
-		}
-	}
+	s.cover = o.cover(carried)
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if tables := o.model.Tables(); len(tables) > 0 {
 		s.ahead = newLookahead(o.table.Keys(), tables[0].Dimension)
 	}
 	return s
+}
+
+// cover returns the subtrees that a worker contributes if it carries some indices.
+func (o *objective) cover(carried []uint32) []subtree {
+	var singles, cover []subtree
+	for _, leaf := range carried {
+		index, m := o.leaf(int(leaf))
+		singles = append(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}})
+	}
+	if o.codec != codec.None { // C5: what a codec rounds has not been added to anything
+		return singles
+	}
+	for m := range o.division.NumShards() {
+		has := func(index int) bool { return slices.Contains(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}}) }
+		for _, node := range shard.Cover(o.plan.Replicas, has) {
+			cover = append(cover, subtree{m, node})
+		}
+	}
+	return cover
 }
 
 func (s *share) find(shard, index int) *replica {

@@ -43,6 +43,42 @@ func newLookahead(keys []uint64, dimension int) *lookahead {
 	return &lookahead{dimension: dimension, keys: keys, named: make([]uint32, len(keys)), marks: make([]uint64, (len(keys)+63)/64)}
 }
 
+// mostSharedValues bounds each piece of memory for rows that a worker shares with servers. More rows than fit are copied on their way.
+const mostSharedValues = 4 << 20
+
+// rowLengths says how much memory keepRowsIn needs: for the rows that are read, and twice for those of each contribution.
+func (o *objective) rowLengths(carried []uint32) []int {
+	tables := o.model.Tables()
+	if len(tables) == 0 || o.table == nil {
+		return nil
+	}
+	values := func(replicas int) int {
+		rows := min(replicas*o.plan.Batch*o.table.NumCategories(), 2*len(o.table.Keys())) // A sum asks for the rows of both its halves.
+		return min(rows*tables[0].Dimension, mostSharedValues)
+	}
+	lengths := []int{values(len(carried))}
+	for _, node := range o.cover(carried) {
+		lengths = append(lengths, values(node.Hi-node.Lo), values(node.Hi-node.Lo))
+	}
+	return lengths
+}
+
+// keepRowsIn lets rows and their gradients lie in memory of the sizes that rowLengths has named.
+func (s *share) keepRowsIn(rooms [][]float32) {
+	if len(rooms) == 0 {
+		return
+	}
+	s.ahead.wanted[0].Values, rooms = rooms[0], rooms[1:]
+	for i, node := range s.cover {
+		r := s.find(node.shard, node.Lo)
+		if node.Hi-node.Lo == 1 {
+			r.now.gradients.Values, r.next.gradients.Values = rooms[2*i], rooms[2*i+1]
+		} else {
+			r.sums[0].Values, r.sums[1].Values = rooms[2*i], rooms[2*i+1]
+		}
+	}
+}
+
 // prepare draws the records of training step t and returns the rows that it reads. What the replicas have in hand stays as it
 // is: it may be on its way to the servers. After the last step there are no records. Without a table there is nothing to do.
 func (s *share) prepare(t uint64) []paramserver.Rows {

@@ -39,7 +39,7 @@ func (o *objective) shards(indices []uint32) (first, last int) {
 	return first, last
 }
 
-// hold takes memory of a client for the parameters of this worker's shards, and makes a share with some for the gradients. A program of
+// hold takes memory of a client for the parameters of this worker's shards, and makes a share with some for gradients and rows. A program of
 // somebody's own that computes them sees that memory, so the records lie there too.
 func (t *trainer) hold(client *paramserver.Client, carried []uint32) *share {
 	firstShard, lastShard := t.shards(carried)
@@ -54,12 +54,14 @@ func (t *trainer) hold(client *paramserver.Client, carried []uint32) *share {
 			lengths = append(lengths, t.plan.Batch*t.model.NumFeatures())
 		}
 	}
-	vectors := client.Vectors(lengths...)
+	others := len(lengths)
+	vectors := client.Vectors(append(lengths, t.rowLengths(carried)...)...)
 	t.parameters = vectors[0]
 	s := newShare(&t.objective, carried, vectors[1:1+len(carried)]...)
-	for i, room := range vectors[1+len(carried):] {
+	for i, room := range vectors[1+len(carried) : others] {
 		s.replicas[i].now.batch.Features = room[:0]
 	}
+	s.keepRowsIn(vectors[others:])
 	return s
 }
 

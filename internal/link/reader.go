@@ -93,8 +93,8 @@ func (r *Reader) View(size int) (view []byte, kept bool) {
 	return view, r.kept
 }
 
-// Room returns the room that a request has for its answer, see wire.Header: as much of it as is asked for.
-func (r *Reader) Room(h *wire.Header, size int) ([]byte, error) { return r.shared.at(h.Room, size) }
+// At returns shared memory at a place that the sender has named, such as the room for its answer.
+func (r *Reader) At(place uint64, size int) ([]byte, error) { return r.shared.at(place, size) }
 
 // Discard skips what is left of the payload.
 func (r *Reader) Discard() error {

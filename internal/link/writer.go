@@ -63,6 +63,9 @@ func (w *Writer) RoomFor(memory []byte, size int) (room uint64) {
 	return w.Reserve(size)
 }
 
+// PlaceOf returns where the reader finds memory that lies in Vectors, and 0 for all other.
+func (w *Writer) PlaceOf(memory []byte) uint64 { return w.shared.vector(memory) }
+
 // Frame adds a frame whose payload is the parts one after the other. Those longer than CopyBytes
 // must stay as they are until Flush returns, and one that lies in Vectors until the frame is answered. Together they have at most
 // wire.MaxPayloadBytes.

@@ -113,6 +113,8 @@ type Payload struct {
 type Lookup struct {
 	Names []shard.Names
 	Into  [][]float32
+	// Placed says that Into is where the asker reads the rows. Then they are no part of the answer's payload.
+	Placed bool
 	// Free is called when the answer has left or will not: then the memory is the asker's again. It may be nil.
 	Free func()
 
@@ -146,7 +148,7 @@ type Answer struct {
 	Header wire.Header
 	// Refused says that the payload is the assignment in force.
 	Refused bool
-	// The payload is Values, which are lent until Done, then the rows of Lookup, then Bytes.
+	// The payload is Values, which are lent until Done, then the rows that Lookup sends, then Bytes.
 	Values *shard.Values
 	Lookup *Lookup
 	Bytes  []byte
@@ -316,6 +318,14 @@ func (p *Partition) refuse(to training.Peer, h *wire.Header, lookup *Lookup, out
 	out.Answers = append(out.Answers, Answer{
 		To: to, Refused: true, Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Partition: h.Partition},
 	})
+}
+
+// Sent returns the rows that travel with the answer. l may be nil.
+func (l *Lookup) Sent() [][]float32 {
+	if l == nil || l.Placed {
+		return nil
+	}
+	return l.Into
 }
 
 func (l *Lookup) free() {
