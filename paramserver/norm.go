@@ -115,7 +115,13 @@ func (s *host) settleNorm(g *gang, version uint64, total float64, woken *wakeLis
 	}
 	woken.wake()
 	for _, p := range g.partitions {
-		if err := s.call(p, woken, func(core *server.Partition, out *server.Out) error { return core.Settle(version, total, out) }); err != nil {
+		if err := s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+			err := core.Settle(version, total, out)
+			if err == nil && core.Leads() && core.State() != nil && core.State().Version() == version {
+				s.reachApplied(p, version)
+			}
+			return err
+		}); err != nil {
 			return err
 		}
 		woken.wake()

@@ -108,7 +108,10 @@ func (s *host) conclude(p *partition, g *gang, out *server.Out, woken *wakeList,
 			return err
 		}
 	}
-	if isNew && s.cfg.Faults.Planned() {
+	if !s.cfg.Faults.Planned() {
+		return nil
+	}
+	if s.reachPulled(p, out, woken); isNew {
 		woken.wake()
 		s.cfg.Faults.At(fault.Answered, version)
 	}

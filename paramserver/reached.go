@@ -1,6 +1,8 @@
 package paramserver
 
 import (
+	"slices"
+
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/wire"
 	"github.com/weir-ml/weir/training"
@@ -28,26 +30,35 @@ func (s *host) handleWatched(p *partition, f *server.Frame, woken *wakeList) err
 	g, state := p.gang, p.core.State()
 	made := state != nil && state.Version() > h.Version
 	p.mu.Unlock()
-	answered := h.Type == training.FramePull && len(out.Answers) > 0
 	switch {
 	case h.Type != training.FramePush:
-	case made && p.hasTables:
-		faults.At(fault.RowsChanged, h.Version+1)
-		fallthrough
 	case made:
-		faults.At(fault.Applied, h.Version+1)
+		s.reachApplied(p, h.Version+1)
 	default:
 		faults.At(fault.PushCounted, h.Version)
 	}
-	err = s.conclude(p, g, out, woken, err)
-	if answered {
-		woken.wake()
-		faults.At(fault.Pulled, h.Version)
-		if p.hasTables {
-			faults.At(fault.RowsRead, h.Version)
-		}
+	return s.conclude(p, g, out, woken, err)
+}
+
+// reachApplied is called when a partition has made a version: with its last contribution, or with the norm.
+func (s *host) reachApplied(p *partition, version uint64) {
+	if p.hasTables {
+		s.cfg.Faults.At(fault.RowsChanged, version)
 	}
-	return err
+	s.cfg.Faults.At(fault.Applied, version)
+}
+
+// reachPulled is called when answers are on their way. A pull may have waited for the call that answers it.
+func (s *host) reachPulled(p *partition, out *server.Out, woken *wakeList) {
+	i := slices.IndexFunc(out.Answers, func(a server.Answer) bool { return a.Header.Type == training.FrameValues })
+	if i < 0 {
+		return
+	}
+	woken.wake()
+	s.cfg.Faults.At(fault.Pulled, out.Answers[i].Header.Version)
+	if p.hasTables {
+		s.cfg.Faults.At(fault.RowsRead, out.Answers[i].Header.Version)
+	}
 }
 
 // completes reports whether a push is the last one of its training step.

@@ -80,12 +80,18 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 
 // heed takes in an assignment between two training steps.
 func (t *trainer) heed(a *weirv1.Assignment) {
-	if changesPrimaries(t.assignment, a) { // What was frozen may be lost, and the next checkpoint must not wait for it.
+	if losesCheckpoint(t.assignment, a) { // The next one must not wait for it.
 		t.abandoned.Store(max(t.abandoned.Load(), t.frozen))
 	}
 	t.assignment = a
 	t.progress.begin(a)
 	t.rhythm.follow(a)
+}
+
+// losesCheckpoint reports whether a checkpoint that was on its way may never be complete. It needs a part from the primary of each partition, and the
+// model's digest from the worker with replica 0.
+func losesCheckpoint(before, after *weirv1.Assignment) bool {
+	return changesPrimaries(before, after) || carriesFirst(before) != carriesFirst(after)
 }
 
 // changesPrimaries reports whether a partition of a lineage has got another primary.

@@ -63,10 +63,15 @@ func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		}
 		found = step
 	}
-	if found == nil {
-		return nil, fmt.Errorf("%w: run %d has no training %s that could still be scaled", ErrInvalid, run.Number, name)
+	switch {
+	case found != nil:
+		return found, nil
+	case run.EndedAt != nil:
+		return nil, fmt.Errorf("%w: run %d has ended", ErrInvalid, run.Number)
+	case name == "":
+		return nil, fmt.Errorf("%w: run %d has no training that could still be scaled", ErrInvalid, run.Number)
 	}
-	return found, nil
+	return nil, fmt.Errorf("%w: run %d has no training %s that could still be scaled", ErrInvalid, run.Number, name)
 }
 
 // begin notes that a queued step runs once its gang is complete, or large enough for a training that starts short.

@@ -396,7 +396,7 @@ def train(
     batch: Records of one replica in one training step. 32 by default.
     epochs: How often every record is used. 10 by default.
     order: Order of the records in an epoch: shuffled anew, or that of the files. "shuffled" by default.
-    checkpoint_every: Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. One is left out while another is being written. At the default, a training with two copies spends at most 1 % of its time on them. 100 by default.
+    checkpoint_every: Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. One is left out while another is being written. At 100, the default, a training with two copies spends at most 1 % of its time on them. 100 by default.
     checkpoint_keep: Checkpoints that are kept, the newest ones. Older ones are deleted. 3 by default.
     clip_norm: Greatest norm of the mean gradient over all parameters; a longer one is scaled down to it. No limit by default.
     non_finite: What a gradient with NaN or infinity in it, or in its squares, does: fail the step, or skip that training step, which then changes nothing and is counted. "fail" by default.
@@ -759,7 +759,7 @@ def replicate(
     workers: Processes that carry the replicas, at most one for each. They change the speed, not the result. With a range such as 2..8 the training starts with the least number, grows into idle room, and gives that back when other work needs it. 2 by default.
     servers: Processes that carry the partitions, at most one for each. They change the speed, not the result. 2 by default.
     copies: Copies of each partition, each on another server. While one of them lives, a lost server or node takes nothing with it; they change the memory of the servers and the speed, not the result. By default 2 where the servers are on several nodes, otherwise 1.
-    checkpoint_every: Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. One is left out while another is being written. At the default, a training with two copies spends at most 1 % of its time on them. 100 by default.
+    checkpoint_every: Training steps between checkpoints. Others come by time, at least one a minute, and the last version always has one. One is left out while another is being written. At 100, the default, a training with two copies spends at most 1 % of its time on them. 100 by default.
     checkpoint_keep: Checkpoints that are kept, the newest ones. Older ones are deleted. 3 by default.
     clip_norm: Greatest norm of the mean gradient over all parameters; a longer one is scaled down to it. No limit by default.
     non_finite: What a gradient with NaN or infinity in it, or in its squares, does: fail the step, or skip that training step, which then changes nothing and is counted. "fail" by default.

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -112,13 +113,23 @@ func (l *Ledger) Resume(preemptions uint32) {
 func (l *Ledger) Follow(a *weirv1.Assignment) {
 	tasks := carriers(a)
 	for _, task := range l.Tasks {
-		if !slices.Contains(tasks, task) {
+		switch {
+		case slices.Contains(tasks, task):
+		case a.GetLineage() == l.Lineage && isScaledAway(a, task):
+			l.explain(Waiting, "partitions moved to fewer servers", "")
+		default:
 			l.explain(Recovery, nameOf(task)+" dropped out", task)
 		}
 	}
 	if l.Tasks = tasks; a.GetLineage() != l.Lineage {
 		l.Lineage, l.Version = a.GetLineage(), min(l.Version, a.GetRestore().GetVersion())
 	}
+}
+
+// isScaledAway reports whether a process was a server in a place that a gang no longer has, although it lacks nobody.
+func isScaledAway(a *weirv1.Assignment, task string) bool {
+	inPlace := func(m *weirv1.Member) bool { return nameOf(m.GetTaskId()) == nameOf(task) }
+	return len(a.GetCopies()) > 0 && a.GetShortSince() == nil && strings.HasPrefix(nameOf(task), "server ") && !slices.ContainsFunc(a.GetServers(), inPlace)
 }
 
 // carriers returns the processes that a training step needs.

@@ -111,6 +111,17 @@ func TestLostServerIsRecovery(t *testing.T) {
 	}
 }
 
+func TestScalingDownIsNoRecovery(t *testing.T) {
+	run := begin()
+	run.steps(20)
+	fewer := assignment(0, 0, "worker/0/1", "ps/0/1")
+	fewer.Copies = []*weirv1.Copies{{Listed: []uint32{0}}}
+	run.Follow(fewer)
+	run.step(2 * pace)
+	run.steps(5)
+	run.want(t, 26*pace, 0, pace, 0, 0)
+}
+
 // Copies that follow cost a recovery too, since nothing is published that they lack.
 func TestLostBackupIsRecovery(t *testing.T) {
 	run := begin()
