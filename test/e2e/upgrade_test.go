@@ -89,9 +89,14 @@ func (p *controlPlane) agree(programs map[string]string) {
 		if time.Now().After(deadline) {
 			p.t.Fatalf("only these coordinators came to lead: %v", led)
 		}
-		p.kill(leader)
-		p.binary = programs[leader]
-		p.start(leader)
+		// All that have led begin anew. A new follower stands for election as soon as its leader's connection ends, so an old one would never come first.
+		for id := range led {
+			p.kill(id)
+		}
+		for id := range led {
+			p.binary = programs[id]
+			p.start(id)
+		}
 		p.awaitAll()
 	}
 }
