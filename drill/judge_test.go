@@ -72,6 +72,11 @@ func TestJudge(t *testing.T) {
 			o.Told[2], o.Told[3] = told("w0", 50, 999, 51, 1005), told("w0", 51, 1005, 52, 1400)
 			o.Told = o.Told[:5]
 		}, "came after 400ms", 400 * time.Millisecond, 0},
+		"a stop takes a moment to begin": {func(o *Observation) {
+			o.Hits[0].Fault.Kind, o.Hits[0].Fault.For = fault.Stop, time.Second
+			o.Told[2], o.Told[3] = told("w0", 50, 999, 51, 1002), told("w0", 70, 1100, 71, 1400)
+			o.Told = o.Told[:5]
+		}, "came after 400ms", 400 * time.Millisecond, 0},
 		"long steps are no fault": {func(o *Observation) { o.Told[2].At, o.Told[3].At, o.Pace = at(1500), at(1500), time.Second }, "", 500 * time.Millisecond, 0},
 		"a slow process is waited for": {func(o *Observation) {
 			o.Told[2].At, o.Told[3].At = at(1500), at(1500)

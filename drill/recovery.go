@@ -118,8 +118,15 @@ func (o *Observation) lastCopy(i int) bool {
 	})
 }
 
-// reaction is how long after a fault a worker may still read a version that was on its way.
-const reaction = 50 * time.Millisecond
+// reaction is how long after a fault a worker may still read a version that was on its way. A process is stopped by another one, which has to
+// start first.
+func reaction(f Fault) time.Duration {
+	const usual, starting = 50 * time.Millisecond, 250 * time.Millisecond
+	if f.Kind == fault.Stop {
+		return max(usual, min(f.For, starting))
+	}
+	return usual
+}
 
 // wait is what a fault has cost one worker.
 type wait struct {
@@ -129,14 +136,15 @@ type wait struct {
 }
 
 // waitAfter finds that among the lines of a worker. ok is false if the worker came later, or ended before a new version.
-func waitAfter(at time.Time, told []Told) (w wait, ok bool) {
+func waitAfter(hit Hit, told []Told) (w wait, ok bool) {
+	at := hit.At
 	first := slices.IndexFunc(told, func(t Told) bool { return t.At.After(at) })
 	if first <= 0 {
 		return w, false
 	}
 	longest := -1
 	pause := func(i int) time.Duration { return told[i].At.Sub(told[i].Since) }
-	for i := first; i < len(told) && !told[i].Since.After(at.Add(reaction)); i++ {
+	for i := first; i < len(told) && !told[i].Since.After(at.Add(reaction(hit.Fault))); i++ {
 		if told[i].Version <= told[i].Before {
 			longest = i
 			break
@@ -173,7 +181,7 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Told) Recovery {
 		if task == hit.Task && hit.Fault.Kind.Ends() {
 			continue
 		}
-		w, ok := waitAfter(hit.At, told)
+		w, ok := waitAfter(hit, told)
 		if !o.Repeatable && !w.resumed.IsZero() { // A worker that gets replicas which are behind goes on from their steps, and repeats none.
 			w, ok = wait{resumed: w.resumed, next: w.resumed}, true
 		}
