@@ -253,11 +253,19 @@ func twoNodes(t *testing.T) *pausable {
 	plane := startControlPlane(t, "local", inFolders(t))
 	p := &pausable{client: plane.client, nodes: 2}
 	p.leader = func() int { return plane.processes[plane.leader()].Process.Pid }
+	home := t.TempDir()
+	var serving []int
+	t.Cleanup(func() { // These outlive their agents.
+		endGateways(home)
+		for _, pid := range serving {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+		}
+	})
 	for i := range p.nodes {
 		var log bytes.Buffer
 		agent := exec.Command(plane.binary, "agent", "--coordinators", strings.Join(plane.addresses, ","), "--name", fmt.Sprint("n", i+1),
 			"--storage", "file://"+filepath.Join(folder, "plane-storage"), "--serve-port", "0", "--metrics-listen", "", "--cache", t.TempDir())
-		agent.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + folder, "WEIR_TOKEN=" + planeToken}
+		agent.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "WEIR_TOKEN=" + planeToken}
 		agent.Stdout, agent.Stderr = &log, &log
 		agent.SysProcAttr = endWithParent()
 		if err := agent.Start(); err != nil {
@@ -272,8 +280,28 @@ func twoNodes(t *testing.T) *pausable {
 		})
 		p.agent = agent.Process.Pid
 	}
+	t.Cleanup(func() { serving = p.servingProcesses(t) })
 	p.awaitNodes(t)
 	return p
+}
+
+// servingProcesses returns the ids of those that answer for some model.
+func (p *pausable) servingProcesses(t *testing.T) (pids []int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
+	defer cancel()
+	answer, err := p.client.Control().ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
+	if err != nil {
+		t.Error(err)
+	}
+	for _, deployment := range answer.GetDeployments() {
+		for _, task := range deployment.Tasks {
+			if task.State == weirv1.TaskState_TASK_STATE_RUNNING && task.Pid > 0 {
+				pids = append(pids, int(task.Pid))
+			}
+		}
+	}
+	return pids
 }
 
 const longCommand = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [sleep, '%d']}, resources: {cpu: 0.1}}}}"
