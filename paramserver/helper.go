@@ -35,6 +35,15 @@ const (
 	maxErrands  = 64
 )
 
+// gradientBytes is the size of a push as it is worked on, wherever it lies and however it has travelled.
+func gradientBytes(payload *server.Payload) int {
+	values := len(payload.Dense)
+	for i := range payload.Rows {
+		values += len(payload.Rows[i].Values) + len(payload.Rows[i].Counts)
+	}
+	return 4 * values
+}
+
 // has reports whether frames for a partition are with the helper: then later ones must follow them.
 func (h *helper) has(p *partition) bool { return h.last[p.index] > h.done.Load() }
 

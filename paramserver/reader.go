@@ -332,7 +332,7 @@ func (r *reader) push(p *partition) error {
 	r.frame.Payload = payload
 	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
 	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
-	if began.IsZero() && h.PayloadBytes >= helpedBytes && r.helper.isFree() {
+	if began.IsZero() && gradientBytes(&payload) >= helpedBytes && r.helper.isFree() {
 		r.helper.give(p, &r.frame, r.conn)
 		return nil
 	}

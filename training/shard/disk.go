@@ -157,7 +157,7 @@ func (d *disk) shrink(blocks [][]uint64, most int) {
 			d.write(d.file, int(i), blocks[i])
 			d.marks[i] &^= blockChanged
 		}
-		if len(d.spare) < together {
+		if len(d.spare) < leastBlocks {
 			d.spare = append(d.spare, blocks[i])
 		}
 		blocks[i] = nil

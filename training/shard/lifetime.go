@@ -200,7 +200,7 @@ type TableSize struct {
 func (r *rows) size() TableSize {
 	size := TableSize{Rows: r.records.length - len(r.gone), Waiting: r.waiting.length, Bytes: r.records.bytes() + r.waiting.bytes()}
 	if r.records.disk != nil {
-		size.Bytes = uint64(r.records.overhead()+together*r.records.disk.blockBytes) + r.waiting.bytes()
+		size.Bytes = uint64(r.records.overhead()+leastBlocks*r.records.disk.blockBytes) + r.waiting.bytes()
 	}
 	return size
 }

@@ -45,7 +45,9 @@ const (
 	blockRows = 1 << blockBits
 	// together is how many records are in hand at once, while memory is asked for as many more: enough for the loads to overlap, few
 	// enough to stay in the first-level cache.
-	together = 32
+	together = 16
+	// leastBlocks is how many blocks of a table with a disk stay in memory, whatever its limit: those of two batches.
+	leastBlocks = 2 * together
 )
 
 // records finds the record of a key and keeps them all. They lie in blocks, so none ever moves, and in the order of their
@@ -111,7 +113,7 @@ func (s *records) shrink() {
 
 // mostBlocks is the number of blocks that memory has room for besides the index, but some in any case.
 func (s *records) mostBlocks() int {
-	return max((s.most-s.overhead())/s.disk.blockBytes, together)
+	return max((s.most-s.overhead())/s.disk.blockBytes, leastBlocks)
 }
 
 // overhead is what a table with a disk keeps in memory of all rows: the index, and what is known of each block.
