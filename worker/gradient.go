@@ -218,7 +218,9 @@ func (o *objective) cover(carried []uint32) []subtree {
 		return singles
 	}
 	for m := range o.division.NumShards() {
-		has := func(index int) bool { return slices.Contains(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}}) }
+		has := func(index int) bool {
+			return slices.Contains(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}})
+		}
 		for _, node := range shard.Cover(o.plan.Replicas, has) {
 			cover = append(cover, subtree{m, node})
 		}

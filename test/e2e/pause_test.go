@@ -38,7 +38,7 @@ func pause(t *testing.T, pid int, duration time.Duration) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(duration) // is what is tested
+	time.Sleep(duration)                                                                         // is what is tested
 	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) { // Its run may have ended without it.
 		t.Fatal(err)
 	}

@@ -293,4 +293,3 @@ func (s *records) grow(size int) {
 		s.index[i] = e
 	}
 }
-
