@@ -38,8 +38,9 @@ func pause(t *testing.T, pid int, duration time.Duration) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(duration)                                                                         // is what is tested
-	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) { // Its run may have ended without it.
+	time.Sleep(duration) // is what is tested
+	// Its run may have ended without it.
+	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Fatal(err)
 	}
 }

@@ -1694,6 +1694,8 @@ export interface components {
             joining?: number;
             /** @description Places in Assignment.servers. The first is the primary, with which workers speak. */
             listed?: number[];
+            /** @description Of the entry since which the first of the list is the primary. */
+            promoted?: components["schemas"]["Fence"];
         };
         CreateJoinTokenRequest: {
             /** @description What those become who come with it: "node", which is also the default, or "coordinator". */
