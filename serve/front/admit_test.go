@@ -24,10 +24,14 @@ type elsewhere struct{ net.Listener }
 
 func (l elsewhere) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	return stranger{conn}, err
+	if err != nil {
+		return nil, err
+	}
+	return stranger{conn.(*net.TCPConn)}, nil
 }
 
-type stranger struct{ net.Conn }
+// stranger can be closed for writing alone, as any connection by TCP.
+type stranger struct{ *net.TCPConn }
 
 func (stranger) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 9, 8, 7), Port: 4711} }
 

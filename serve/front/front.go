@@ -118,8 +118,11 @@ func (s *Server) Serve(listener net.Listener) error {
 	s.mu.Lock()
 	s.listeners = append(s.listeners, all...)
 	if s.draining.Load() {
+		defer s.mu.Unlock()
 		s.closeListeners()
-	} else if s.stop == nil {
+		return nil // Shutdown may be waiting for those that talk already.
+	}
+	if s.stop == nil {
 		s.begin()
 	}
 	s.talking.Add(1)
