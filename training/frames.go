@@ -58,7 +58,7 @@ const (
 // Frames between the copies of a partition, server to server. Their Version is a position in the partition's stream of updates: the version
 // that an update makes, or in the modes ssp and async the number of updates up to it.
 const (
-	FrameFollow   wire.Type = 0x20 + iota // primary: the receiver follows from Version on
+	FrameFollow   wire.Type = 0x20 + iota // primary: the receiver follows from Version on; the update to that was made under the fence of entry Request
 	FrameSum                              // primary: payload are values of the summed gradient, from place Lo on
 	FrameRowSums                          // primary: payload is the sum for rows, as in a push without a codec
 	FrameUpdate                           // primary: the update is complete; payload has its norms and whose work it is

@@ -26,6 +26,7 @@ func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 		p.frame = h
 		p.announceUpdate(0, 0, work, out)
 	}
+	p.origin = p.copies.Fence.Index
 	return p.applyAsync(c, out)
 }
 

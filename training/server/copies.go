@@ -160,7 +160,7 @@ func (p *Partition) lead(out *Out) {
 			p.vouch(f, out)
 		case isNew:
 			f.streams = true
-			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position()}, out)
+			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position(), Request: p.origin}, out)
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		if err := p.CatchUp(out); err != nil {
 			return err
 		}
-		p.unfit, p.session = !p.fits(h.Version), h.Digest
+		p.unfit, p.session = !p.fits(h.Version, h.Request), h.Digest
 		p.confirm(f, !p.unfit, out)
 	case training.FrameUpdate:
 		if len(f.Payload.Bytes) < normsBytes {
@@ -121,14 +121,19 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 	return nil
 }
 
-// fits reports whether this copy can go on with the stream from a position. It may be ahead by an update that the new primary lacks: the same one
-// comes again, if a gradient has the same bits whenever it is computed.
-func (p *Partition) fits(position uint64) bool {
-	if p.state == nil {
+// fits reports whether this copy can go on with the stream of a primary that is at a position. It may be ahead by an update that the primary lacks:
+// the same one comes again, if a gradient has the same bits whenever it is computed.
+//
+// Otherwise the position alone says nothing: each of the two may have got there by updates of another primary. So both compare the origin of their
+// newest update, which is the entry under whose fence it was made. A fence has one primary, so with that update all before it are the same (B6).
+func (p *Partition) fits(position, origin uint64) bool {
+	switch {
+	case p.state == nil:
 		return false
+	case p.repeats() || planted.Is(planted.KeepsTail):
+		return p.position() >= position
 	}
-	mine := p.position()
-	return mine == position || mine > position && (p.repeats() || planted.Is(planted.KeepsTail))
+	return p.position() == position && p.origin == origin
 }
 
 // repeats reports whether an update has the same bits whenever it is made.
@@ -208,7 +213,7 @@ func (p *Partition) CatchUp(out *Out) error {
 			p.note()
 		}
 		p.counts.add(u.work)
-		p.norm = u.norm
+		p.norm, p.origin = u.norm, h.Fence.Index
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ type Partition struct {
 
 	state   *shard.Partition // nil while a snapshot of it arrives, and if this server has no copy
 	layout  *layout          // of state
+	origin  uint64           // of its newest update, see fits
 	waiting []request
 	frozen  *Frozen
 	counts  Counts
@@ -430,7 +431,7 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
-	if follows {
+	if p.origin = p.copies.Fence.Index; follows {
 		u.Piece, p.piecing.out = nil, nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {

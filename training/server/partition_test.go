@@ -158,7 +158,22 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 	}
 	c.assign(t, c.first, c.out(), 7, other, me)
 	sent := c.deliver(t)
-	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.fits(sent[0].Version) {
+	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.fits(sent[0].Version, sent[0].Request) {
 		t.Errorf("the successor sends %+v, and the former primary is at %d", sent, c.first.position())
+	}
+}
+
+// Each copy has led for a moment, and has taken the gradient of another replica.
+func TestCopiesWithOtherUpdatesDoNotFit(t *testing.T) {
+	c := pair{first: primary(t, true, false), second: primary(t, true, false)}
+	c.second.cfg.Task = other
+	push(t, c.first, 5, 0, 1, 0)
+	assign(t, c.second, 6, false, other)
+	push(t, c.second, 6, 1, 2, 0)
+
+	c.assign(t, c.second, new(Out), 7, me, other)
+	c.assign(t, c.first, c.out(), 7, me, other)
+	if c.deliver(t); !c.second.unfit {
+		t.Errorf("a copy with the marks %v follows a primary with %v", c.second.State().Marks(), c.first.State().Marks())
 	}
 }

@@ -36,6 +36,7 @@ type snapshotHead struct {
 	Counts  []byte   `json:"counts,omitempty"`
 	Points  []byte   `json:"points,omitempty"`
 	Wish    uint64   `json:"wish,omitempty"`
+	Origin  uint64   `json:"origin,omitempty"`
 
 	Begun shard.Learned `json:"begun,omitzero"`
 	// NormVersion and NormPart are what Partition.Norm returns: a copy may have to tell it as the primary does (P4).
@@ -55,7 +56,7 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
 	head, err := json.Marshal(snapshotHead{
-		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Wish: p.wish, Begun: f.Begun,
+		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Wish: p.wish, Origin: p.origin, Begun: f.Begun,
 		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
@@ -177,7 +178,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	begun.Skipped, begun.Chain, begun.Marks, begun.Begun = head.Skipped, head.Chain, head.Marks, head.Begun
 	p.snapshot = &arrival{begun: begun, slots: begun.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
-	p.wish, p.points, p.counts = head.Wish, nil, make(Counts)
+	p.wish, p.origin, p.points, p.counts = head.Wish, head.Origin, nil, make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
 		p.points = append(p.points, DecodePoint(b))
