@@ -40,6 +40,11 @@ func (c *Copies) Primary() string {
 	return c.Listed[0]
 }
 
+// Moved reports whether the partition has had another primary since it had some earlier copies, also if it is back where it was.
+func (c *Copies) Moved(since *Copies) bool {
+	return c.Primary() != since.Primary() || c.Promoted != since.Promoted
+}
+
 // Has reports whether a task has a copy, or is getting one.
 func (c *Copies) Has(task string) bool { return c.Joining == task || slices.Contains(c.Listed, task) }
 
@@ -85,11 +90,11 @@ func GangOf(a *weirv1.Assignment) *Gang {
 	return g
 }
 
-// Moved reports whether some partition has had another primary since an earlier assignment, also if it is back where it was. What only a primary
-// holds may be lost then: contributions to the step in hand, and a version that is frozen for a checkpoint.
+// Moved reports whether some partition has moved since an earlier assignment. What only a primary holds may be lost then:
+// contributions to the step in hand, and a version that is frozen for a checkpoint.
 func (g *Gang) Moved(since *Gang) bool {
 	for p := range min(len(g.Partitions), len(since.Partitions)) {
-		if now, then := &g.Partitions[p], &since.Partitions[p]; now.Primary() != then.Primary() || now.Promoted != then.Promoted {
+		if g.Partitions[p].Moved(&since.Partitions[p]) {
 			return true
 		}
 	}

@@ -55,6 +55,7 @@ func (p *Partition) WaitsFor(task string) bool {
 // Assign puts other copies into force. strict is set for a gang in which every change concerns everybody.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
 	led, changed, former := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
+	moved := copies.Moved(&p.copies)
 	if p.awaited != "" && !changed {
 		return nil
 	}
@@ -67,8 +68,8 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 		p.awaited = former
 		return nil
 	}
-	if former != copies.Primary() {
-		p.source = 0
+	if moved { // Sessions end with their primary, even if that is back: some copy may have dropped frames meanwhile.
+		p.source, p.session, p.followers = 0, 0, p.followers[:0]
 	}
 	if inherits := leads && !led && copies.Inherited != (wire.Fence{}); inherits && p.vouched != copies.Inherited && !planted.Is(planted.AnyHeir) {
 		p.clear() // Its primary may have answered with more than it has.
@@ -88,7 +89,6 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 		p.clear()
 		return nil
 	case !leads:
-		p.followers = p.followers[:0]
 		if led {
 			p.abandon()
 		}
@@ -118,7 +118,7 @@ func (p *Partition) promote(out *Out) error {
 	if p.arriving != nil && planted.Is(planted.HalfApplied) {
 		copy(p.state.Newest().Data, p.arriving.dense)
 	}
-	p.arriving, p.snapshot, p.followers, p.shown, p.unfit = nil, nil, p.followers[:0], 0, false
+	p.arriving, p.snapshot, p.followers, p.shown, p.unfit, p.session = nil, nil, p.followers[:0], 0, false, 0
 	if p.state.Wished() || p.async() && p.wish == p.state.Version() && p.wish > 0 {
 		p.freeze(out) // Whoever was writing it may be gone.
 	}

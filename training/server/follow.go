@@ -32,8 +32,8 @@ func appendNorms(b []byte, part, total float64) []byte {
 // PlaceUpdate gives memory for the payload of a frame from the primary that has numbers: FrameSum, FrameRowSums or FrameSlot. values is how many
 // there are.
 func (p *Partition) PlaceUpdate(h *wire.Header, values int) (payload Payload, err error) {
-	if h.Digest != p.session && !planted.Is(planted.AnySession) { // A primary that was replaced may write nothing here.
-		return payload, fmt.Errorf("%w: it belongs to session %d, and this copy follows in %d", errMisled, h.Digest, p.session)
+	if h.Digest != p.session && !planted.Is(planted.AnySession) { // A primary that was replaced may write nothing here. Follow refuses its frame.
+		return p.placeNowhere(h, values)
 	}
 	room, first := []float32(nil), int(h.Lo)
 	switch h.Type {
@@ -51,6 +51,17 @@ func (p *Partition) PlaceUpdate(h *wire.Header, values int) (payload Payload, er
 		return payload, fmt.Errorf("%w: the values [%d, %d) of partition %d, which has %d", errMisled, first, first+values, h.Partition, len(room))
 	}
 	return Payload{Dense: room[first : first+values]}, nil
+}
+
+// placeNowhere gives memory that nothing reads. The connection goes on: it has the streams of other partitions, too.
+func (p *Partition) placeNowhere(h *wire.Header, values int) (Payload, error) {
+	if h.Type == training.FrameRowSums {
+		return Payload{Rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}, nil
+	}
+	if values > p.length() {
+		return Payload{}, fmt.Errorf("%w: %d values for partition %d, which has %d", errMisled, values, h.Partition, p.length())
+	}
+	return Payload{Dense: make([]float32, values)}, nil
 }
 
 // arrives returns the update that a frame belongs to.

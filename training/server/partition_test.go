@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -175,5 +176,32 @@ func TestCopiesWithOtherUpdatesDoNotFit(t *testing.T) {
 	c.assign(t, c.first, c.out(), 7, me, other)
 	if c.deliver(t); !c.second.unfit {
 		t.Errorf("a copy with the marks %v follows a primary with %v", c.second.State().Marks(), c.first.State().Marks())
+	}
+}
+
+// The backup leads for a moment between the sum of an update and its end, and drops the sum. Its primary misses that entry.
+func TestSessionEndsWhenAPartitionMovesThereAndBack(t *testing.T) {
+	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
+	c.second.cfg.Task = other
+	c.assign(t, c.first, c.out(), 6, me, other)
+	c.assign(t, c.second, new(Out), 6, me, other)
+	c.deliver(t)
+	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 2, Records: 2}, Payload: c.first.Place(true)}
+	if err := c.first.Handle(&f, c.out()); err != nil {
+		t.Fatal(err)
+	}
+	end := c.stream[len(c.stream)-1]
+	c.stream = c.stream[:len(c.stream)-1]
+	c.deliver(t)
+
+	c.assign(t, c.second, c.out(), 7, other, me)
+	back := training.Copies{Fence: wire.Fence{Index: 8}, Listed: []string{me, other}, Promoted: wire.Fence{Index: 8}}
+	c.stream = []Frame{end}
+	if err := errors.Join(c.second.Assign(back, false, new(Out)), c.first.Assign(back, false, c.out())); err != nil {
+		t.Fatal(err)
+	}
+	c.deliver(t)
+	if version := c.second.State().Version(); version != 0 || !c.second.unfit {
+		t.Errorf("the backup has made version %d without the sum for it, or does not ask for a snapshot", version)
 	}
 }

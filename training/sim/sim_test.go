@@ -41,6 +41,7 @@ func TestSeedsThatFailed(t *testing.T) {
 	for fault, seed := range map[string]uint64{
 		"a partition moves away and back between a worker's push and its pull": 1885594529584822,
 		"two copies in async reach the same position by other updates":         1885603643805588,
+		"a backup leads for a moment in the middle of an update":               1885603999303090,
 	} {
 		if r := Run(seed, Options{Kind: -1}); r.Violation != "" {
 			t.Errorf("%s: %s", fault, r.Violation)
