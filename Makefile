@@ -21,7 +21,7 @@ test: ## run all tests (needs no network once the modules are there)
 
 test-faults: build ## simulate 10,000 trainings with bad luck, find the planted bugs, drill a cluster for a minute, and train with other builds
 	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules 10000
-	go test -count 1 -tags planted -run TestPlantedBugsAreFound ./training/sim
+	go test -count 1 -tags planted -run 'TestPlantedBugsAreFound|TestRestlessPartitions' ./training/sim -schedules 3000
 	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
 	WEIR_TEST_LEVELS=1 go test -count 1 -run TestProcessorChangesNoBit/GOAMD64=v3 ./test/e2e
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/planted"
 	"github.com/weir-ml/weir/internal/wire"
 )
 
@@ -42,7 +43,7 @@ func (c *Copies) Primary() string {
 
 // Moved reports whether the partition has had another primary since it had some earlier copies, also if it is back where it was.
 func (c *Copies) Moved(since *Copies) bool {
-	return c.Primary() != since.Primary() || c.Promoted != since.Promoted
+	return c.Primary() != since.Primary() || c.Promoted != since.Promoted && !planted.Is(planted.MissesMoves)
 }
 
 // Has reports whether a task has a copy, or is getting one.

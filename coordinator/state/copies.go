@@ -152,6 +152,9 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 	if !anew && !crew.whole && c.now.Sub(next.ShortSince.AsTime()) < successorPatience {
 		leaveToSuccessors(copies, now)
 	}
+	if planted.Restless() && !anew && crew.whole && len(staying) == len(servers) {
+		swapSome(copies, now, c.index)
+	}
 	for i := range copies {
 		// One that was lost and joins again at once begins anew, although the list looks as before.
 		if anew || !copies[i].Same(&before[i]) || !now[i].Same(&before[i]) {
@@ -187,6 +190,16 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, now []training.Copie
 		})
 	}
 	return nil
+}
+
+// swapSome makes a backup the primary of about every other partition, for the simulator.
+func swapSome(next, now []training.Copies, entry uint64) {
+	for i := range next {
+		if listed := slices.Clone(next[i].Listed); len(listed) > 1 && slices.Contains(now[i].Listed, listed[1]) && (entry*2654435761>>7+uint64(i))%2 == 0 {
+			listed[0], listed[1] = listed[1], listed[0]
+			next[i].Listed = listed
+		}
+	}
 }
 
 // isBegun reports whether the assignment in force is of the current try.

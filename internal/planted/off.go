@@ -10,3 +10,6 @@ func Is(Bug) bool { return false }
 
 // Plant is for programs built with the tag "planted".
 func Plant(Bug) { panic("planted: build with -tags planted") }
+
+// Restless reports whether the coordinators move partitions without a reason.
+func Restless() bool { return false }

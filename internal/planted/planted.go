@@ -27,5 +27,6 @@ const (
 	ScalesLent            // a server computes in gradients that a worker has lent, and may send again
 	OnlyListed            // all go back to a checkpoint when the last listed copy dies, although a joining one has everything
 	AnyHeir               // a joining copy that is promoted goes on with what it has, although no primary vouched for it
+	MissesMoves           // a partition that has moved away and back is taken for one that has stayed
 	NumBugs
 )

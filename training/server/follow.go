@@ -87,9 +87,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		}
 		return p.succeed(out)
 	}
-	begins := h.Type == training.FrameFollow || h.Type == training.FrameSnapshot
-	// The session decides, and not the fence: a primary may not have heard yet of a newer list on which it is still the first.
-	if f.Task != cmp.Or(p.awaited, p.copies.Primary()) || !p.copies.Has(p.cfg.Task) || !begins && h.Digest != p.session && !planted.Is(planted.AnySession) {
+	if !p.heeds(f) {
 		p.refuse(f.From, h, nil, out)
 		return nil
 	}
@@ -130,6 +128,19 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		return fmt.Errorf("%w: its type is %d", errMisled, h.Type)
 	}
 	return nil
+}
+
+// heeds reports whether a frame belongs to the stream that this copy follows, or begins one. A primary may not have heard yet of a newer list on
+// which it is still the first: so its fence may be old, but not older than its promotion.
+func (p *Partition) heeds(f *Frame) bool {
+	h := &f.Header
+	switch {
+	case f.Task != cmp.Or(p.awaited, p.copies.Primary()) || !p.copies.Has(p.cfg.Task):
+		return false
+	case h.Type == training.FrameFollow || h.Type == training.FrameSnapshot:
+		return !h.Fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves)
+	}
+	return h.Digest == p.session || planted.Is(planted.AnySession)
 }
 
 // fits reports whether this copy can go on with the stream of a primary that is at a position. It may be ahead by an update that the primary lacks:

@@ -304,7 +304,7 @@ func (p *Partition) takes(fence wire.Fence) bool {
 	if p.strict {
 		return p.Leads() && !fence.Less(p.copies.Fence)
 	}
-	return p.Leads() && !fence.Less(p.copies.Promoted)
+	return p.Leads() && (!fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves))
 }
 
 // answer replies to a frame with bytes.

@@ -18,6 +18,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	o := Options{Kind: -1, truths: newTruths()}
 	for bug := planted.None + 1; bug < planted.NumBugs; bug++ {
 		planted.Plant(bug)
+		planted.SetRestless(bug == planted.MissesMoves)
 		for seed := uint64(1); ; seed++ {
 			if r := Run(seed, o); r.Violation != "" {
 				t.Logf("bug %d, seed %d: %.160s", bug, seed, r.Violation)
@@ -30,4 +31,12 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		}
 	}
 	planted.Plant(planted.None)
+	planted.SetRestless(false)
+}
+
+// TestRestlessPartitions is TestAnySchedule, with the same flags, under coordinators that move partitions all the time.
+func TestRestlessPartitions(t *testing.T) {
+	planted.SetRestless(true)
+	defer planted.SetRestless(false)
+	TestAnySchedule(t)
 }
