@@ -36,6 +36,7 @@ type snapshotHead struct {
 	Counts  []byte   `json:"counts,omitempty"`
 	Points  []byte   `json:"points,omitempty"`
 	Wish    uint64   `json:"wish,omitempty"`
+	Wished  bool     `json:"wished,omitempty"` // the copy may be promoted before the checkpoint of this version is written (B5)
 	Origin  uint64   `json:"origin,omitempty"`
 
 	Begun shard.Learned `json:"begun,omitzero"`
@@ -56,8 +57,8 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
 	head, err := json.Marshal(snapshotHead{
-		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Wish: p.wish, Origin: p.origin, Begun: f.Begun,
-		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Begun: f.Begun,
+		Wish: p.wish, Wished: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
@@ -175,7 +176,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.unfit, p.session = false, f.Header.Digest
 	begun := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
 	begun.Version, begun.Records, begun.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	begun.Skipped, begun.Chain, begun.Marks, begun.Begun = head.Skipped, head.Chain, head.Marks, head.Begun
+	begun.Skipped, begun.Chain, begun.Marks, begun.Begun, begun.Wished = head.Skipped, head.Chain, head.Marks, head.Begun, head.Wished
 	p.snapshot = &arrival{begun: begun, slots: begun.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
 	p.wish, p.origin, p.points, p.counts = head.Wish, head.Origin, nil, make(Counts)

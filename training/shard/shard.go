@@ -70,6 +70,8 @@ type State struct {
 	// Records and Loss are those of the training step that made the version; 0 if it changed nothing.
 	Records int
 	Loss    float64
+	// Wished says that the version is to become a checkpoint. Only a state for another copy has it.
+	Wished bool
 	// Skipped is the number of training steps so far that changed nothing, see Guard.
 	Skipped uint64
 	// Marks has the number of training steps of each replica that are in the state; nil unless Config.Async is set.
@@ -221,7 +223,7 @@ func New(cfg Config, s State) (*Partition, error) {
 	}
 	p := &Partition{
 		cfg: cfg, chain: s.Chain, skipped: s.Skipped, begun: s.Begun,
-		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss},
+		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss, Frozen: s.Wished},
 	}
 	for _, slot := range s.Slots[1:] {
 		p.state = append(p.state, cutBlocks(slot))

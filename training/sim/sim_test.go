@@ -42,6 +42,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a partition moves away and back between a worker's push and its pull": 1885594529584822,
 		"two copies in async reach the same position by other updates":         1885603643805588,
 		"a backup leads for a moment in the middle of an update":               1885603999303090,
+		"a copy joins with the last version, and leads before its checkpoint":  1885606396474716,
 	} {
 		if r := Run(seed, Options{Kind: -1}); r.Violation != "" {
 			t.Errorf("%s: %s", fault, r.Violation)
