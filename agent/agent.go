@@ -28,14 +28,14 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/slurm"
 )
 
 // Config says what a node offers and what its tasks are told.
@@ -47,7 +47,7 @@ type Config struct {
 	// Resources are shared among the tasks, see Detect.
 	Resources *weirv1.Resources
 	// Keys say how to know the coordinators; tasks are told.
-	Keys *trust.Keyring
+	Keys *pki.Keyring
 	// Devices are given to one task at a time. Default: none, and tasks see all that there are.
 	Devices []Device
 	// DeviceWarnings are those of FindGPUs, for 'weir doctor'.
@@ -98,7 +98,7 @@ type Config struct {
 	// CPUClass and Numerics say what the kernels of this machine compute with, Version which Weir it runs.
 	CPUClass, Numerics, Version string
 	// UserIDs are given to runs, so that their programs are kept apart, see package account. Default: all are who the agent is.
-	UserIDs account.Range
+	UserIDs uid.Range
 	// NoSandbox keeps runs with their own user ids in the host's namespaces, see package sandbox.
 	NoSandbox bool
 	// Logger is for the agent's own log. Default: none.
@@ -248,7 +248,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.cfg.Directory = directory
 	a.cfg.Faults.At(fault.AgentStarted, fault.Whenever)
 	a.copies = &copies{
-		folder: filepath.Join(cmp.Or(a.cfg.Cache, directory), "files"), maxBytes: int64(a.cfg.CacheBytes), objects: object.In(a.store),
+		folder: filepath.Join(cmp.Or(a.cfg.Cache, directory), "files"), maxBytes: int64(a.cfg.CacheBytes), objects: cas.In(a.store),
 	}
 
 	if err := a.awaitDisk(ctx, func() (err error) {

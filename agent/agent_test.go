@@ -95,7 +95,7 @@ func startWith(t *testing.T, launcher Launcher, change func(*Config)) (l *leader
 	return l, store, stop
 }
 
-func command(id string, arguments ...string) *weirv1.TaskSpec {
+func cmd(id string, arguments ...string) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_COMMAND, Operator: "command", Command: arguments}
 }
 
@@ -106,7 +106,7 @@ func TestCommandLeavesOutputsAndLog(t *testing.T) {
 		t.Errorf("hello = %v", hello)
 	}
 	const id = "r/show/1/command/0/1"
-	spec := command(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
+	spec := cmd(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
 	spec.Directory = t.TempDir()
 	spec.Environment = map[string]string{"COLOUR": "red"}
 	s.order(t, nil, spec)
@@ -175,7 +175,7 @@ func TestExitIsToldInFull(t *testing.T) {
 	for i, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			id := fmt.Sprintf("r/step/%d/command/0/1", i+1)
-			spec := command(id, test.command...)
+			spec := cmd(id, test.command...)
 			if test.want.GetOutOfMemory() {
 				spec.Resources = &weirv1.Resources{MemoryBytes: 16 << 20}
 			}
@@ -239,14 +239,14 @@ func TestNothingOutlivesItsTask(t *testing.T) {
 	const child = `sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; `
 
 	w := newWitness(t)
-	s.order(t, nil, command("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
+	s.order(t, nil, cmd("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
 	if exit := s.exit(t, "r/a/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
 	happens(t, w.gone, "the child of a command that ended lives on")
 
 	w = newWitness(t)
-	s.order(t, nil, command("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	s.order(t, nil, cmd("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
 	happens(t, w.opened, "the command does not start")
 	s.order(t, nil)
 	if exit := s.exit(t, "r/b/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetExit().GetSignal() != "SIGTERM" {
@@ -255,7 +255,7 @@ func TestNothingOutlivesItsTask(t *testing.T) {
 	happens(t, w.gone, "the child of a command that was ended lives on")
 
 	w = newWitness(t)
-	s.order(t, nil, command("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	s.order(t, nil, cmd("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
 	happens(t, w.opened, "the command does not start")
 	stop()
 	happens(t, w.gone, "the child of a command outlives the agent")
@@ -270,7 +270,7 @@ func TestGoodbyeComesBeforeTheExits(t *testing.T) {
 	l, _, stop := start(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/show/1/command/0/1"
-	s.order(t, nil, command(id, "sleep", "1000"))
+	s.order(t, nil, cmd(id, "sleep", "1000"))
 	s.status(t)
 	stop()
 	for said := false; !said; {
@@ -289,7 +289,7 @@ func TestTasksLiveOnWithoutLeader(t *testing.T) {
 	l, _, _ := start(t, nil)
 	s, _ := l.accept(t)
 	ps := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}
-	show := command("r/show/1/command/0/1", "sleep", "1000")
+	show := cmd("r/show/1/command/0/1", "sleep", "1000")
 	s.order(t, nil, ps, show)
 	pid := map[string]uint32{}
 	for range 2 {

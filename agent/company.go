@@ -8,8 +8,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/serve/feedback"
-	"github.com/weir-ml/weir/serve/rendezvous"
 )
 
 // openCompany takes over what earlier agents have left in the folder for it, and looks after the gateway. end lets the gateway go on, or
@@ -28,7 +28,7 @@ func (a *Agent) openCompany() (end func(), err error) {
 		a.serving.close()
 		return nil, err
 	}
-	a.records.Begin(filepath.Join(a.serving.path, rendezvous.MetricsFile), "gateway")
+	a.records.Begin(filepath.Join(a.serving.path, discovery.MetricsFile), "gateway")
 	outdated := a.resume()
 	ctx, stop := context.WithCancel(context.Background())
 	var company sync.WaitGroup

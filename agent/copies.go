@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // copies keeps files from the blob store on this machine, so that they travel once. Each lies under its name in a folder that is called by
@@ -24,13 +24,13 @@ type copies struct {
 	folder string
 	// maxBytes is how much they may take together; 0 for half of the space that is free without them.
 	maxBytes int64
-	objects  object.Store
+	objects  cas.Store
 
 	mu sync.Mutex // held while a copy is made: one after the other has the whole line
 }
 
 // take returns the path of a copy, which stays until release is called. Nobody may change it.
-func (c *copies) take(ctx context.Context, f object.File) (path string, release func(), err error) {
+func (c *copies) take(ctx context.Context, f cas.File) (path string, release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	folder := filepath.Join(c.folder, f.Digest)
@@ -81,27 +81,27 @@ func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
 }
 
 // isIntact reports whether a copy is there, and nobody has written into it.
-func isIntact(path string, f object.File) bool {
+func isIntact(path string, f cas.File) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.IsDir() != f.Folder {
 		return false
 	}
 	if !f.Folder {
-		return info.Size() == f.Bytes && info.ModTime().Equal(object.ArchiveTime) && (info.Mode()&0o111 != 0) == f.Executable
+		return info.Size() == f.Bytes && info.ModTime().Equal(cas.ArchiveTime) && (info.Mode()&0o111 != 0) == f.Executable
 	}
 	return filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
 		info, err := entry.Info()
-		if err == nil && !info.ModTime().Equal(object.ArchiveTime) {
+		if err == nil && !info.ModTime().Equal(cas.ArchiveTime) {
 			err = errors.New("a file was modified after it was cached")
 		}
 		return err
 	}) == nil
 }
 
-func (c *copies) make(ctx context.Context, f object.File, path string) error {
+func (c *copies) make(ctx context.Context, f cas.File, path string) error {
 	if err := c.makeRoom(f); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (c *copies) make(ctx context.Context, f object.File, path string) error {
 }
 
 // makeRoom removes copies that nobody uses, those first that were used longest ago, until another one fits.
-func (c *copies) makeRoom(f object.File) error {
+func (c *copies) makeRoom(f cas.File) error {
 	type entry struct {
 		path  string
 		bytes int64

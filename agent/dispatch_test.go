@@ -170,8 +170,8 @@ func TestEngineCarriesTasks(t *testing.T) {
 		t.Errorf("hello = %v", hello)
 	}
 	const first, second = "r/pair/1/command/0/1", "r/pair/1/command/1/1"
-	s.order(t, nil, command(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
-	s.order(t, nil, command(first), command(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang comes in two orders
+	s.order(t, nil, cmd(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
+	s.order(t, nil, cmd(first), cmd(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang comes in two orders
 	exits := s.exits(t, first, second)
 	if exit := exits[first]; exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" {
 		t.Errorf("the first one ended with %v", exit)
@@ -196,16 +196,16 @@ func TestEngineSaysWhyTasksWaitOrFail(t *testing.T) {
 	l, _ := startLent(t, e, store)
 	s, _ := l.accept(t)
 	const waits, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
-	s.order(t, nil, command(refused, "true"))
+	s.order(t, nil, cmd(refused, "true"))
 	if exit := s.exit(t, refused).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
 		t.Errorf("one that was refused ended with %v", exit)
 	}
-	s.order(t, nil, command(waits, "true"))
+	s.order(t, nil, cmd(waits, "true"))
 	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waits })
 	if report.GetWaits().GetReason() != "the queue is long" {
 		t.Errorf("it waits because %q", report.GetWaits().GetReason())
 	}
-	s.order(t, nil, command(waits, "true"), command(taken, "sleep", "1000"))
+	s.order(t, nil, cmd(waits, "true"), cmd(taken, "sleep", "1000"))
 	s.runs(t, taken)
 	e.mu.Lock()
 	end := e.ends[taken]
@@ -222,7 +222,7 @@ func TestNextAgentFindsTheTasksOfAnEngine(t *testing.T) {
 	l, stop := startLent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/long/1/command/0/1"
-	s.order(t, nil, command(id, "sleep", "1000"))
+	s.order(t, nil, cmd(id, "sleep", "1000"))
 	s.runs(t, id)
 	stop()
 
@@ -244,7 +244,7 @@ func TestMachineWithoutRoomSaysSo(t *testing.T) {
 	l, _ := startLent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/work/1/command/0/1"
-	s.order(t, nil, command(id, "true"))
+	s.order(t, nil, cmd(id, "true"))
 	if exit := s.exit(t, id).GetExit(); exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "create the task directory") {
 		t.Errorf("it ended with %v", exit)
 	}
@@ -287,7 +287,7 @@ func TestSilenceOfAnEngineEndsNoTask(t *testing.T) {
 			engine: &lender{}, logger: slog.New(slog.DiscardHandler), news: make(chan struct{}, 1),
 			tell: func(status *weirv1.TaskStatus) { lost = status.GetState() == weirv1.TaskState_TASK_STATE_LOST }, waits: func(string, string) {},
 		}
-		task := &charge{spec: command("r/work/1/command/0/1"), ctx: t.Context(), submitted: submitted}
+		task := &charge{spec: cmd("r/work/1/command/0/1"), ctx: t.Context(), submitted: submitted}
 		for _, now := range []time.Time{submitted.Add(time.Hour), submitted.Add(2 * time.Hour)} {
 			d.judge(task, engine.Seen{}, false, submitted.Add(c.answered), now)
 			d.looked = now.Add(time.Second) // and the task has said nothing

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // duplicate copies a file or folder from the store to a path where nothing is. Whoever writes into one of them changes nothing of the other.
@@ -62,5 +62,5 @@ func duplicateFile(from, to string, mode fs.FileMode) error {
 		return err
 	}
 	_, err = io.Copy(file, source)
-	return errors.Join(err, file.Chmod(mode), file.Close(), os.Chtimes(to, object.ArchiveTime, object.ArchiveTime))
+	return errors.Join(err, file.Chmod(mode), file.Close(), os.Chtimes(to, cas.ArchiveTime, cas.ArchiveTime))
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/member"
-	"github.com/weir-ml/weir/internal/portrange"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 // openTime is how long a door of this machine stays open for others that try to reach it.
@@ -22,15 +22,15 @@ func (a *Agent) examine(ctx context.Context, question *weirv1.Examination) {
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
-		answer.Knocks = member.KnockAll(ctx, dial, question.Knock)
+		answer.Knocks = enroll.KnockAll(ctx, dial, question.Knock)
 	} else {
-		machine := member.Machine{Store: a.store, Folders: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
+		machine := enroll.Machine{Store: a.store, Folders: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
 		answer.Findings = append(machine.Look(ctx, question.GetClock().AsTime(), time.Now()), a.lookAtIsolation())
 		answer.Findings = append(append(answer.Findings, a.checkRuns()...), a.examineHealth())
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
-			answer.Findings = append(answer.Findings, &weirv1.Examined{Check: "ports", State: member.Error, Text: "no port is available for tasks: " + err.Error()})
+			answer.Findings = append(answer.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
-			door := member.OpenDoor(listener)
+			door := enroll.OpenDoor(listener)
 			time.AfterFunc(openTime, door.Close)
 			answer.Door, answer.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Number
 		}
@@ -50,7 +50,7 @@ func (a *Agent) certificate() *tls.Certificate {
 
 func (a *Agent) lookAtIsolation() *weirv1.Examined {
 	if processes, ok := a.launcher.(Processes); ok && processes.Groups == nil {
-		return &weirv1.Examined{Check: "isolation", State: member.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; memory usage is polled, and a task is killed only if it far exceeds its request"}
+		return &weirv1.Examined{Check: "isolation", State: enroll.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; memory usage is polled, and a task is killed only if it far exceeds its request"}
 	}
-	return &weirv1.Examined{Check: "isolation", State: member.OK, Text: "every task runs in a separate cgroup"}
+	return &weirv1.Examined{Check: "isolation", State: enroll.OK, Text: "every task runs in a separate cgroup"}
 }

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/lasting"
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/serve/rendezvous"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
 // gateway is the companion of an agent: the process that answers for all deployments at the address of the node. It outlives the agent,
@@ -57,8 +57,8 @@ const (
 )
 
 // place returns what the gateway has said of itself last; nothing if there was none.
-func (g *gateway) place() rendezvous.Place {
-	found, _ := rendezvous.Find(g.folder) // A damaged one is as good as none.
+func (g *gateway) place() discovery.Place {
+	found, _ := discovery.Find(g.folder) // A damaged one is as good as none.
 	return found
 }
 
@@ -73,7 +73,7 @@ func (a *Agent) openGateway(keeper Keeper) (*gateway, error) {
 	g.certify()
 	g.client = &http.Client{Timeout: loadInterval, Transport: &http.Transport{DialContext: g.dial}}
 	if a.cfg.GatewayApart {
-		_ = os.Remove(filepath.Join(g.folder, rendezvous.ProgramFile)) // Whoever starts it knows which program it is.
+		_ = os.Remove(filepath.Join(g.folder, discovery.ProgramFile)) // Whoever starts it knows which program it is.
 	} else {
 		g.keeper = keeper
 		if content, err := os.ReadFile(g.childFile()); err == nil && json.Unmarshal(content, &found) == nil {
@@ -134,7 +134,7 @@ func (g *gateway) lives() bool {
 
 // dial reaches the gateway by its socket.
 func (g *gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	address, release, err := rendezvous.Socket(g.folder, rendezvous.SocketFile)
+	address, release, err := discovery.Socket(g.folder, discovery.SocketFile)
 	if err != nil {
 		return nil, err
 	}
@@ -183,9 +183,9 @@ func (g *gateway) certify() {
 	if newest == nil || newest == g.shown {
 		return
 	}
-	content, err := trust.Encode(newest)
+	content, err := pki.Encode(newest)
 	if err == nil {
-		err = lasting.Replace(filepath.Join(g.folder, rendezvous.CertificateFile), content)
+		err = atomicfile.Replace(filepath.Join(g.folder, discovery.CertificateFile), content)
 	}
 	if err != nil {
 		g.logger.Warn("cannot update the gateway certificate; keeping the current one", "error", err)
@@ -253,7 +253,7 @@ func (g *gateway) renew() {
 	g.told = found.PID
 	own, err := os.Executable()
 	if err == nil {
-		err = rendezvous.SetProgram(g.folder, own)
+		err = discovery.SetProgram(g.folder, own)
 	}
 	if err != nil {
 		g.logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
@@ -288,7 +288,7 @@ func (g *gateway) start() {
 	}
 	g.adopt(process.(Lasting)) // since its Launch has an Output
 	if content, err := json.Marshal(gatewayRecord{Trace: g.child.Trace(), Listen: g.listen}); err == nil {
-		_ = lasting.Replace(g.childFile(), content) // without it, another one is started later, finds the port taken and ends
+		_ = atomicfile.Replace(g.childFile(), content) // without it, another one is started later, finds the port taken and ends
 	}
 	g.logger.Info("gateway started", "pid", g.child.PID(), "address", g.listen, "log", log)
 }

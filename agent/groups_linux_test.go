@@ -70,7 +70,7 @@ func TestGroupEndsTaskThatTakesTooMuchMemory(t *testing.T) {
 		"r/pipe/1/command/0/1":   {"sh", "-c", `"$0" hog | cat`, self},
 		"r/parent/1/command/0/1": {"sh", "-c", `"$0" hog; sleep 1000`, self},
 	} {
-		spec := command(id, arguments...)
+		spec := cmd(id, arguments...)
 		spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 32 << 20}
 		s.order(t, nil, spec)
 		status := s.exit(t, id)
@@ -87,7 +87,7 @@ func TestNothingEscapesItsGroup(t *testing.T) {
 	w := newWitness(t)
 	const id = "r/a/1/command/0/1"
 	// The child has a session of its own, so that no signal to the process group reaches it. It holds the pipe of the output too.
-	spec := command(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
+	spec := cmd(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
 	spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 64 << 20}
 	s.order(t, nil, spec)
 	if status := s.exit(t, id); status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {

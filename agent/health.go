@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/scratch"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 const (
@@ -75,11 +75,11 @@ func (a *Agent) awaitDisk(ctx context.Context, prepare func() error) error {
 func (a *Agent) examineHealth() *weirv1.Examined {
 	switch fault := a.health.Check(); {
 	case fault == nil:
-		return &weirv1.Examined{Check: "health", State: member.OK, Text: "all probes pass"}
+		return &weirv1.Examined{Check: "health", State: enroll.OK, Text: "all probes pass"}
 	case fault.Partial:
-		return &weirv1.Examined{Check: "health", State: member.Warning, Text: fault.Reason + "; the node is quarantined as long as another node is healthy"}
+		return &weirv1.Examined{Check: "health", State: enroll.Warning, Text: fault.Reason + "; the node is quarantined as long as another node is healthy"}
 	default:
-		return &weirv1.Examined{Check: "health", State: member.Error, Text: fault.Reason + "; the node is quarantined until this is fixed"}
+		return &weirv1.Examined{Check: "health", State: enroll.Error, Text: fault.Reason + "; the node is quarantined until this is fixed"}
 	}
 }
 

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/vault"
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/slurm/batch"
-	"github.com/weir-ml/weir/slurm/launch"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
 // What a job finds on a node before it starts: its script, its variables, its folder and Slurm's commands.
@@ -59,7 +59,7 @@ func (t *slurmTools) lay(ownUsers bool) error {
 		return err
 	}
 	t.umask, err = uint32(0o777&^info.Mode().Perm()), os.Chmod(t.folder, 0o755) //nolint:gosec // Every job may run them.
-	if ownUsers && !account.IsPublic(program) {
+	if ownUsers && !uid.IsPublic(program) {
 		public := filepath.Join(t.folder, "weir")
 		err, program = errors.Join(err, duplicateFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // as above
 	}
@@ -174,7 +174,7 @@ func (j *job) exported(ctx context.Context) (batch.Environment, error) {
 	if digest == "" {
 		return make(batch.Environment), nil
 	}
-	content, err := object.In(j.r.store).Get(ctx, digest, maxVariablesBytes)
+	content, err := cas.In(j.r.store).Get(ctx, digest, maxVariablesBytes)
 	if err == nil {
 		content, err = vault.Unwrap(j.place.EnvironmentKey, content)
 	}
@@ -191,7 +191,7 @@ func (j *job) exported(ctx context.Context) (batch.Environment, error) {
 func (j *job) layScript(ctx context.Context) (command []string, err error) {
 	script := j.place.Spec.Script
 	if digest := j.place.Spec.ScriptDigest; digest != "" {
-		if script, err = object.In(j.r.store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
+		if script, err = cas.In(j.r.store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
 			return nil, fmt.Errorf("read the script: %w", err)
 		}
 	}

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/portrange"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
-	"github.com/weir-ml/weir/slurm/launch"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
 // The first node of a job numbers its steps, keeps their CPUs apart and reports them. For srun and salloc it also holds the allocation.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
 // srunStream is the stream of an srun that sends one message again and again. Each Send waits for a reader of outputs.

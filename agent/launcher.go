@@ -6,7 +6,7 @@ import (
 	"syscall"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
@@ -30,7 +30,7 @@ type Launch struct {
 	// Parent forks programs for it, which count as its own: they are in its process group. It may be nil.
 	Parent *plugin.Parent
 	// User is who the process is; nil for whoever the agent is.
-	User *account.User
+	User *uid.User
 	// SparesOthers lets what such a process has started go on after its end.
 	SparesOthers bool
 	// Stdin is its input; nil for none. With Terminal it is a terminal, and becomes that of a new session.

@@ -4,7 +4,7 @@ import (
 	"os"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // look finds out which files are here as their submitter has seen them, and tells the leader. It opens none of them.
@@ -12,7 +12,7 @@ func (a *Agent) look(question *weirv1.FilesSought) {
 	answer := &weirv1.FilesSeen{Number: question.GetNumber()}
 	private := a.cfg.private()
 	for i, file := range question.GetFiles() {
-		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !account.IsPublic(file.GetPath()) { // A run reads what everybody may.
+		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A run reads what everybody may.
 			answer.Absent = append(answer.Absent, uint32(i))
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
@@ -85,7 +85,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Plac
 		addresses: func() []string { return settings.Coordinators },
 		authority: func() string { return settings.Authority },
 		store:     store, launcher: Processes{}, logger: place.Logger, records: telemetry.NewTasks(),
-		copies:  &copies{folder: filepath.Join(place.Cache, "files"), objects: object.In(store)},
+		copies:  &copies{folder: filepath.Join(place.Cache, "files"), objects: cas.In(store)},
 		devices: newDevices(gpusIn(place.Environment)),
 	}
 	if r.ports, err = newPorts(PortRange{}, "", nil); err != nil {

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/series"
 )
 
 const (
@@ -67,7 +67,7 @@ type collector struct {
 	store       blob.Store
 	runID, step string
 	path        string
-	user        *account.User // who writes it
+	user        *uid.User // who writes it
 	log         io.Writer
 
 	lineage  uint32 // a command that is started again takes back what it reports anew
@@ -77,7 +77,7 @@ type collector struct {
 	last     uint64 // step of the last point
 	reported int
 	wrong    int
-	pending  []points.Point
+	pending  []series.Point
 }
 
 func newCollector(store blob.Store, taskID, path string, log io.Writer) *collector {
@@ -115,7 +115,7 @@ func (c *collector) finish(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, pointsTimeout+time.Duration(c.reported)*timePerPoint)
 	defer cancel()
-	if err := cmp.Or(c.write(ctx), points.Join(ctx, c.store, c.runID, c.step)); err != nil {
+	if err := cmp.Or(c.write(ctx), series.Join(ctx, c.store, c.runID, c.step)); err != nil {
 		c.complain("some metrics written to $WEIR_METRICS were not stored: %v", err)
 	}
 	if c.wrong > maxComplaints {
@@ -164,8 +164,8 @@ func (c *collector) take(line []byte) {
 	if len(line) == 0 {
 		return
 	}
-	p, err := points.Parse(line)
-	if errors.Is(err, points.ErrNoStep) {
+	p, err := series.Parse(line)
+	if errors.Is(err, series.ErrNoStep) {
 		p.Step, err = c.last+1, nil
 	}
 	switch {
@@ -190,8 +190,8 @@ func (c *collector) take(line []byte) {
 }
 
 func (c *collector) write(ctx context.Context) error {
-	slices.SortStableFunc(c.pending, func(a, b points.Point) int { return cmp.Compare(a.Step, b.Step) })
-	if err := points.Write(ctx, c.store, c.runID, c.step, points.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}); err != nil {
+	slices.SortStableFunc(c.pending, func(a, b series.Point) int { return cmp.Compare(a.Step, b.Step) })
+	if err := series.Write(ctx, c.store, c.runID, c.step, series.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}); err != nil {
 		return err
 	}
 	c.pending = nil

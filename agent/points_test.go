@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 )
 
 // reported is what the store has of a step.
 func reported(t *testing.T, store blob.Store) string {
 	t.Helper()
-	series, err := points.Read(t.Context(), store, "R", "fit")
+	series, err := series.Read(t.Context(), store, "R", "fit")
 	if err != nil {
 		t.Fatal(err)
 	}

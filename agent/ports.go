@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/portrange"
+	"github.com/weir-ml/weir/internal/host/portrange"
 )
 
 // PortRange is a range of TCP ports, both ends included. The zero value stands for whatever is free.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
@@ -83,7 +83,7 @@ func (r *runner) withUser(environment []string, w *workplace) ([]string, error) 
 	if err == nil && w.directory != "" {
 		err = os.Chmod(w.directory, 0o711) // They go through it to their code.
 	}
-	return append(environment, account.Variable+"="+w.user.String(), plugin.PackageVariable+"="+python), err
+	return append(environment, uid.Variable+"="+w.user.String(), plugin.PackageVariable+"="+python), err
 }
 
 // busyReplica is what a serving process competes with, in thousandths of a core, if it keeps no CPU from others: as much as a task
@@ -183,7 +183,7 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workplace) []strin
 type outputs struct {
 	file string
 	// user is who wrote it.
-	user *account.User
+	user *uid.User
 	// limit is its largest size in bytes; 0 means maxOutputsBytes.
 	limit int
 }

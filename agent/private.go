@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 // Permissions of "other" users, which are all that apply to runs: each has its own user and group.
@@ -114,10 +114,10 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 	findings := []*weirv1.Examined{r.checkSandbox()}
 	if problems := r.restrictPaths(); problems != nil {
 		text := "runs can read data of this node: " + strings.Join(problems, "; ")
-		findings = append(findings, &weirv1.Examined{Check: "permissions", State: member.Warning, Text: text})
+		findings = append(findings, &weirv1.Examined{Check: "permissions", State: enroll.Warning, Text: text})
 	}
 	for _, warning := range r.cfg.DeviceWarnings {
-		findings = append(findings, &weirv1.Examined{Check: "gpus", State: member.Warning, Text: warning})
+		findings = append(findings, &weirv1.Examined{Check: "gpus", State: enroll.Warning, Text: warning})
 	}
 	return findings
 }

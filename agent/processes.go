@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/sandbox"
 )
 
 // memoryUse says how much memory a task had, and whether that was too little.

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/lasting"
-	"github.com/weir-ml/weir/serve/rendezvous"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -50,7 +50,7 @@ const (
 
 func newRoutes(folder string, logger *slog.Logger) *routes {
 	return &routes{
-		path: filepath.Join(folder, rendezvous.RoutesFile), logger: logger,
+		path: filepath.Join(folder, discovery.RoutesFile), logger: logger,
 		news: make(chan struct{}, 1), unconfirmed: make(chan struct{}, 1), progress: new(routeProgress),
 	}
 }
@@ -98,7 +98,7 @@ func (r *routes) run(ctx context.Context) {
 		}
 		content, err := proto.Marshal(table)
 		if err == nil {
-			err = lasting.Replace(r.path, content)
+			err = atomicfile.Replace(r.path, content)
 		}
 		if err != nil {
 			r.logger.Error("cannot send routes to the gateway", "error", err)

@@ -9,10 +9,10 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 var errSandboxOff = errors.New("the agent was started with --sandbox=false")
@@ -33,7 +33,7 @@ func (r *runner) openSandboxes() {
 
 // checkSandbox is the finding of 'weir doctor --cluster' about the namespaces of runs.
 func (r *runner) checkSandbox() *weirv1.Examined {
-	finding := &weirv1.Examined{Check: "sandbox", State: member.Warning}
+	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
 	switch {
 	case r.users == nil:
 		finding.Text = "runs are not isolated: they share the agent's user and namespaces, and can read the files of the agent and of other runs; " + "to isolate them, run the agent as root on Linux with --user-ids"
@@ -43,7 +43,7 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 		finding.Text = fmt.Sprintf("runs share the host's /tmp, /dev/shm and process list: %v; the agent needs CAP_SYS_ADMIN "+
 			"and permission to create namespaces and mounts", r.users.noSandbox)
 	default:
-		finding.State, finding.Text = member.OK, "every run gets its own user id, mount and PID namespaces, /tmp and /dev/shm"
+		finding.State, finding.Text = enroll.OK, "every run gets its own user id, mount and PID namespaces, /tmp and /dev/shm"
 	}
 	return finding
 }
@@ -84,7 +84,7 @@ func (s *runSandbox) close() {
 
 // backingOf returns the directory that stores a run's /tmp and /var/tmp. It is beside the home rather than in it, where
 // the run could replace it with a link.
-func backingOf(user *account.User) string { return user.Home + ".tmp" }
+func backingOf(user *uid.User) string { return user.Home + ".tmp" }
 
 // sandboxOf returns the sandbox of a run that has entered, or nil if runs get none.
 func (u *users) sandboxOf(run string) (*sandbox.Sandbox, error) {

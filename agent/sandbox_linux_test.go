@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/member"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 // publicDir returns a new directory in the host's /tmp that every user can read. It skips the test without sandboxes.
@@ -61,7 +61,7 @@ func startSandboxed(t *testing.T, launcher Launcher, change func(*Config)) (*str
 // succeeds runs a script as a new task of a run, beside other tasks, and reports whether it exits with code 0.
 func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.TaskSpec) bool {
 	t.Helper()
-	spec := command(fmt.Sprintf("%s/%x/1/command/0/1", run, script[max(len(script)-40, 0):]), "sh", "-c", script)
+	spec := cmd(fmt.Sprintf("%s/%x/1/command/0/1", run, script[max(len(script)-40, 0):]), "sh", "-c", script)
 	s.order(t, nil, append(beside, spec)...)
 	exit := s.exit(t, spec.TaskId).GetExit()
 	if exit.GetCode() == 127 {
@@ -73,7 +73,7 @@ func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.Tas
 func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 	s, store := startSandboxed(t, Processes{}, nil)
 	name := fmt.Sprint("weir-sandbox-test-", os.Getpid())
-	first := command("a/first/1/command/0/1", "sh", "-c",
+	first := cmd("a/first/1/command/0/1", "sh", "-c",
 		fmt.Sprintf("touch /tmp/%[1]s /var/tmp/%[1]s /dev/shm/%[1]s; echo ready; while sleep 1; do :; done", name))
 	s.order(t, nil, first)
 	pid := s.runs(t, first.TaskId)
@@ -96,13 +96,13 @@ func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 func TestExitsAreReportedFromASandbox(t *testing.T) {
 	s, store := startSandboxed(t, Processes{}, nil)
 	for script, want := range map[string]*weirv1.Exit{"exit 7": {Code: 7}, "kill -USR1 $$": {Code: 138, Signal: "SIGUSR1"}} {
-		spec := command(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
+		spec := cmd(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
 		s.order(t, nil, spec)
 		if got := s.exit(t, spec.TaskId).GetExit(); got.GetCode() != want.Code || got.GetSignal() != want.Signal {
 			t.Errorf("%s ended with %v", script, got)
 		}
 	}
-	graceful := command("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 1; do :; done")
+	graceful := cmd("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 1; do :; done")
 	s.order(t, nil, graceful)
 	store.await(t, graceful.TaskId, "stdout: ready")
 	s.order(t, nil)
@@ -113,7 +113,7 @@ func TestExitsAreReportedFromASandbox(t *testing.T) {
 
 func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 	s, _ := startSandboxed(t, Processes{Groups: openGroups(t, false)}, nil)
-	spec := command("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
+	spec := cmd("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
 	spec.Resources = &weirv1.Resources{MemoryBytes: 32 << 20}
 	s.order(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !exit.GetOutOfMemory() {
@@ -123,7 +123,7 @@ func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 
 func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 	s, _ := startSandboxed(t, Processes{}, nil)
-	spec := command("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
+	spec := cmd("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
 	spec.Resources = &weirv1.Resources{DiskBytes: 2 << 20}
 	s.order(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !strings.Contains(exit.GetMessage(), "disk limit") {
@@ -134,7 +134,7 @@ func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
 	file := writePublic(t, publicDir(t), "file")
 	s, _ := startSandboxed(t, Processes{}, nil)
-	spec := command("r/job/1/command/0/1")
+	spec := cmd("r/job/1/command/0/1")
 	spec.Resources, spec.Job = &weirv1.Resources{CpuMillis: 1000}, &weirv1.JobPlace{
 		Spec:   &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_BATCH, Script: fmt.Appendf(nil, "#!/bin/sh\ntest -e %s && test -e /proc/%d && exit 42", file, os.Getpid())},
 		Layout: &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}},
@@ -196,10 +196,10 @@ func TestDoctorReportsMissingSandboxes(t *testing.T) {
 		users *users
 		state string
 	}{
-		"every run":       {new(users), member.OK},
-		"--user-ids":      {nil, member.Warning},
-		"--sandbox=false": {&users{noSandbox: errSandboxOff}, member.Warning},
-		"not permitted":   {&users{noSandbox: syscall.EPERM}, member.Warning},
+		"every run":       {new(users), enroll.OK},
+		"--user-ids":      {nil, enroll.Warning},
+		"--sandbox=false": {&users{noSandbox: errSandboxOff}, enroll.Warning},
+		"not permitted":   {&users{noSandbox: syscall.EPERM}, enroll.Warning},
 	} {
 		findings := (&runner{users: test.users}).checkRuns()
 		if len(findings) != 1 || findings[0].State != test.state || !strings.Contains(findings[0].Text, want) {

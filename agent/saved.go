@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/saved"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 const (
@@ -33,9 +33,9 @@ const (
 // one, and the newest lies there when it is started again. One goroutine uses it at a time.
 type saver struct {
 	store   blob.Store
-	place   saved.Place // of the next one
+	place   command.Place // of the next one
 	folder  string
-	user    *account.User // who saves
+	user    *uid.User // who saves
 	log     io.Writer
 	tell    func(*weirv1.Checkpoint)
 	stored  entry // what is in the store
@@ -88,7 +88,7 @@ func (r *runner) openSaved(ctx context.Context, launch *Launch, w *workplace, te
 	s.place.Version = 1
 	if known := launch.Spec.GetSaved(); len(known) > 0 {
 		s.place.Version = known[0].GetVersion() + 1
-		found, _, err := saved.Fetch(ctx, r.store, known, s.folder)
+		found, _, err := command.Fetch(ctx, r.store, known, s.folder)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -98,7 +98,7 @@ func (r *runner) openSaved(ctx context.Context, launch *Launch, w *workplace, te
 		if found == nil {
 			return nil, fmt.Errorf("none of the command's checkpoints can be read: %w", err)
 		}
-		if partial, err := saved.IsPartial(ctx, r.store, found); err != nil {
+		if partial, err := command.IsPartial(ctx, r.store, found); err != nil {
 			return nil, fmt.Errorf("read checkpoint %d: %w", found.GetVersion(), err)
 		} else if partial {
 			w.warning = fmt.Sprintf(partialWarning, found.GetFile())
@@ -187,11 +187,11 @@ func (s *saver) put(ctx context.Context, e entry, unmanaged bool) (*weirv1.Check
 	entries := 0
 	s.each(func(entry) { entries++ })
 	if unmanaged && (s.gang || entries > 1) {
-		if err := saved.MarkPartial(ctx, s.store, s.place); err != nil {
+		if err := command.MarkPartial(ctx, s.store, s.place); err != nil {
 			return nil, err
 		}
 	}
-	return saved.PutAs(ctx, s.store, s.place, filepath.Join(s.folder, e.name), s.user.Do)
+	return command.PutAs(ctx, s.store, s.place, filepath.Join(s.folder, e.name), s.user.Do)
 }
 
 func (s *saver) newest() (newest entry) {

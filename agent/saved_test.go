@@ -39,7 +39,7 @@ func startStoring(t *testing.T) *leader {
 func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
 	l := startStoring(t)
 	s, _ := l.accept(t)
-	first := command("r/count/1/command/0/1", "sh", "-c", `
+	first := cmd("r/count/1/command/0/1", "sh", "-c", `
 		mkdir "$WEIR_CHECKPOINTS/.new" && echo 1 > "$WEIR_CHECKPOINTS/.new/n" && mv "$WEIR_CHECKPOINTS/.new" "$WEIR_CHECKPOINTS/one"
 		while [ -e "$WEIR_CHECKPOINTS/one" ] && [ ! -e "$WEIR_CHECKPOINTS/two" ]; do
 			echo 2 > "$WEIR_CHECKPOINTS/.two" && mv "$WEIR_CHECKPOINTS/.two" "$WEIR_CHECKPOINTS/two"
@@ -53,7 +53,7 @@ func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetSaved().GetFile() != "three" {
 		t.Fatalf("it ended with %v", exit)
 	}
-	next := command("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
+	next := cmd("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
 	next.Saved = []*weirv1.Checkpoint{exit.Saved}
 	s.order(t, nil, next)
 	exit = s.exit(t, next.TaskId)

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 
-	"github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/security/scope"
 )
 
 // private returns the directories of this node that steps must not read as data.

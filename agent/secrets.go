@@ -7,7 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/redact"
+	"github.com/weir-ml/weir/internal/security/redact"
 )
 
 // secrets are values that the programs of people in a task find in their environment. What these write has none of them.

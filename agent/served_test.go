@@ -16,12 +16,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/rendezvous"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
 // playGateway does what an agent sees of a gateway, until it is told to end.
 func playGateway(folder, address string) error {
-	socket, release, err := rendezvous.Socket(folder, rendezvous.SocketFile)
+	socket, release, err := discovery.Socket(folder, discovery.SocketFile)
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func playGateway(folder, address string) error {
 	if err != nil {
 		return err
 	}
-	if err := rendezvous.Tell(folder, rendezvous.Place{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
+	if err := discovery.Tell(folder, discovery.Place{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
 		return err
 	}
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -171,7 +171,7 @@ func TestNoOtherProcessIsTakenForAServingOne(t *testing.T) {
 // joined does what a leader does for the gateway of a node that joins.
 func joined(t *testing.T, folder string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(folder, rendezvous.RoutesFile), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(folder, discovery.RoutesFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -246,7 +246,7 @@ func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	for next == first {
 		next = s.load(t).GetDeployments()[0].GetWaiting()
 	}
-	told, err := rendezvous.Find(folder)
+	told, err := discovery.Find(folder)
 	if err != nil || told.Address != hello.GetGateway() {
 		t.Errorf("the gateway answers at %+v (%v), the leader was told %s", told, err, hello.GetGateway())
 	}

@@ -17,11 +17,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/software"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/scope"
-	"github.com/weir-ml/weir/internal/software"
+	"github.com/weir-ml/weir/internal/security/scope"
 )
 
 const (
@@ -51,11 +51,11 @@ func (r *runner) checkSoftware(ctx context.Context, launch Launch, w *workplace)
 	content := record.Encode()
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if _, err := object.In(scope.ForTask(r.store, launch.Spec)).Put(ctx, content); err != nil { // The cache needs only the digest.
+	if _, err := cas.In(scope.ForTask(r.store, launch.Spec)).Put(ctx, content); err != nil { // The cache needs only the digest.
 		r.logger.Warn("cannot store the package list", "task", launch.Spec.GetTaskId(), "error", err)
 	}
 	found = &weirv1.Software{
-		Digest: object.Digest(content), Python: record.Python, Executable: record.Executable, PackageCount: uint32(len(record.Packages)),
+		Digest: cas.Digest(content), Python: record.Python, Executable: record.Executable, PackageCount: uint32(len(record.Packages)),
 	}
 	return found, slices.Contains(check.GetCached(), found.Digest)
 }
@@ -174,7 +174,7 @@ func lookupVariable(environment []string, name string) string {
 
 // programView reads files with the permissions, work directory and PATH of a task.
 type programView struct {
-	user        *account.User
+	user        *uid.User
 	directory   string
 	environment []string
 }

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/shell"
 	"github.com/weir-ml/weir/python"
@@ -22,7 +22,7 @@ import (
 // users gives each run a user of its own on this machine. All its processes here are that user, so that they can work together; when the last
 // one has ended, what is left of them goes, and the id can belong to another run. A nil one has none to give.
 type users struct {
-	ids account.Range
+	ids uid.Range
 	// folder has the homes. Everybody may pass through it.
 	folder string
 	// locks is the folder by which agents of one machine share the ids: each locks the file of an id that it uses.
@@ -37,7 +37,7 @@ type users struct {
 
 // tenant is a run that has a user.
 type tenant struct {
-	user  *account.User
+	user  *uid.User
 	lock  *os.File
 	tasks int
 	// settle makes the home when it is first called. It may have much to delete, so it is called without users.mu.
@@ -47,14 +47,14 @@ type tenant struct {
 }
 
 // openUsers makes room for users whose homes lie below a folder.
-func openUsers(ids account.Range, folder string) (*users, error) {
-	if ids == account.None {
+func openUsers(ids uid.Range, folder string) (*users, error) {
+	if ids == uid.None {
 		return nil, nil
 	}
-	if !account.Possible() {
+	if !uid.Possible() {
 		return nil, errors.New("per-run user ids require an agent that runs as root; run it as root, or set --user-ids none")
 	}
-	u := &users{ids: ids, folder: filepath.Join(folder, "users"), locks: account.LockDir, byRun: make(map[string]*tenant)}
+	u := &users{ids: ids, folder: filepath.Join(folder, "users"), locks: uid.LockDir, byRun: make(map[string]*tenant)}
 	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // so that an id is not used again soon
 	// A coordinator on this machine looks ids up there, and may not be root.
 	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // see above
@@ -86,7 +86,7 @@ func (u *users) warn(logger *slog.Logger) {
 		return
 	}
 	found, err := exec.LookPath(plugin.Interpreter())
-	if err == nil && !account.IsPublic(found) {
+	if err == nil && !uid.IsPublic(found) {
 		if real, err := filepath.EvalSymlinks(found); err == nil {
 			found = real
 		}
@@ -95,7 +95,7 @@ func (u *users) warn(logger *slog.Logger) {
 }
 
 // enter returns the user of a run for one more of its tasks, until leave is called.
-func (u *users) enter(run string) (user *account.User, leave func(), err error) {
+func (u *users) enter(run string) (user *uid.User, leave func(), err error) {
 	if u == nil {
 		return nil, func() {}, nil
 	}
@@ -139,7 +139,7 @@ func (u *users) admit(run, homes string) (*tenant, error) {
 }
 
 // settle makes an empty home, and ends what an agent that was killed has left of the user.
-func settle(user *account.User) error {
+func settle(user *uid.User) error {
 	user.End()
 	user.Sweep()
 	err := os.RemoveAll(user.Home)
@@ -155,8 +155,8 @@ func settle(user *account.User) error {
 	return err
 }
 
-func userAt(homes string, id uint32) *account.User {
-	return &account.User{ID: id, Home: homes + strconv.FormatUint(uint64(id), 10)}
+func userAt(homes string, id uint32) *uid.User {
+	return &uid.User{ID: id, Home: homes + strconv.FormatUint(uint64(id), 10)}
 }
 
 // lock returns nil for an id that is in use, by this agent or another one.
@@ -190,7 +190,7 @@ func (u *users) lodge(home residence) (environment []string, err error) {
 	}
 	source := filepath.Join(t.user.Home, "python")
 	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Own(source), os.WriteFile(home.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
-	environment = []string{account.Variable + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
+	environment = []string{uid.Variable + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }
 

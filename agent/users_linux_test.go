@@ -12,18 +12,18 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // testIDs are far from those of agents that may run beside the tests.
-var testIDs = account.Range{First: 1_800_000_000, Last: 1_800_000_999}
+var testIDs = uid.Range{First: 1_800_000_000, Last: 1_800_000_999}
 
 // startApart runs an agent that gives runs users of their own, and returns its folder, in which everybody can find a path. stop ends the agent
 // and waits for that; the end of the test does so too.
 func startApart(t *testing.T) (l *leader, folder string, stop func()) {
 	t.Helper()
-	if !account.Possible() {
+	if !uid.Possible() {
 		t.Skip("only root can start processes as other users")
 	}
 	folder, err := os.MkdirTemp("", "weir-apart-")
@@ -71,7 +71,7 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 	t.Setenv("STORE_KEY", "of the agent")
 
 	// Another run has a file and a process.
-	other := command("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
+	other := cmd("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
 	s.order(t, nil, other)
 	neighbour := s.runs(t, other.TaskId)
 
@@ -93,7 +93,7 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			id := "thief/" + strings.ReplaceAll(strings.ReplaceAll(what, " ", "-"), "/", "") + "/1/command/0/1"
 			script := fmt.Sprintf(`got=$(%s 2>/dev/null | tr -cd 'a-zA-Z0-9 ' | head -c 100); echo "{\"got\": \"$got\"}" > "$WEIR_OUTPUTS"`, attempt)
-			s.order(t, nil, other, command(id, "sh", "-c", script))
+			s.order(t, nil, other, cmd(id, "sh", "-c", script))
 			if exit := s.exit(t, id); exit.GetOutputs()["got"] != `""` {
 				t.Errorf("a command ended with %v", exit)
 			}
@@ -101,7 +101,7 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 	}
 
 	// Links to what the agent may read lead nowhere, although it looks at what a command leaves.
-	links := command("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
+	links := cmd("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
 	s.order(t, nil, other, links)
 	if exit := s.exit(t, links.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("a link to the key of the node is handed on as %v", exit)
@@ -118,8 +118,8 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
 	l, folder, stop := startApart(t)
 	s, _ := l.accept(t)
-	waits := command("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
-	looks := command("run/two/1/command/0/1", "sh", "-c", `
+	waits := cmd("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
+	looks := cmd("run/two/1/command/0/1", "sh", "-c", `
 		while [ ! -s "$HOME/shared" ]; do sleep 0.05; done
 		touch "$HOME/seen" "$TMPDIR/x"
 		python3 -c 'import getpass, weir; getpass.getuser()' || exit 1
@@ -150,19 +150,19 @@ func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
 func TestSecretsReachNoLog(t *testing.T) {
 	l := startStoring(t)
 	s, _ := l.accept(t)
-	spec := command("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)
+	spec := cmd("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)
 	spec.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Value: []byte("hf_secret")}, {Variable: "PIN", Value: []byte("123456")}}
 	s.order(t, nil, spec)
 	if outputs := s.exit(t, spec.TaskId).GetOutputs(); outputs["token"] != `"***"` || outputs["number"] != `"***"` {
 		t.Errorf("it hands on %v", outputs)
 	}
-	fails := command("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
+	fails := cmd("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
 	fails.Secrets = spec.Secrets
 	s.order(t, nil, fails)
 	if message := s.exit(t, fails.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
 		t.Errorf("it fails with %q", message)
 	}
-	lacks := command("r/l/1/command/0/1", "true")
+	lacks := cmd("r/l/1/command/0/1", "true")
 	lacks.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}
 	s.order(t, nil, lacks)
 	if exit := s.exit(t, lacks.TaskId).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "there is no secret TOKEN") {
@@ -178,7 +178,7 @@ func TestProgramIsFoundWithTheUsersPermissions(t *testing.T) {
 	t.Setenv("PATH", private+":"+os.Getenv("PATH"))
 	l, _, _ := startApart(t)
 	s, _ := l.accept(t)
-	s.order(t, nil, command("run/one/1/command/0/1", "true"))
+	s.order(t, nil, cmd("run/one/1/command/0/1", "true"))
 	status := s.until(t, "an exit", func(r *weirv1.NodeReport) bool {
 		return r.GetStatus() != nil && r.GetStatus().GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 	}).GetStatus()

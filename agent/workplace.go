@@ -17,17 +17,17 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/glob"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/security/scope"
 )
 
 // workplace is what a command finds on this machine, and what it leaves there.
 type workplace struct {
 	// user is who the programs of people are, nil for whoever the agent is.
-	user *account.User
+	user *uid.User
 	// directory is the agent's own and deleted in the end.
 	directory string
 	// folder is where the command runs; empty for where the agent was started.
@@ -38,7 +38,7 @@ type workplace struct {
 	// laid are the files that it finds in its folder, by their paths there.
 	laid map[string]stamp
 	// handed are the paths of what it gets from the store.
-	handed map[object.File]string
+	handed map[cas.File]string
 	// warning is added to the step's notes if the command succeeds.
 	warning string
 	// job is set for the part of a batch job or an allocation.
@@ -75,11 +75,11 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	}
 	spec = proto.CloneOf(spec)
 	store := scope.ForTask(r.store, spec)
-	objects := object.In(store)
+	objects := cas.In(store)
 	if err := store.CompleteTask(ctx, spec); err != nil {
 		return nil, err
 	}
-	take := func(f object.File) (string, error) {
+	take := func(f cas.File) (string, error) {
 		if err := objects.CheckRead(ctx, f.Digest); err != nil { // All teams share the node's copies.
 			return "", fmt.Errorf("fetch %s: %w", f.Name, err)
 		}
@@ -87,7 +87,7 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	}
 	private := r.cfg.private()
 	readable := func(path string) bool { return !private.Contains(path) && w.user.CanRead(path) }
-	settings, err := object.Localize(spec.GetConfig(), take)
+	settings, err := cas.Localize(spec.GetConfig(), take)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	if code := spec.GetFolder().GetCode(); code != nil {
 		r, err := objects.Open(ctx, code.GetDigest())
 		if err == nil {
-			err = object.Unpack(r, w.folder)
+			err = cas.Unpack(r, w.folder)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("copy the workflow's code to the work directory: %w", err)
@@ -138,7 +138,7 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 }
 
 // hand returns the path of a file or folder from the store that belongs to one command alone: it may write there, and root always can.
-func (r *runner) hand(ctx context.Context, f object.File, w *workplace) (string, error) {
+func (r *runner) hand(ctx context.Context, f cas.File, w *workplace) (string, error) {
 	if path, ok := w.handed[f]; ok {
 		return path, nil
 	}
@@ -156,7 +156,7 @@ func (r *runner) hand(ctx context.Context, f object.File, w *workplace) (string,
 		return "", fmt.Errorf("copy %s for the command: %w", f.Name, err)
 	}
 	if w.handed == nil {
-		w.handed = make(map[object.File]string)
+		w.handed = make(map[cas.File]string)
 	}
 	w.handed[f] = path
 	return path, nil
@@ -174,7 +174,7 @@ func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		}
 		values["notes"] = string(notes)
 	}
-	objects := object.In(scope.ForTask(r.store, spec)).ReadingAs(w.user.Do)
+	objects := cas.In(scope.ForTask(r.store, spec)).ReadingAs(w.user.Do)
 	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
 		objects = objects.FollowingLinks()
 	}
@@ -229,14 +229,14 @@ func (w *workplace) made(path string) (string, error) {
 type rewriter struct {
 	spec   *weirv1.TaskSpec
 	folder string // for links to several files
-	take   func(object.File) (string, error)
+	take   func(cas.File) (string, error)
 	// readable reports whether the command may read a local path.
 	readable func(string) bool
 	paths    []string          // that may have to be replaced, the longest first
 	known    map[string]string // what takes their place
 }
 
-func newRewriter(spec *weirv1.TaskSpec, folder string, take func(object.File) (string, error), readable func(string) bool) *rewriter {
+func newRewriter(spec *weirv1.TaskSpec, folder string, take func(cas.File) (string, error), readable func(string) bool) *rewriter {
 	r := &rewriter{spec: spec, folder: folder, take: take, readable: readable, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
 	slices.SortFunc(r.paths, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a, b)) })
 	return r
@@ -307,7 +307,7 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 		return file.GetPath(), nil
 	}
 	if file.GetStored() {
-		return r.take(object.File{
+		return r.take(cas.File{
 			Name: filepath.Base(file.GetPath()), Bytes: int64(file.GetBytes()), Executable: file.GetExecutable(), Digest: file.GetSha256(),
 		})
 	}

@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // newFurnisher returns a runner that starts nothing, with an empty store.
@@ -24,7 +24,7 @@ func newFurnisher(t *testing.T) *runner {
 	folder := t.TempDir()
 	return &runner{
 		cfg: Config{Directory: folder}, store: store,
-		copies: &copies{folder: filepath.Join(folder, "files"), maxBytes: 1 << 30, objects: object.In(store)},
+		copies: &copies{folder: filepath.Join(folder, "files"), maxBytes: 1 << 30, objects: cas.In(store)},
 	}
 }
 
@@ -40,7 +40,7 @@ func write(t *testing.T, path, content string) *weirv1.InputFile {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &weirv1.InputFile{Path: path, Bytes: uint64(len(content)), Sha256: object.Digest([]byte(content)), Modified: info.ModTime().UnixNano()}
+	return &weirv1.InputFile{Path: path, Bytes: uint64(len(content)), Sha256: cas.Digest([]byte(content)), Modified: info.ModTime().UnixNano()}
 }
 
 func commandSpec(t *testing.T, config map[string]any) *weirv1.TaskSpec {
@@ -59,7 +59,7 @@ func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
 	changed := write(t, filepath.Join(folder, "parts/1.csv"), "as submitted")
 	gone := write(t, filepath.Join(folder, "parts/2.csv"), "gone")
 	for _, content := range []string{"as submitted", "gone"} {
-		if _, err := object.In(a.store).Put(t.Context(), []byte(content)); err != nil {
+		if _, err := cas.In(a.store).Put(t.Context(), []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -194,11 +194,11 @@ func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 	if err := os.Symlink("t.csv", filepath.Join(made, "out/link")); err != nil {
 		t.Fatal(err)
 	}
-	folder, err := object.In(a.store).PutFile(t.Context(), filepath.Join(made, "out"))
+	folder, err := cas.In(a.store).PutFile(t.Context(), filepath.Join(made, "out"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := object.In(a.store).PutFile(t.Context(), filepath.Join(made, "out/t.csv"))
+	file, err := cas.In(a.store).PutFile(t.Context(), filepath.Join(made, "out/t.csv"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,11 +254,11 @@ func TestUnusedCopiesMakeRoom(t *testing.T) {
 	a.copies.maxBytes = 100_000
 	take := func(content string) (path string, release func(), err error) {
 		t.Helper()
-		ref, err := object.In(a.store).Put(t.Context(), []byte(content))
+		ref, err := cas.In(a.store).Put(t.Context(), []byte(content))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return a.copies.take(t.Context(), object.File{Name: "a", Bytes: ref.Bytes, Digest: ref.Digest})
+		return a.copies.take(t.Context(), cas.File{Name: "a", Bytes: ref.Bytes, Digest: ref.Digest})
 	}
 	used, release, err := take(strings.Repeat("1", 40_000))
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/weir-ml/weir/internal/allocs"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 // oneChunk is a store that has the same content everywhere.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
 // ReadPart returns the state of a partition, every chunk verified. Tables that are named by large are not read yet: they have a

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
 // TablePart is what a partition has of a sparse table. The raw bytes of its chunks, all little-endian, hold some rows each, by

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
 // chunksInFlight is how many chunks of a Writer are in memory at once. Most of them wait for the disk, which is faster with several.

@@ -14,7 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // StoreData is StoreDataWithWarnings without the warnings.
@@ -50,7 +50,7 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 
 // storeFiles stores files that are below a folder.
 func storeFiles(ctx context.Context, control weirv1.ControlClient, folder string, files []*weirv1.InputFile, progress Progress) (*weirv1.NamedVersion, error) {
-	set := object.File{Name: filepath.Base(files[0].GetPath())}
+	set := cas.File{Name: filepath.Base(files[0].GetPath())}
 	if len(files) == 1 && filepath.Dir(files[0].GetPath()) == folder {
 		if err := Upload(ctx, control, files, progress); err != nil {
 			return nil, err
@@ -70,13 +70,13 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, folder string
 		if err != nil {
 			return nil, err
 		}
-		set = object.File{Name: filepath.Base(folder), Folder: true, Digest: ref.Digest, Bytes: ref.Bytes}
+		set = cas.File{Name: filepath.Base(folder), Folder: true, Digest: ref.Digest, Bytes: ref.Bytes}
 	}
 	return DataVersion(set)
 }
 
 // DataVersion returns the version of a data set that a stored file or folder makes. It lacks the name.
-func DataVersion(set object.File) (*weirv1.NamedVersion, error) {
+func DataVersion(set cas.File) (*weirv1.NamedVersion, error) {
 	value, err := json.Marshal(set)
 	if strings.Contains(string(value), "\\") {
 		return nil, errors.Join(err, fmt.Errorf("%s: the file name contains unsupported special characters; rename the file", set.Name))
@@ -85,18 +85,18 @@ func DataVersion(set object.File) (*weirv1.NamedVersion, error) {
 }
 
 // archive stores some files of a folder as one object.
-func (u *upload) archive(ctx context.Context, folder string, members []string) (object.Ref, error) {
+func (u *upload) archive(ctx context.Context, folder string, members []string) (cas.Ref, error) {
 	// An archive is written faster than it travels, and may be larger than memory.
 	packed, err := os.CreateTemp("", "weir-data-*")
 	if err != nil {
-		return object.Ref{}, err
+		return cas.Ref{}, err
 	}
 	defer func() { _ = errors.Join(packed.Close(), os.Remove(packed.Name())) }() // is of no more use
-	if err := object.Archive(packed, folder, members); err != nil {
-		return object.Ref{}, err
+	if err := cas.Archive(packed, folder, members); err != nil {
+		return cas.Ref{}, err
 	}
 	if _, err := packed.Seek(0, io.SeekStart); err != nil {
-		return object.Ref{}, err
+		return cas.Ref{}, err
 	}
 	return u.chunks(ctx, packed, "")
 }

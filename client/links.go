@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // maxLinkedEntries bounds the files and directories behind one symbolic link in the code.
@@ -33,10 +33,10 @@ func (f *folder) followLinks() {
 	for _, name := range slices.Sorted(slices.Values(f.files)) {
 		link := filepath.Join(f.path, name)
 		written, err := os.Readlink(link)
-		if err != nil || !object.Leaves(f.path, name) {
+		if err != nil || !cas.Leaves(f.path, name) {
 			continue
 		}
-		target, err := object.Follow(f.path, name, object.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: hidden})
+		target, err := cas.Follow(f.path, name, cas.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: hidden})
 		isSource := func(name string) bool { return slices.Contains(sourceExtensions, path.Ext(name)) }
 		var unreadable *fs.PathError
 		if errors.As(err, &unreadable) {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // layFiles creates files, and symbolic links for contents that begin with "-> ". ROOT stands for the root.
@@ -38,7 +38,7 @@ func uploaded(t *testing.T, path string) (string, []string) {
 	f, err := readFolder(t.Context(), "", path, nil, nil)
 	var packed bytes.Buffer
 	copied := t.TempDir()
-	if err := errors.Join(err, object.ArchiveRemaining(&packed, f.path, f.files, f.followed...), object.Unpack(&packed, copied)); err != nil {
+	if err := errors.Join(err, cas.ArchiveRemaining(&packed, f.path, f.files, f.followed...), cas.Unpack(&packed, copied)); err != nil {
 		t.Fatal(err)
 	}
 	return copied, f.warnings
@@ -114,7 +114,7 @@ func TestUploadedCodeReadsLikeTheOriginal(t *testing.T) {
 		for _, root := range roots {
 			archive, err := os.ReadFile(filepath.Join(root, "code.tar"))
 			copied := t.TempDir()
-			if err := errors.Join(err, object.Unpack(bytes.NewReader(archive), copied)); err != nil {
+			if err := errors.Join(err, cas.Unpack(bytes.NewReader(archive), copied)); err != nil {
 				t.Fatal(err)
 			}
 			copies[root] = append(copies[root], copied)

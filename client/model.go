@@ -4,14 +4,14 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
 // StoreModel stores the files of a model that Weir has not trained, and returns the version that they make. It lacks the name. paths are
 // those of the files, by their names in the folder of the model.
 func StoreModel(ctx context.Context, control weirv1.ControlClient, d foreign.Description, paths map[string]string, progress Progress) (*weirv1.NamedVersion, error) {
-	d.Files = make(map[string]object.File, len(paths))
+	d.Files = make(map[string]cas.File, len(paths))
 	var files []*weirv1.InputFile
 	for name, path := range paths {
 		file, err := hashFile(ctx, path)
@@ -19,7 +19,7 @@ func StoreModel(ctx context.Context, control weirv1.ControlClient, d foreign.Des
 			return nil, err
 		}
 		files = append(files, file)
-		d.Files[name] = object.File{Name: name, Digest: file.GetSha256(), Bytes: int64(file.GetBytes())}
+		d.Files[name] = cas.File{Name: name, Digest: file.GetSha256(), Bytes: int64(file.GetBytes())}
 	}
 	if err := Upload(ctx, control, files, progress); err != nil {
 		return nil, err

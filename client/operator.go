@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -27,7 +27,7 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 	}
 	for _, folder := range s.Request.GetCode() {
 		content := folder.GetContent()
-		file, err := json.Marshal(object.File{Name: "code", Folder: true, Digest: content.GetDigest(), Bytes: int64(content.GetBytes())})
+		file, err := json.Marshal(cas.File{Name: "code", Folder: true, Digest: content.GetDigest(), Bytes: int64(content.GetBytes())})
 		if err != nil {
 			return nil, err
 		}

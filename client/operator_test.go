@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -44,7 +44,7 @@ steps:
 	if err != nil {
 		t.Fatal(err)
 	}
-	if needed, err := object.References(version.Value); err != nil || len(needed) != 3 {
+	if needed, err := cas.References(version.Value); err != nil || len(needed) != 3 {
 		t.Errorf("the version keeps %v, %v of what is stored", needed, err)
 	}
 	if err := os.RemoveAll(folder); err != nil {
@@ -79,7 +79,7 @@ steps:
 			}
 			found = true
 			place := filepath.Join(t.TempDir(), "code")
-			if err := c.objects.Fetch(t.Context(), object.File{Folder: true, Digest: code.Content.Digest}, place); err != nil {
+			if err := c.objects.Fetch(t.Context(), cas.File{Folder: true, Digest: code.Content.Digest}, place); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := os.Stat(filepath.Join(place, file)); err != nil {

@@ -19,8 +19,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/object"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 	smallFiles = 256
 	smallBytes = 64 << 20
 	// messageBytes is how much travels in one request, and askedAtOnce how many digests.
-	messageBytes = 2 * object.ChunkBytes
+	messageBytes = 2 * cas.ChunkBytes
 	askedAtOnce  = 10_000
 )
 
@@ -136,7 +136,7 @@ func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 		return err
 	}
 	for _, file := range missing {
-		if file.GetBytes() > object.ChunkBytes {
+		if file.GetBytes() > cas.ChunkBytes {
 			if err := u.storeLarge(ctx, file); err != nil {
 				return err
 			}
@@ -146,7 +146,7 @@ func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
 		if err != nil {
 			return err
 		}
-		if object.Digest(content) != file.GetSha256() {
+		if cas.Digest(content) != file.GetSha256() {
 			return changed(file.GetPath())
 		}
 		if size+len(content) > messageBytes {
@@ -214,10 +214,10 @@ func (u *upload) storeLarge(ctx context.Context, file *weirv1.InputFile) error {
 }
 
 // chunks stores content of any length, and joins it if it has the expected digest; an empty one stands for any.
-func (u *upload) chunks(ctx context.Context, content io.Reader, expected string) (object.Ref, error) {
+func (u *upload) chunks(ctx context.Context, content io.Reader, expected string) (cas.Ref, error) {
 	whole := sha256.New()
 	var digests []string
-	var ref object.Ref
+	var ref cas.Ref
 	for window := make([]byte, 4*messageBytes); ; {
 		n, err := io.ReadFull(content, window)
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -227,9 +227,9 @@ func (u *upload) chunks(ctx context.Context, content io.Reader, expected string)
 		whole.Write(window[:n])
 		ref.Bytes += int64(n)
 		var pieces [][]byte
-		for piece := range slices.Chunk(window[:n], object.ChunkBytes) {
+		for piece := range slices.Chunk(window[:n], cas.ChunkBytes) {
 			pieces = append(pieces, piece)
-			digests = append(digests, object.Digest(piece))
+			digests = append(digests, cas.Digest(piece))
 		}
 		if err := u.pieces(ctx, pieces, digests[len(digests)-len(pieces):]); err != nil {
 			return ref, err
@@ -266,7 +266,7 @@ func (u *upload) pieces(ctx context.Context, pieces [][]byte, digests []string) 
 			u.tell(int64(len(piece)))
 		}
 	}
-	for some := range slices.Chunk(missing, messageBytes/object.ChunkBytes) {
+	for some := range slices.Chunk(missing, messageBytes/cas.ChunkBytes) {
 		if _, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: some}); err != nil {
 			return err
 		}
@@ -282,7 +282,7 @@ func (u *upload) code(ctx context.Context, s *Submission) error {
 	s.Request.Code = nil
 	for _, f := range s.code {
 		var packed bytes.Buffer
-		if err := object.ArchiveRemaining(&packed, f.path, f.files, f.followed...); err != nil {
+		if err := cas.ArchiveRemaining(&packed, f.path, f.files, f.followed...); err != nil {
 			return err
 		}
 		u.total += int64(packed.Len())

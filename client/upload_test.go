@@ -15,13 +15,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // cluster stores what it gets, and nodes have no file but those that it lists.
 type cluster struct {
 	weirv1.ControlClient
-	objects  object.Store
+	objects  cas.Store
 	present  []string
 	received int
 	// breaks lets the connection break after so many requests.
@@ -34,7 +34,7 @@ func newCluster(t *testing.T) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &cluster{objects: object.In(store)}
+	return &cluster{objects: cas.In(store)}
 }
 
 func (c *cluster) LocateFiles(_ context.Context, request *weirv1.LocateFilesRequest, _ ...grpc.CallOption) (*weirv1.LocateFilesResponse, error) {
@@ -63,7 +63,7 @@ func (c *cluster) StoreObjects(ctx context.Context, request *weirv1.StoreObjects
 		}
 	}
 	for _, joined := range request.GetJoined() {
-		whole := object.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
+		whole := cas.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
 		if err := c.objects.Join(ctx, whole, joined.GetChunks()); err != nil {
 			return nil, err
 		}
@@ -75,8 +75,8 @@ func (c *cluster) StoreObjects(ctx context.Context, request *weirv1.StoreObjects
 func place(t *testing.T, path string, size int) {
 	t.Helper()
 	content := bytes.Repeat([]byte(filepath.Base(path)+"."), size/(len(filepath.Base(path))+1)+1)[:size]
-	for i := 0; i < size; i += object.ChunkBytes {
-		content[i] = byte(i / object.ChunkBytes)
+	for i := 0; i < size; i += cas.ChunkBytes {
+		content[i] = byte(i / cas.ChunkBytes)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestOnlyWhatNodesLackIsStored(t *testing.T) {
 }
 
 func TestFilesThatChangeMeanwhileAreNamed(t *testing.T) {
-	for _, size := range []int{1000, 2*object.ChunkBytes + 1} {
+	for _, size := range []int{1000, 2*cas.ChunkBytes + 1} {
 		c, path := newCluster(t), filepath.Join(t.TempDir(), "data.csv")
 		place(t, path, size)
 		_, files, err := Files(t.Context(), ".", path)

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // admit lets a call in. The context that it returns ends with the term if the call needs the leader.
@@ -60,7 +60,7 @@ func (c *Coordinator) mayBeNews(ctx context.Context, who identity) bool {
 	if len(header) != 1 {
 		return false
 	}
-	token, err := trust.ParseToken(strings.TrimPrefix(header[0], "Bearer "))
+	token, err := pki.ParseToken(strings.TrimPrefix(header[0], "Bearer "))
 	return err == nil && token.Authority == c.papers.pins()[0]
 }
 

@@ -7,9 +7,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -26,7 +26,7 @@ func (t *term) keepApart(ctx context.Context, run *weirv1.Run, request *weirv1.S
 		return nil
 	}
 	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(request.GetCode(), run.Code)
-	run.Files, run.FileList, err = object.In(t.blobs).PackFiles(ctx, run.Files)
+	run.Files, run.FileList, err = cas.In(t.blobs).PackFiles(ctx, run.Files)
 	if err != nil {
 		return fmt.Errorf("store the list of input files: %w", err)
 	}

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/httpapi"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/telemetry"
-	"github.com/weir-ml/weir/internal/trust"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -26,7 +26,7 @@ type arrival struct {
 	// here is set for callers on this machine, and secure for connections by TLS.
 	here, secure bool
 	// who is the holder of the certificate that was shown; empty without one of this cluster.
-	who trust.Identity
+	who pki.Identity
 }
 
 // guest is a connection with its arrival.
@@ -90,11 +90,11 @@ func (c *Coordinator) unknown(why string) error {
 // certified returns who calls by a certificate. That of a node counts as long as the cluster has it on its list.
 func (c *Coordinator) certified(a arrival) (identity, error) {
 	switch a.who.Role {
-	case trust.Coordinator:
+	case pki.Coordinator:
 		return identity{role: roleCoordinator, expired: a.who.Expired}, nil
-	case trust.Node:
+	case pki.Node:
 		var member *weirv1.JoinedMachine
-		c.store.view(func(m *state.Machine) { member = m.Member(string(trust.Node), a.who.Name) })
+		c.store.view(func(m *state.Machine) { member = m.Member(string(pki.Node), a.who.Name) })
 		if member.GetKey() != string(a.who.Key) {
 			if readmitted, err := c.readmit(a.who); err != nil {
 				return identity{}, err
@@ -129,6 +129,6 @@ func (c *Coordinator) Guard() *telemetry.Guard {
 		if !ok || who.role != rolePerson {
 			return errors.New("the token is not valid in this cluster")
 		}
-		return who.caller.LacksOverCluster(access.Viewer)
+		return who.caller.LacksOverCluster(rbac.Viewer)
 	}}
 }

@@ -7,7 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -29,21 +29,21 @@ func TestWhoseCertificateCounts(t *testing.T) {
 		}
 	}
 	for name, test := range map[string]struct {
-		who  trust.Identity
+		who  pki.Identity
 		role role // empty for nobody
 	}{
-		"a coordinator":                {trust.Identity{Role: trust.Coordinator, Name: "b"}, roleCoordinator},
-		"a node":                       {trust.Identity{Role: trust.Node, Name: "n1", Key: "k1"}, roleNode},
-		"an earlier one with its name": {trust.Identity{Role: trust.Node, Name: "n1", Key: "k0"}, ""},
-		"one that was removed":         {trust.Identity{Role: trust.Node, Name: "n2", Key: "k1"}, ""},
-		"nobody":                       {trust.Identity{}, ""},
+		"a coordinator":                {pki.Identity{Role: pki.Coordinator, Name: "b"}, roleCoordinator},
+		"a node":                       {pki.Identity{Role: pki.Node, Name: "n1", Key: "k1"}, roleNode},
+		"an earlier one with its name": {pki.Identity{Role: pki.Node, Name: "n1", Key: "k0"}, ""},
+		"one that was removed":         {pki.Identity{Role: pki.Node, Name: "n2", Key: "k1"}, ""},
+		"nobody":                       {pki.Identity{}, ""},
 	} {
 		who, err := c.certified(arrival{secure: true, who: test.who})
 		if who.role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
 			t.Errorf("%s is a %q: %v", name, who.role, err)
 		}
 	}
-	old := arrival{secure: true, who: trust.Identity{Role: trust.Node, Name: "n1", Key: "k1", Expired: true}}
+	old := arrival{secure: true, who: pki.Identity{Role: pki.Node, Name: "n1", Key: "k1", Expired: true}}
 	for method, want := range map[string]codes.Code{
 		weirv1.MachineService_Enter_FullMethodName: codes.OK,
 		weirv1.NodeService_Connect_FullMethodName:  codes.FailedPrecondition, // not a refusal, at which its agent would end

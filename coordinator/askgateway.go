@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 const (
@@ -49,8 +49,8 @@ func (t *term) askGateway(ctx context.Context, method, path string, header http.
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	dialer := trust.Dialer{
-		Keys: trust.KeyringOf(t.ring.current()), Roles: []trust.Role{trust.Node}, Dial: t.network.Dial,
+	dialer := pki.Dialer{
+		Keys: pki.KeyringOf(t.ring.current()), Roles: []pki.Role{pki.Node}, Dial: t.network.Dial,
 		Older: func() bool { return !closed }, // Nodes of such a cluster may have no certificates.
 	}
 	client := http.Client{Transport: &http.Transport{

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // TestWhyAGatewayDoesNotAnswer: a caller that hears Unavailable asks other coordinators, unless this one is named as the leader.

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/inquiry"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -39,9 +39,9 @@ func (s *controlService) DescribeModel(ctx context.Context, request *weirv1.Desc
 		return nil, err
 	}
 	record, from := t.exampleRecord(ctx, found.run, signature, schema, int(request.GetRecord()))
-	response := inquiry.Describe(signature, schema, record)
+	response := sample.Describe(signature, schema, record)
 	if schema != nil {
-		response.About = inquiry.About(*spec, *schema)
+		response.About = sample.About(*spec, *schema)
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
 	if record != nil && schema != nil {
@@ -53,7 +53,7 @@ func (s *controlService) DescribeModel(ctx context.Context, request *weirv1.Desc
 			host = gateways[0]
 		}
 	})
-	inquiry.AddCommands(response, request.GetModel(), host, modelPath(request.GetModel()))
+	sample.AddCommands(response, request.GetModel(), host, modelPath(request.GetModel()))
 	return response, nil
 }
 
@@ -157,7 +157,7 @@ func (t *term) exampleRecord(ctx context.Context, runID string, signature *model
 	for _, port := range signature.Inputs {
 		columns = append(columns, port.Name)
 	}
-	listed, err := object.In(t.blobs).Files(ctx, run)
+	listed, err := cas.In(t.blobs).Files(ctx, run)
 	if err != nil {
 		return nil, usual
 	}
@@ -196,7 +196,7 @@ func (t *term) dataOf(ctx context.Context, run *weirv1.Run, label string) (found
 			if step.Operator != operator {
 				continue
 			}
-			config, err := object.In(t.storeOfRun(run)).Resolve(ctx, step.Config)
+			config, err := cas.In(t.storeOfRun(run)).Resolve(ctx, step.Config)
 			if err != nil {
 				continue
 			}
@@ -228,7 +228,7 @@ func (s *controlService) Predict(ctx context.Context, request *weirv1.PredictReq
 	if err != nil {
 		return nil, err
 	}
-	body, err := inquiry.Request(signature, request.GetRecords())
+	body, err := sample.Request(signature, request.GetRecords())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -256,7 +256,7 @@ func (s *controlService) Predict(ctx context.Context, request *weirv1.PredictReq
 		return nil, err
 	}
 	if a.code != http.StatusOK {
-		return nil, status.Error(answerCode(a.code), inquiry.Refusal(a.body))
+		return nil, status.Error(answerCode(a.code), sample.Refusal(a.body))
 	}
 	took := time.Since(began)
 	// In a trial another version may have answered. Its classes are its own.
@@ -270,7 +270,7 @@ func (s *controlService) Predict(ctx context.Context, request *weirv1.PredictReq
 			return nil, err
 		}
 	}
-	response, err := inquiry.Answer(signature, a.body)
+	response, err := sample.Answer(signature, a.body)
 	if err != nil {
 		return nil, err
 	}

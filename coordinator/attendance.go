@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -131,7 +131,7 @@ func (a *attendance) came(v *visit, how arrival) {
 }
 
 // renewed notes that a node has a new certificate: it shows that with its next connection.
-func (a *attendance) renewed(node string, by trust.Digest) {
+func (a *attendance) renewed(node string, by pki.Digest) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c := a.nodes[node]; c != nil && c.visit != nil {
@@ -140,7 +140,7 @@ func (a *attendance) renewed(node string, by trust.Digest) {
 }
 
 // authority returns the one that has certified a node, "" if that has a token instead. here is false for a node that is not connected.
-func (a *attendance) authority(node string) (shown trust.Digest, here bool) {
+func (a *attendance) authority(node string) (shown pki.Digest, here bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c := a.nodes[node]; c != nil && c.visit != nil {

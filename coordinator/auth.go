@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
@@ -37,35 +37,35 @@ const (
 type rule struct {
 	roles  []role
 	leader bool
-	right  access.Right
+	right  rbac.Right
 	scope  scope
 	// changes is set where a call changes something, so the audit trail has it.
 	changes bool
 }
 
-func people(right access.Right, of scope, changes bool) rule {
+func people(right rbac.Right, of scope, changes bool) rule {
 	return rule{roles: []role{rolePerson}, leader: true, right: right, scope: of, changes: changes}
 }
 
 // looking is for whoever may see a team, and preparing for those who are about to make something there.
 var (
-	looking   = people(access.Viewer, ofItsTeam, false)
-	preparing = people(access.Submitter, ofOwnTeam, false)
+	looking   = people(rbac.Viewer, ofItsTeam, false)
+	preparing = people(rbac.Submitter, ofOwnTeam, false)
 )
 
-func making(right access.Right) rule    { return people(right, ofOwnTeam, true) }
-func changing(right access.Right) rule  { return people(right, ofItsTeam, true) }
-func governing(right access.Right) rule { return people(right, ofCluster, right > access.Viewer) }
+func making(right rbac.Right) rule    { return people(right, ofOwnTeam, true) }
+func changing(right rbac.Right) rule  { return people(right, ofItsTeam, true) }
+func governing(right rbac.Right) rule { return people(right, ofCluster, right > rbac.Viewer) }
 
 // aboutSelf is for every person, whatever their rights.
-var aboutSelf = people(access.None, ofNobody, false)
+var aboutSelf = people(rbac.None, ofNobody, false)
 
 func only(roles ...role) rule      { return rule{roles: roles, leader: true} }
 func anyLeads(roles ...role) rule  { return rule{roles: roles} }
 func (r rule) and(other role) rule { r.roles = append(slices.Clip(r.roles), other); return r }
 
 // allows returns an error if a person lacks the right.
-func (r rule) allows(who access.Caller) error {
+func (r rule) allows(who rbac.Caller) error {
 	switch r.scope {
 	case ofOwnTeam:
 		return who.Lacks(r.right, who.Team)
@@ -80,17 +80,17 @@ func (r rule) allows(who access.Caller) error {
 
 // rules has every method that may be called. What is not here is denied.
 var rules = map[string]rule{
-	weirv1.Control_SubmitRun_FullMethodName:        making(access.Submitter),
+	weirv1.Control_SubmitRun_FullMethodName:        making(rbac.Submitter),
 	weirv1.Control_FindNeeds_FullMethodName:        preparing,
 	weirv1.Control_GetRun_FullMethodName:           looking,
 	weirv1.Control_ListRuns_FullMethodName:         looking,
 	weirv1.Control_GetOverview_FullMethodName:      looking,
 	weirv1.Control_ReadFilter_FullMethodName:       looking,
 	weirv1.Control_WatchRun_FullMethodName:         looking,
-	weirv1.Control_CancelRun_FullMethodName:        changing(access.Submitter),
-	weirv1.Control_SubmitJob_FullMethodName:        making(access.Submitter),
+	weirv1.Control_CancelRun_FullMethodName:        changing(rbac.Submitter),
+	weirv1.Control_SubmitJob_FullMethodName:        making(rbac.Submitter),
 	weirv1.Control_ListJobs_FullMethodName:         looking,
-	weirv1.Control_ChangeJobs_FullMethodName:       changing(access.Submitter),
+	weirv1.Control_ChangeJobs_FullMethodName:       changing(rbac.Submitter),
 	weirv1.Control_WatchJob_FullMethodName:         looking,
 	weirv1.Control_ReadLogs_FullMethodName:         looking,
 	weirv1.Control_ReadLogLines_FullMethodName:     looking,
@@ -103,9 +103,9 @@ var rules = map[string]rule{
 	weirv1.Control_ListCheckpoints_FullMethodName:  looking,
 	weirv1.Control_ListModels_FullMethodName:       looking,
 	weirv1.Control_ListDeployments_FullMethodName:  looking,
-	weirv1.Control_DeleteDeployment_FullMethodName: changing(access.Operator),
-	weirv1.Control_Deploy_FullMethodName:           making(access.Operator),
-	weirv1.Control_ChangeDeployment_FullMethodName: changing(access.Operator),
+	weirv1.Control_DeleteDeployment_FullMethodName: changing(rbac.Operator),
+	weirv1.Control_Deploy_FullMethodName:           making(rbac.Operator),
+	weirv1.Control_ChangeDeployment_FullMethodName: changing(rbac.Operator),
 	weirv1.Control_ShowDeployment_FullMethodName:   looking,
 	weirv1.Control_ListLoad_FullMethodName:         looking,
 	weirv1.Control_ShowRecords_FullMethodName:      looking,
@@ -114,56 +114,56 @@ var rules = map[string]rule{
 	weirv1.Control_ShowCluster_FullMethodName:      looking,
 	weirv1.Control_ListQueue_FullMethodName:        looking,
 	weirv1.Control_ShowShares_FullMethodName:       looking,
-	weirv1.Control_SetQueueSettings_FullMethodName: governing(access.Admin),
-	weirv1.Control_SetPriority_FullMethodName:      changing(access.Submitter),
+	weirv1.Control_SetQueueSettings_FullMethodName: governing(rbac.Admin),
+	weirv1.Control_SetPriority_FullMethodName:      changing(rbac.Submitter),
 	weirv1.Control_ListNodes_FullMethodName:        looking,
-	weirv1.Control_DrainNode_FullMethodName:        governing(access.Operator),
-	weirv1.Control_UndrainNode_FullMethodName:      governing(access.Operator),
-	weirv1.Control_RemoveNode_FullMethodName:       governing(access.Admin),
-	weirv1.Control_LabelNode_FullMethodName:        governing(access.Operator),
-	weirv1.Control_CreateJoinToken_FullMethodName:  governing(access.Admin),
-	weirv1.Control_ExamineCluster_FullMethodName:   governing(access.Viewer),
+	weirv1.Control_DrainNode_FullMethodName:        governing(rbac.Operator),
+	weirv1.Control_UndrainNode_FullMethodName:      governing(rbac.Operator),
+	weirv1.Control_RemoveNode_FullMethodName:       governing(rbac.Admin),
+	weirv1.Control_LabelNode_FullMethodName:        governing(rbac.Operator),
+	weirv1.Control_CreateJoinToken_FullMethodName:  governing(rbac.Admin),
+	weirv1.Control_ExamineCluster_FullMethodName:   governing(rbac.Viewer),
 	weirv1.Control_GetCluster_FullMethodName:       aboutSelf,
 	weirv1.Control_ReadEvents_FullMethodName:       looking,
-	weirv1.Control_RetryRun_FullMethodName:         changing(access.Submitter),
-	weirv1.Control_ScaleRun_FullMethodName:         changing(access.Submitter),
-	weirv1.Control_PlanFaults_FullMethodName:       changing(access.Submitter),
-	weirv1.Control_LabelRun_FullMethodName:         changing(access.Submitter),
+	weirv1.Control_RetryRun_FullMethodName:         changing(rbac.Submitter),
+	weirv1.Control_ScaleRun_FullMethodName:         changing(rbac.Submitter),
+	weirv1.Control_PlanFaults_FullMethodName:       changing(rbac.Submitter),
+	weirv1.Control_LabelRun_FullMethodName:         changing(rbac.Submitter),
 	weirv1.Control_ShowTimes_FullMethodName:        looking,
-	weirv1.Control_AddVersion_FullMethodName:       making(access.Submitter),
+	weirv1.Control_AddVersion_FullMethodName:       making(rbac.Submitter),
 	weirv1.Control_ListVersions_FullMethodName:     looking,
-	weirv1.Control_RemoveVersion_FullMethodName:    changing(access.Operator),
-	weirv1.Control_SetAlias_FullMethodName:         changing(access.Operator),
-	weirv1.Control_ShareName_FullMethodName:        changing(access.Admin),
+	weirv1.Control_RemoveVersion_FullMethodName:    changing(rbac.Operator),
+	weirv1.Control_SetAlias_FullMethodName:         changing(rbac.Operator),
+	weirv1.Control_ShareName_FullMethodName:        changing(rbac.Admin),
 	weirv1.Control_CheckWorkflow_FullMethodName:    looking,
 	weirv1.Control_InspectData_FullMethodName:      looking,
 	weirv1.Control_ProposeWorkflow_FullMethodName:  looking,
-	weirv1.Control_PutSchedule_FullMethodName:      making(access.Submitter),
+	weirv1.Control_PutSchedule_FullMethodName:      making(rbac.Submitter),
 	weirv1.Control_ListSchedules_FullMethodName:    looking,
-	weirv1.Control_ChangeSchedule_FullMethodName:   changing(access.Submitter),
+	weirv1.Control_ChangeSchedule_FullMethodName:   changing(rbac.Submitter),
 	weirv1.Control_LocateFiles_FullMethodName:      preparing,
 	weirv1.Control_StoreObjects_FullMethodName:     preparing,
 	weirv1.Control_FindObjects_FullMethodName:      preparing,
-	weirv1.Control_ShowStore_FullMethodName:        governing(access.Viewer),
-	weirv1.Control_PruneStore_FullMethodName:       governing(access.Admin),
-	weirv1.Control_RemoveRun_FullMethodName:        changing(access.Submitter),
-	weirv1.Control_SetStoreQuota_FullMethodName:    governing(access.Admin),
+	weirv1.Control_ShowStore_FullMethodName:        governing(rbac.Viewer),
+	weirv1.Control_PruneStore_FullMethodName:       governing(rbac.Admin),
+	weirv1.Control_RemoveRun_FullMethodName:        changing(rbac.Submitter),
+	weirv1.Control_SetStoreQuota_FullMethodName:    governing(rbac.Admin),
 	weirv1.Control_WatchChanges_FullMethodName:     looking,
 	weirv1.Control_CreateLogin_FullMethodName:      aboutSelf,
 	weirv1.Control_GetCaller_FullMethodName:        aboutSelf,
-	weirv1.Control_SetSecret_FullMethodName:        making(access.Admin),
-	weirv1.Control_ListSecrets_FullMethodName:      people(access.Viewer, ofOwnTeam, false),
-	weirv1.Control_RemoveSecret_FullMethodName:     making(access.Admin),
-	weirv1.Control_BackUp_FullMethodName:           governing(access.Admin),
+	weirv1.Control_SetSecret_FullMethodName:        making(rbac.Admin),
+	weirv1.Control_ListSecrets_FullMethodName:      people(rbac.Viewer, ofOwnTeam, false),
+	weirv1.Control_RemoveSecret_FullMethodName:     making(rbac.Admin),
+	weirv1.Control_BackUp_FullMethodName:           governing(rbac.Admin),
 	// Whoever gives or takes what is not theirs has to be an admin of all that it is about, see people.go.
-	weirv1.Control_CreateToken_FullMethodName:   people(access.None, ofNobody, true),
+	weirv1.Control_CreateToken_FullMethodName:   people(rbac.None, ofNobody, true),
 	weirv1.Control_ListTokens_FullMethodName:    aboutSelf,
-	weirv1.Control_RemoveToken_FullMethodName:   people(access.None, ofNobody, true),
+	weirv1.Control_RemoveToken_FullMethodName:   people(rbac.None, ofNobody, true),
 	weirv1.Control_ListTeams_FullMethodName:     aboutSelf,
-	weirv1.Control_ChangeTeam_FullMethodName:    changing(access.Admin),
-	weirv1.Control_RemovePerson_FullMethodName:  governing(access.Admin),
-	weirv1.Control_ReadAudit_FullMethodName:     people(access.Admin, ofItsTeam, false),
-	weirv1.Control_AdmitTerminal_FullMethodName: people(access.None, ofNobody, true),
+	weirv1.Control_ChangeTeam_FullMethodName:    changing(rbac.Admin),
+	weirv1.Control_RemovePerson_FullMethodName:  governing(rbac.Admin),
+	weirv1.Control_ReadAudit_FullMethodName:     people(rbac.Admin, ofItsTeam, false),
+	weirv1.Control_AdmitTerminal_FullMethodName: people(rbac.None, ofNobody, true),
 	weirv1.Control_SignIn_FullMethodName:        only(roleCoordinator),
 	weirv1.Control_OpenTerminal_FullMethodName:  only(roleCoordinator),
 	weirv1.Control_TakeTerminal_FullMethodName:  only(roleCoordinator),
@@ -171,12 +171,12 @@ var rules = map[string]rule{
 	weirv1.Control_Track_FullMethodName: looking,
 
 	weirv1.Control_UseLogin_FullMethodName:           only(roleCoordinator),
-	weirv1.Control_JoinCluster_FullMethodName:        governing(access.Admin).and(roleCoordinator),
-	weirv1.Control_RequireTLS_FullMethodName:         governing(access.Admin),
+	weirv1.Control_JoinCluster_FullMethodName:        governing(rbac.Admin).and(roleCoordinator),
+	weirv1.Control_RequireTLS_FullMethodName:         governing(rbac.Admin),
 	weirv1.Control_GetBucketAccess_FullMethodName:    looking,
-	weirv1.Control_ChangeBucketAccess_FullMethodName: governing(access.Admin),
-	weirv1.Control_RotateSecret_FullMethodName:       governing(access.Admin),
-	weirv1.Control_RemoveCoordinator_FullMethodName:  governing(access.Admin).and(roleCoordinator),
+	weirv1.Control_ChangeBucketAccess_FullMethodName: governing(rbac.Admin),
+	weirv1.Control_RotateSecret_FullMethodName:       governing(rbac.Admin),
+	weirv1.Control_RemoveCoordinator_FullMethodName:  governing(rbac.Admin).and(roleCoordinator),
 	weirv1.NodeService_Connect_FullMethodName:        only(roleNode),
 	weirv1.MachineService_Enter_FullMethodName:       only(roleNewcomer, roleNode, roleCoordinator),
 	weirv1.MachineService_Examine_FullMethodName:     anyLeads(roleCoordinator),

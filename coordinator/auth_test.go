@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -68,8 +68,8 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			t.Errorf("%s without metadata: %v", method, err)
 		}
 		slices.Sort(machines)
-		least := func(caller func(access.Right) access.Caller) string {
-			for _, right := range []access.Right{access.None, access.Viewer, access.Submitter, access.Operator, access.Admin} {
+		least := func(caller func(rbac.Right) rbac.Caller) string {
+			for _, right := range []rbac.Right{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
 				if slices.Contains(r.roles, rolePerson) && r.allows(caller(right)) == nil {
 					return strings.ReplaceAll(right.String(), "none", "anybody")
 				}
@@ -77,13 +77,13 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			return "-"
 		}
 		fmt.Fprintf(&table, "%-64s %-24s %-10s %-10s %s\n", method, strings.Join(machines, " "),
-			least(func(r access.Right) access.Caller {
-				return access.Caller{Name: "anna", Team: "vision", Rights: map[string]access.Right{"vision": r}}
+			least(func(r rbac.Right) rbac.Caller {
+				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"vision": r}}
 			}),
-			least(func(r access.Right) access.Caller {
-				return access.Caller{Name: "anna", Team: "vision", Rights: map[string]access.Right{"speech": r}}
+			least(func(r rbac.Right) rbac.Caller {
+				return rbac.Caller{Name: "anna", Team: "vision", Rights: map[string]rbac.Right{"speech": r}}
 			}),
-			least(func(r access.Right) access.Caller { return access.Caller{Name: "anna", Team: "vision", Everywhere: r} }))
+			least(func(r rbac.Right) rbac.Caller { return rbac.Caller{Name: "anna", Team: "vision", Everywhere: r} }))
 	}
 	if flag.Lookup("rewrite").Value.String() == "true" { // that of tracking_test.go
 		if err := os.WriteFile(path, []byte(table.String()), 0o644); err != nil {

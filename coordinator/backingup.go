@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // partBytes is how much of a backup is sent at once.
@@ -25,7 +25,7 @@ func (s *controlService) BackUp(request *weirv1.BackUpRequest, stream weirv1.Con
 	if err != nil {
 		return err
 	}
-	authority, err := trust.NewAuthority(t.ring.current())
+	authority, err := pki.NewAuthority(t.ring.current())
 	if err != nil {
 		return err
 	}

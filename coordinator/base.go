@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -101,7 +101,7 @@ func (t *term) baseOf(ctx context.Context, base string) (*weirv1.SubmitRunReques
 	if run.Parent != "" {
 		return nil, nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", run.Number)
 	}
-	files, err := object.In(t.blobs).Files(ctx, run)
+	files, err := cas.In(t.blobs).Files(ctx, run)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -133,7 +133,7 @@ func (t *term) registered(ctx context.Context, name workflow.Name) (*weirv1.Subm
 	if err != nil {
 		return nil, nil, err
 	}
-	value, err := object.In(t.blobs).Resolve(ctx, use.Value)
+	value, err := cas.In(t.blobs).Resolve(ctx, use.Value)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -148,7 +148,7 @@ func (t *term) registered(ctx context.Context, name workflow.Name) (*weirv1.Subm
 		request.Inputs[strings.TrimPrefix(input, "#")] = string(value)
 	}
 	for _, folder := range slices.Sorted(maps.Keys(found.Code)) {
-		var file object.File
+		var file cas.File
 		if err := json.Unmarshal(found.Code[folder], &file); err != nil {
 			return nil, nil, err
 		}

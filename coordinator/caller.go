@@ -12,10 +12,10 @@ import (
 	"unicode/utf8"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -46,7 +46,7 @@ type identity struct {
 	node    string
 	expired bool
 	// caller is a person, with their rights and the team for which they work.
-	caller access.Caller
+	caller rbac.Caller
 	// token is the id of the person's token.
 	token string
 	// secret is set for whoever has the secret of the cluster: an admin, and a coordinator of an earlier release.
@@ -64,7 +64,7 @@ func (c *Coordinator) identify(token string, now time.Time) (identity, bool) {
 	equal := func(want string) bool { return hmac.Equal([]byte(token), []byte(want)) }
 	for _, secret := range c.ring.counting() {
 		if equal(secret) {
-			return identity{role: rolePerson, caller: access.Caller{Everywhere: access.Admin}, secret: true}, true
+			return identity{role: rolePerson, caller: rbac.Caller{Everywhere: rbac.Admin}, secret: true}, true
 		}
 		if equal(NodeToken(secret)) {
 			return identity{role: roleNode}, true
@@ -76,8 +76,8 @@ func (c *Coordinator) identify(token string, now time.Time) (identity, bool) {
 	if strings.HasPrefix(token, jobPrefix) {
 		return c.identifyJob(token)
 	}
-	if own, err := trust.ParseToken(token); err == nil {
-		var caller access.Caller
+	if own, err := pki.ParseToken(token); err == nil {
+		var caller rbac.Caller
 		var ok bool
 		c.store.view(func(m *state.Machine) { caller, ok = m.Caller(own.ID, own.Hash(), now) })
 		if joining := c.newcomer(own, now); !ok && joining != nil {
@@ -125,7 +125,7 @@ func (c *Coordinator) whoCalls(header []string, arrival arrival) (identity, erro
 	if who, ok := c.identify(token, time.Now()); ok {
 		return who, nil
 	}
-	if _, err := trust.ParseToken(token); err == nil {
+	if _, err := pki.ParseToken(token); err == nil {
 		return identity{}, c.unknown("invalid token: it is mistyped, expired, already used or revoked; ask an admin for a new one")
 	}
 	return identity{}, status.Error(codes.Unauthenticated, "the token is not valid in this cluster")

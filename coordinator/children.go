@@ -12,8 +12,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -53,7 +53,7 @@ func (t *term) child(open state.OpenStep, index int) *weirv1.ChildRun {
 	}
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
 	if earlier := open.Earlier[index]; earlier != nil {
-		compiled, err := workflow.CompileRun(earlier, open.Origin, (&names{t: t.within(cmp.Or(earlier.Team, access.DefaultTeam)), known: slices.Concat(earlier.Names, open.Origin.GetNames())}).find)
+		compiled, err := workflow.CompileRun(earlier, open.Origin, (&names{t: t.within(cmp.Or(earlier.Team, rbac.DefaultTeam)), known: slices.Concat(earlier.Names, open.Origin.GetNames())}).find)
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: compiled.Steps()}
 			if earlier.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
@@ -83,7 +83,7 @@ func (t *term) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 	if run.Id, err = newRunID(); err != nil {
 		return nil, err
 	}
-	used := &names{t: t.within(cmp.Or(open.Parent.Team, access.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
+	used := &names{t: t.within(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
 	compiled, err := workflow.CompileRun(run, open.Origin, used.find)
 	if err != nil {
 		return nil, err

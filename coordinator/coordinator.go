@@ -23,13 +23,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/coordinator/signin"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/history"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/security/oidc"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
 	"github.com/weir-ml/weir/web"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -75,7 +75,7 @@ type Config struct {
 	// Numerics is the class of arithmetic of new runs, Version that of this program.
 	Numerics, Version string
 	// SignIn asks a provider of identities who people are; nil without one.
-	SignIn *signin.Provider
+	SignIn *oidc.Provider
 	// Listen is the host at which it listens for all but the log, such as 0.0.0.0 for every address of the machine. Default: that of its address.
 	Listen string
 	// Hostnames are further names under which browsers and programs reach this coordinator, such as that of a proxy.
@@ -146,7 +146,7 @@ type Coordinator struct {
 	admission *admission
 	memory    runMemory
 	runs      *runs.Archive  // opened by Run
-	shelf     *points.Shelf  // what people have looked at
+	shelf     *series.Shelf  // what people have looked at
 	histories *history.Shelf // what programs have logged
 
 	futures sync.WaitGroup // what goes on when its caller has gone: waits for answers of raft, and looks at the feedback of trials
@@ -197,7 +197,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	if c.papers, err = newPapers(cfg, c.ring, c.hosts()); err != nil {
 		return nil, err
 	}
-	c.shelf = points.NewShelf(c.blobs, shelfBytes)
+	c.shelf = series.NewShelf(c.blobs, shelfBytes)
 	c.histories = history.NewShelf(c.blobs, historyBytes)
 	if cfg.Registry != nil {
 		if err := cfg.Registry.Register(stateCollector{c}); err != nil {

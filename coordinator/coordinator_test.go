@@ -20,8 +20,8 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // start runs one of three peers and returns how it is stopped.
@@ -61,7 +61,7 @@ func startWith(t *testing.T, network *memnet.Network, id, directory string, stor
 
 // safely connects as programs on other machines do, for requests whose addresses begin with http:// all the same.
 func safely(network *memnet.Network) func(ctx context.Context, _, address string) (net.Conn, error) {
-	dialer := trust.Dialer{Keys: trust.KeyringOf("secret"), Protocols: []string{"http/1.1"}, Dial: network.Dial}
+	dialer := pki.Dialer{Keys: pki.KeyringOf("secret"), Protocols: []string{"http/1.1"}, Dial: network.Dial}
 	return func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) }
 }
 

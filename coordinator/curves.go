@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -60,8 +60,8 @@ func (s *controlService) ListCurves(ctx context.Context, request *weirv1.ListCur
 		longest = max(longest, d.answer.Last)
 		curves += len(d.metrics)
 	}
-	response.SmoothedOver = points.SmoothedOver(request.GetSmoothing(), longest)
-	frame := points.Frame{From: request.GetFrom(), To: request.GetTo(), Width: curveWidth, Over: response.SmoothedOver}
+	response.SmoothedOver = series.SmoothedOver(request.GetSmoothing(), longest)
+	frame := series.Frame{From: request.GetFrom(), To: request.GetTo(), Width: curveWidth, Over: response.SmoothedOver}
 	if width := int(request.GetWidth()); width > 0 {
 		frame.Width = width
 	}
@@ -125,7 +125,7 @@ func (d *drawing) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 		return nil
 	}
 	d.from = from
-	return d.readSeries(ctx, from, func(s *points.Series) error {
+	return d.readSeries(ctx, from, func(s *series.Series) error {
 		a.First, a.Last = s.First(), s.Last()
 		d.metrics = slices.DeleteFunc(s.Metrics(), func(name string) bool {
 			return len(request.GetMetrics()) > 0 && !slices.Contains(request.GetMetrics(), name)
@@ -159,8 +159,8 @@ func nothingTold(run *weirv1.Run, step string) string {
 	return who + " has not logged any metrics yet"
 }
 
-func (d *drawing) draw(ctx context.Context, frame points.Frame) error {
-	return d.readSeries(ctx, d.from, func(s *points.Series) error {
+func (d *drawing) draw(ctx context.Context, frame series.Frame) error {
+	return d.readSeries(ctx, d.from, func(s *series.Series) error {
 		for _, name := range d.metrics {
 			c := s.Curve(name, frame)
 			d.answer.Curves = append(d.answer.Curves, &weirv1.Curve{
@@ -174,7 +174,7 @@ func (d *drawing) draw(ctx context.Context, frame points.Frame) error {
 }
 
 // marksOf says what happened to a step between two training steps, by training step ascending.
-func marksOf(from teller, s *points.Series, first, last uint64) []*weirv1.CurveMark {
+func marksOf(from teller, s *series.Series, first, last uint64) []*weirv1.CurveMark {
 	var marks []*weirv1.CurveMark
 	add := func(step uint64, kind, message string) {
 		if step >= first && step <= last {

@@ -11,25 +11,25 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 )
 
 // toldOf returns the series of a step that told a loss each second from 0:00:01 on, and went back once.
-func toldOf(t *testing.T) *points.Series {
+func toldOf(t *testing.T) *series.Series {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []points.Chunk{{Lineage: 1}, {Lineage: 2, After: 60}} {
+	for _, c := range []series.Chunk{{Lineage: 1}, {Lineage: 2, After: 60}} {
 		for step := c.After + 1; step <= 100; step++ {
-			c.Points = append(c.Points, points.Point{Step: step, Time: time.Unix(int64(step), 0), Values: map[string]float64{"loss": 1}})
+			c.Points = append(c.Points, series.Point{Step: step, Time: time.Unix(int64(step), 0), Values: map[string]float64{"loss": 1}})
 		}
-		if err := points.Write(t.Context(), store, "R", "train", c); err != nil {
+		if err := series.Write(t.Context(), store, "R", "train", c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	series, err := points.Read(t.Context(), store, "R", "train")
+	series, err := series.Read(t.Context(), store, "R", "train")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 func TestLateDependsOnTheDisk(t *testing.T) {

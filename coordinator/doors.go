@@ -4,9 +4,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // Gateways and serving processes answer without the coordinators, so they are told beforehand who may ask them: see package door.
@@ -31,7 +31,7 @@ func doorsOf(m *state.Machine, secrets []string, now time.Time) *weirv1.Doors {
 			continue
 		}
 		who := m.Bearer(token)
-		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: who.Governs(access.Viewer)}
+		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: who.Governs(rbac.Viewer)}
 		if !visitor.Everywhere {
 			visitor.Teams = who.Teams()
 		}
@@ -52,7 +52,7 @@ func (t *term) doorsOfProcesses() *weirv1.Doors {
 
 // ServingToken returns what opens gateways for whoever has a token of people, which is that, or the secret of the cluster.
 func ServingToken(token string) string {
-	if _, err := trust.ParseToken(token); err == nil {
+	if _, err := pki.ParseToken(token); err == nil {
 		return token
 	}
 	return derive(token, "serving")

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // rights is a cluster that takes encrypted calls only, and gives people rights.
@@ -33,7 +33,7 @@ func (r rights) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r rights) team(name, member string, right access.Right) {
+func (r rights) team(name, member string, right rbac.Right) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
@@ -53,11 +53,11 @@ func TestProgramsBesideAGatewayNeedATokenOnceThereIsASecondTeam(t *testing.T) {
 	for _, step := range []struct {
 		team string // which somebody joins
 		open bool
-	}{{access.DefaultTeam, true}, {access.Cluster, true}, {"vision", false}} {
+	}{{rbac.DefaultTeam, true}, {rbac.Cluster, true}, {"vision", false}} {
 		if step.team == "vision" {
-			r.team(step.team, "", access.None)
+			r.team(step.team, "", rbac.None)
 		}
-		r.team(step.team, "groups=ml", access.Submitter)
+		r.team(step.team, "groups=ml", rbac.Submitter)
 		if got := doorsOf(r.Machine, nil, r.now).OneTeam; got != step.open {
 			t.Errorf("after somebody has joined %s, programs on the machine are let in without a token: %v, want %v", step.team, got, step.open)
 		}
@@ -66,9 +66,9 @@ func TestProgramsBesideAGatewayNeedATokenOnceThereIsASecondTeam(t *testing.T) {
 
 func TestGatewaysGoByTheRightsOfTokens(t *testing.T) {
 	r := newRights(t)
-	r.team("vision", "", access.None)
-	r.team("vision", "groups=ml", access.Viewer)
-	r.team(access.Cluster, "groups=it", access.Viewer)
+	r.team("vision", "", rbac.None)
+	r.team("vision", "groups=ml", rbac.Viewer)
+	r.team(rbac.Cluster, "groups=it", rbac.Viewer)
 	r.token(&weirv1.PersonToken{Id: "of a group", Person: "anna"}, &weirv1.Person{Name: "anna", Subject: "1", Claims: []string{"groups=ml"}})
 	r.token(&weirv1.PersonToken{Id: "of all teams", Person: "bob"}, &weirv1.Person{Name: "bob", Subject: "2", Claims: []string{"groups=it"}})
 	r.token(&weirv1.PersonToken{Id: "for one team", Person: "bob", Team: "vision"}, nil)

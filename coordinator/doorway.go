@@ -16,14 +16,14 @@ import (
 	"github.com/weir-ml/weir/coordinator/httpapi"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // doorway lets gRPC and HTTP share a port, by TLS and in clear: whoever connects speaks first, and gRPC begins with the preface of HTTP/2.
 type doorway struct {
 	net.Listener
 	secure     *tls.Config
-	pins       func() trust.Pins // whose certificates say who calls
+	pins       func() pki.Pins // whose certificates say who calls
 	grpc, http *entrance
 	opening    sync.WaitGroup // connections whose first bytes have not come
 }
@@ -36,7 +36,7 @@ const helloTimeout = 20 * time.Second
 
 func newDoorway(listener net.Listener, papers *papers) *doorway {
 	// Browsers take the first protocol, clients of gRPC know the second one alone.
-	secure := trust.Server(papers.show, []string{"http/1.1", "h2"})
+	secure := pki.Server(papers.show, []string{"http/1.1", "h2"})
 	return &doorway{Listener: listener, secure: secure, pins: papers.pins, grpc: newEntrance(listener), http: newEntrance(listener)}
 }
 
@@ -83,20 +83,20 @@ func (d *doorway) sort(conn net.Conn) {
 
 // open finds out what a connection speaks.
 func (d *doorway) open(conn net.Conn) (*guest, *entrance, error) {
-	how := arrival{here: trust.ThisMachine(conn)}
-	peeked := trust.NewPeeked(conn)
+	how := arrival{here: pki.ThisMachine(conn)}
+	peeked := pki.NewPeeked(conn)
 	first, err := peeked.Peek(1)
 	if err != nil {
 		return nil, nil, err
 	}
-	if first[0] == trust.StartsTLS {
+	if first[0] == pki.StartsTLS {
 		secured := tls.Server(peeked, d.secure)
 		if err := secured.Handshake(); err != nil {
 			return nil, nil, err
 		}
 		how.secure = true
 		how.who, _ = d.pins().Identify(secured.ConnectionState(), time.Now()) // whoever has no certificate of ours needs a token
-		peeked = trust.NewPeeked(secured)
+		peeked = pki.NewPeeked(secured)
 	}
 	preface, err := peeked.Peek(len(http2Preface))
 	if err != nil {

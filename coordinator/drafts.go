@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -163,7 +163,7 @@ func (t *term) tablesOf(ctx context.Context, inputs []workflow.DraftInput, run *
 
 // pathOf returns the path that a step reads where an input has this value.
 func pathOf(value string) (path string) {
-	value, err := object.Localize(value, func(f object.File) (string, error) { return source.PathOf(f), nil })
+	value, err := cas.Localize(value, func(f cas.File) (string, error) { return source.PathOf(f), nil })
 	if err != nil || json.Unmarshal([]byte(value), &path) != nil {
 		return ""
 	}
@@ -173,7 +173,7 @@ func pathOf(value string) (path string) {
 // checkColumns compares the columns that a workflow names with those of its tables.
 func checkColumns(w *workflow.Workflow, tables map[string][]string) workflow.Problems {
 	for _, step := range w.Steps() {
-		localized, err := object.Localize(step.Config, func(f object.File) (string, error) { return source.PathOf(f), nil })
+		localized, err := cas.Localize(step.Config, func(f cas.File) (string, error) { return source.PathOf(f), nil })
 		if err == nil {
 			step.Config = localized
 		}

@@ -17,8 +17,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/member"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // machineService lets machines in, and looks at this one.
@@ -54,11 +54,11 @@ func (s *controlService) CreateJoinToken(ctx context.Context, request *weirv1.Cr
 	if ttl <= 0 {
 		return nil, status.Error(codes.InvalidArgument, "token lifetime: must be positive")
 	}
-	authority, err := trust.NewAuthority(t.ring.current())
+	authority, err := pki.NewAuthority(t.ring.current())
 	if err != nil {
 		return nil, err
 	}
-	token := trust.NewToken(authority.Digest())
+	token := pki.NewToken(authority.Digest())
 	kept.Id, kept.Hash, kept.ExpiresAt = token.ID, token.Hash(), timestamppb.New(time.Now().Add(ttl))
 	if _, err := t.execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: kept}}); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (c *Coordinator) coordinatorsFrom(first string) []string {
 }
 
 // newcomer returns what lets somebody join who has this token, nil if it does not count.
-func (c *Coordinator) newcomer(token trust.Token, now time.Time) (found *weirv1.JoinToken) {
+func (c *Coordinator) newcomer(token pki.Token, now time.Time) (found *weirv1.JoinToken) {
 	c.store.view(func(m *state.Machine) { found = m.JoinToken(token.ID, now) })
 	if found == nil || subtle.ConstantTimeCompare(found.Hash, token.Hash()) != 1 {
 		return nil
@@ -91,17 +91,17 @@ func (s *machineService) Enter(ctx context.Context, request *weirv1.EnterRequest
 	}
 	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.joinToken.GetId()}
 	isNew := caller.role == roleNewcomer
-	clock := member.LookAtClock(time.Now(), request.GetClock().AsTime())
+	clock := enroll.LookAtClock(time.Now(), request.GetClock().AsTime())
 	switch {
 	case isNew && caller.joinToken.GetRole() != request.GetRole():
 		return nil, status.Errorf(codes.FailedPrecondition, "this token is for joining as a %s, not as a %s; create the right token with %s",
 			caller.joinToken.GetRole(), request.GetRole(), printsToken(request.GetRole()))
 	case !isNew && (request.GetRole() != state.RoleNode || caller.node != request.GetName()):
 		return nil, status.Errorf(codes.PermissionDenied, "node %q can rejoin only as itself, not as %s %s", caller.node, request.GetRole(), request.GetName())
-	case isNew && clock.State == member.Error:
+	case isNew && clock.State == enroll.Error:
 		return nil, status.Error(codes.FailedPrecondition, "this machine's clock is wrong: "+clock.Text)
 	}
-	key, digest, err := trust.ParseKey(request.GetPublicKey())
+	key, digest, err := pki.ParseKey(request.GetPublicKey())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -116,7 +116,7 @@ func (s *machineService) Enter(ctx context.Context, request *weirv1.EnterRequest
 		return nil, status.Errorf(codes.AlreadyExists, "node %s already exists and is connected; choose another name with --name", machine.Name)
 	}
 	response := &weirv1.EnterResponse{Name: machine.Name}
-	if clock.State != member.OK {
+	if clock.State != enroll.OK {
 		response.Problems = append(response.Problems, "this machine's clock: "+clock.Text)
 	}
 	host, problem := t.reach(ctx, request)
@@ -132,11 +132,11 @@ func (s *machineService) Enter(ctx context.Context, request *weirv1.EnterRequest
 	} else if known := t.member(machine.Name); known.GetKey() != machine.Key {
 		return nil, status.Errorf(codes.PermissionDenied, "node %s is registered with a different key", machine.Name)
 	}
-	authority, err := trust.NewAuthority(t.ring.current())
+	authority, err := pki.NewAuthority(t.ring.current())
 	if err != nil {
 		return nil, err
 	}
-	who := trust.Identity{Role: trust.Node, Name: machine.Name}
+	who := pki.Identity{Role: pki.Node, Name: machine.Name}
 	if response.Certificates, err = authority.Issue(key, who, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
 		return nil, err
 	}
@@ -223,7 +223,7 @@ func (t *term) reach(ctx context.Context, request *weirv1.EnterRequest) (host, p
 	for i, host := range request.Hosts {
 		trying.Go(func() {
 			doors := doorsAt(host, request.GetDoors())
-			failures[i] = closedDoor(doors, member.KnockAll(ctx, t.network.Dial, doors), request.GetNumber())
+			failures[i] = closedDoor(doors, enroll.KnockAll(ctx, t.network.Dial, doors), request.GetNumber())
 		})
 	}
 	trying.Wait()

@@ -17,9 +17,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
-	joining "github.com/weir-ml/weir/internal/member"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	joining "github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 func TestMachinesEnterByATokenOnce(t *testing.T) {
@@ -57,7 +57,7 @@ func TestMachinesEnterByATokenOnce(t *testing.T) {
 		}
 		door := joining.OpenDoor(listener)
 		defer door.Close()
-		key, err := trust.NewKey()
+		key, err := pki.NewKey()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestMachinesEnterByATokenOnce(t *testing.T) {
 			t.Errorf("a node hears %v", first)
 		}
 		// From now on its certificate says who it is.
-		own := control.Config{Keys: trust.NewKeyring(trust.Pins{trust.Digest(first.Authorities[0])}, &tls.Certificate{Certificate: first.Certificates, PrivateKey: key})}
+		own := control.Config{Keys: pki.NewKeyring(pki.Pins{pki.Digest(first.Authorities[0])}, &tls.Certificate{Certificate: first.Certificates, PrivateKey: key})}
 		if _, err := enter(own, nil); err != nil {
 			t.Errorf("the node comes back: %v", err)
 		}

@@ -14,7 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 const (
@@ -88,9 +88,9 @@ func concerning(kind, name string, findings ...*weirv1.Examined) []*weirv1.Exami
 // Examine looks at the machine of this coordinator.
 func (s *machineService) Examine(ctx context.Context, question *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
 	asked := time.Now()
-	machine := member.Machine{Store: s.blobs.Store, Folders: []string{s.cfg.Directory}}
+	machine := enroll.Machine{Store: s.blobs.Store, Folders: []string{s.cfg.Directory}}
 	answer := &weirv1.ExaminationAnswer{Findings: machine.Look(ctx, question.GetClock().AsTime(), asked)}
-	release := &weirv1.Examined{Check: "release", State: member.OK, Text: s.cfg.Version}
+	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: s.cfg.Version}
 	answer.Findings = append(answer.Findings, release)
 	return answer, nil
 }
@@ -105,16 +105,16 @@ func (t *term) examineCoordinator(ctx context.Context, c *weirv1.Coordinator) []
 	}
 	client, err := control.New(control.Config{Addresses: []string{c.Address}, Token: t.ring.current(), Keys: t.papers.keys, Older: t.mayBeOlder, Dial: t.network.Dial})
 	if err != nil {
-		return concerning("coordinator", c.Id, &weirv1.Examined{Check: "answer", State: member.Error, Text: err.Error()})
+		return concerning("coordinator", c.Id, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: err.Error()})
 	}
 	defer client.Close()
 	answer, err := client.Examine(ctx, c.Address, question)
 	if err != nil {
-		return concerning("coordinator", c.Id, &weirv1.Examined{Check: "answer", State: member.Error, Text: fmt.Sprintf("no response at %s: %v", c.Address, err)})
+		return concerning("coordinator", c.Id, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", c.Address, err)})
 	}
 	for _, f := range answer.Findings {
 		if f.Check == "release" && f.Text != t.cfg.Version {
-			f.State, f.Text = member.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", f.Text, t.cfg.Version)
+			f.State, f.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", f.Text, t.cfg.Version)
 		}
 	}
 	return concerning("coordinator", c.Id, answer.Findings...)
@@ -127,22 +127,22 @@ func (t *term) examineNode(ctx context.Context, node *weirv1.Node) (house, []*we
 		if node.Stopped {
 			text = strings.Replace(text, "unreachable", "agent stopped; disconnected", 1)
 		}
-		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: member.Warning, Text: text})
+		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Warning, Text: text})
 	}
 	if !slices.Contains(t.examiner.list(), node.Name) {
-		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: member.Unknown, Text: "the agent runs an older release that does not support diagnostics"})
+		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Unknown, Text: "the agent runs an older release that does not support diagnostics"})
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTime)
 	defer cancel()
 	answer := t.examiner.ask(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.Now()})
 	if answer == nil {
-		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: member.Error, Text: "timed out"})
+		return house{}, concerning("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: "timed out"})
 	}
-	release := &weirv1.Examined{Check: "release", State: member.OK, Text: node.Version + ", kernels " + node.CpuClass}
+	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: node.Version + ", kernels " + node.CpuClass}
 	if node.Version != t.cfg.Version {
-		release.State, release.Text = member.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", node.Version, t.cfg.Version)
+		release.State, release.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", node.Version, t.cfg.Version)
 	} else if node.Numerics != t.cfg.Numerics {
-		release.State, release.Text = member.Warning, fmt.Sprintf("has numerics class %s, but new runs require %s; training jobs are not scheduled on this node", node.Numerics, t.cfg.Numerics)
+		release.State, release.Text = enroll.Warning, fmt.Sprintf("has numerics class %s, but new runs require %s; training jobs are not scheduled on this node", node.Numerics, t.cfg.Numerics)
 	}
 	return house{node.Name, answer.Door, answer.DoorNumber}, concerning("node", node.Name, append(answer.Findings, release)...)
 }
@@ -155,22 +155,22 @@ func (t *term) examineWays(ctx context.Context, houses []house, from int) *weirv
 	}
 	name := houses[from].node
 	if len(others) == 0 {
-		return concerning("node", name, &weirv1.Examined{Check: "ports", State: member.Unknown, Text: "no other nodes to test"})[0]
+		return concerning("node", name, &weirv1.Examined{Check: "ports", State: enroll.Unknown, Text: "no other nodes to test"})[0]
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTime)
 	defer cancel()
 	answer := t.examiner.ask(ctx, name, &weirv1.Examination{Knock: frontDoors(others)})
 	if len(answer.GetKnocks()) != len(others) {
-		return concerning("node", name, &weirv1.Examined{Check: "ports", State: member.Error, Text: "the connectivity check timed out"})[0]
+		return concerning("node", name, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "the connectivity check timed out"})[0]
 	}
 	return concerning("node", name, judgeWays(others, answer.Knocks))[0]
 }
 
 func (t *term) leaderWays(ctx context.Context, houses []house) *weirv1.Examined {
 	if len(houses) == 0 {
-		return concerning("coordinator", t.cfg.ID, &weirv1.Examined{Check: "ports", State: member.Unknown, Text: "no nodes to test"})[0]
+		return concerning("coordinator", t.cfg.ID, &weirv1.Examined{Check: "ports", State: enroll.Unknown, Text: "no nodes to test"})[0]
 	}
-	return concerning("coordinator", t.cfg.ID, judgeWays(houses, member.KnockAll(ctx, t.network.Dial, frontDoors(houses))))[0]
+	return concerning("coordinator", t.cfg.ID, judgeWays(houses, enroll.KnockAll(ctx, t.network.Dial, frontDoors(houses))))[0]
 }
 
 func frontDoors(houses []house) []string {
@@ -194,10 +194,10 @@ func judgeWays(to []house, knocks []*weirv1.Knock) *weirv1.Examined {
 		}
 	}
 	if len(closed) > 0 {
-		return &weirv1.Examined{Check: "ports", State: member.Error, Text: "cannot reach " + strings.Join(closed, ", ") + "; open the task ports of these machines to all nodes and coordinators"}
+		return &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "cannot reach " + strings.Join(closed, ", ") + "; open the task ports of these machines to all nodes and coordinators"}
 	}
 	if len(to) == 1 {
-		return &weirv1.Examined{Check: "ports", State: member.OK, Text: "can reach the task ports of node " + to[0].node}
+		return &weirv1.Examined{Check: "ports", State: enroll.OK, Text: "can reach the task ports of node " + to[0].node}
 	}
-	return &weirv1.Examined{Check: "ports", State: member.OK, Text: fmt.Sprintf("can reach the task ports of %d nodes", len(to))}
+	return &weirv1.Examined{Check: "ports", State: enroll.OK, Text: fmt.Sprintf("can reach the task ports of %d nodes", len(to))}
 }

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -29,7 +29,7 @@ func (s *controlService) ExplainRun(ctx context.Context, request *weirv1.Explain
 // explain says in a sentence how a run is; unless that is to be brief, also with what tells it. Its error is about a log that could not be
 // read: without that the sentence says less.
 func (t *term) explain(ctx context.Context, run *weirv1.Run, brief bool) (response *weirv1.ExplainRunResponse, err error) {
-	facts := cause.Facts{Run: run, Guilty: -1, Now: time.Now()}
+	facts := explain.Facts{Run: run, Guilty: -1, Now: time.Now()}
 	facts.Progress = t.progress.reports(run.Id)
 	if run.State == weirv1.RunState_RUN_STATE_FAILED {
 		facts.Failed, facts.Path = t.originOfFailure(ctx, run)
@@ -41,7 +41,7 @@ func (t *term) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 	if !brief {
 		t.addEarlier(ctx, &facts)
 	}
-	response = cause.Explain(facts)
+	response = explain.Explain(facts)
 	if brief && response.Cause != nil {
 		response.Cause.Lines, response.Cause.Guilty = nil, -1
 	}
@@ -51,7 +51,7 @@ func (t *term) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 // originOfFailure returns the run in which it went wrong first: this one, or one that its steps have started, and the steps on the way there.
 func (t *term) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *weirv1.Run, path []string) {
 	for {
-		child := cause.Child(run)
+		child := explain.Child(run)
 		if child == nil {
 			return run, path
 		}
@@ -65,8 +65,8 @@ func (t *term) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *we
 }
 
 // addLog adds the last lines of the process that tells why the run failed. Without their numbers it does not look at the whole log.
-func (t *term) addLog(ctx context.Context, facts *cause.Facts, brief bool) error {
-	task := cause.Speaker(facts.Failed)
+func (t *term) addLog(ctx context.Context, facts *explain.Facts, brief bool) error {
+	task := explain.Speaker(facts.Failed)
 	if task == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (t *term) addLog(ctx context.Context, facts *cause.Facts, brief bool) error
 	})
 }
 
-func addGuilt(facts *cause.Facts, g guilt, number func(i int) uint64) {
+func addGuilt(facts *explain.Facts, g guilt, number func(i int) uint64) {
 	facts.Place = g.Place
 	for _, i := range g.Lines {
 		line := numbered(g.lines[i])
@@ -97,7 +97,7 @@ func addGuilt(facts *cause.Facts, g guilt, number func(i int) uint64) {
 }
 
 // addEarlier looks for the last run before this one that is like it and has succeeded.
-func (t *term) addEarlier(ctx context.Context, facts *cause.Facts) {
+func (t *term) addEarlier(ctx context.Context, facts *explain.Facts) {
 	run := facts.Run
 	if run.Number <= 1 {
 		return

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/internal/object"
-	teamscope "github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	teamscope "github.com/weir-ml/weir/internal/security/scope"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -39,12 +39,12 @@ func (s *controlService) StoreObjects(ctx context.Context, request *weirv1.Store
 }
 
 func (s *Coordinator) storeContent(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
-	objects := object.In(s.blobs)
+	objects := cas.In(s.blobs)
 	group, storing := errgroup.WithContext(ctx)
 	group.SetLimit(storesAtOnce)
 	for _, content := range request.GetContents() {
-		if len(content) > object.ChunkBytes {
-			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks", len(content), object.ChunkBytes)
+		if len(content) > cas.ChunkBytes {
+			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks", len(content), cas.ChunkBytes)
 		}
 		group.Go(func() error {
 			_, err := objects.Put(storing, content)
@@ -55,7 +55,7 @@ func (s *Coordinator) storeContent(ctx context.Context, request *weirv1.StoreObj
 		return fmt.Errorf("store uploaded content: %w", err)
 	}
 	for _, joined := range request.GetJoined() {
-		whole := object.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
+		whole := cas.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
 		if err := objects.Join(ctx, whole, joined.GetChunks()); err != nil {
 			return err
 		}
@@ -65,10 +65,10 @@ func (s *Coordinator) storeContent(ctx context.Context, request *weirv1.StoreObj
 
 // takeContent stores what somebody brings, and notes that their team has it.
 func (t *term) takeContent(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
-	own, team := t.within(t.team), cmp.Or(t.team, access.DefaultTeam)
+	own, team := t.within(t.team), cmp.Or(t.team, rbac.DefaultTeam)
 	var brought, joined []string
 	for _, content := range request.GetContents() {
-		brought = append(brought, object.Digest(content))
+		brought = append(brought, cas.Digest(content))
 	}
 	for _, large := range request.GetJoined() {
 		if strange, err := own.strange(ctx, large.GetChunks()); err != nil {
@@ -79,14 +79,14 @@ func (t *term) takeContent(ctx context.Context, request *weirv1.StoreObjectsRequ
 		joined = append(joined, large.GetContent().GetDigest())
 	}
 	all := slices.Concat(brought, joined)
-	missing, err := object.In(t.blobs).Missing(ctx, all)
+	missing, err := cas.In(t.blobs).Missing(ctx, all)
 	if err != nil {
 		return err
 	}
 	for _, digest := range all { // What is older than teams stays with the first one.
 		holders, err := t.blobs.List(ctx, holdersFolder+digest+"/")
 		if err == nil && len(holders) == 0 && !slices.Contains(missing, digest) {
-			err = errors.Join(t.hold(ctx, digest, teamscope.Unowned), t.hold(ctx, digest, access.DefaultTeam))
+			err = errors.Join(t.hold(ctx, digest, teamscope.Unowned), t.hold(ctx, digest, rbac.DefaultTeam))
 		}
 		if err != nil {
 			return err
@@ -109,7 +109,7 @@ func (t *term) takeContent(ctx context.Context, request *weirv1.StoreObjectsRequ
 }
 
 func (s *controlService) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest) (*weirv1.FindObjectsResponse, error) {
-	missing, err := object.In(s.blobs).Missing(ctx, request.GetDigests())
+	missing, err := cas.In(s.blobs).Missing(ctx, request.GetDigests())
 	if t := callOf(ctx).term; err == nil && t != nil && t.severalTeams() {
 		// What another team has is not there for this one, which proves by sending it that it knows more than the digest.
 		var strange []string

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // withLeader runs three coordinators in virtual time.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 const helloSpec = `apiVersion: weir/v1

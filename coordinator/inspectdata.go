@@ -19,10 +19,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/plain"
 	"github.com/weir-ml/weir/workflow"
 	"github.com/weir-ml/weir/workflow/proposal"
 	"google.golang.org/grpc/codes"
@@ -136,9 +136,9 @@ var uploaded = sync.OnceValue(func() *regexp.Regexp {
 })
 
 // storedData finds what a data set consists of. data is how a workflow names it.
-func (t *term) storedData(ctx context.Context, name string) (data string, file object.File, err error) {
+func (t *term) storedData(ctx context.Context, name string) (data string, file cas.File, err error) {
 	if parts := uploaded().FindStringSubmatch(name); parts != nil {
-		return name, object.File{Name: parts[2], Digest: parts[1], Folder: parts[3] != ""}, nil
+		return name, cas.File{Name: parts[2], Digest: parts[1], Folder: parts[3] != ""}, nil
 	}
 	parsed, ok := workflow.ParseName(name)
 	if !ok {
@@ -153,7 +153,7 @@ func (t *term) storedData(ctx context.Context, name string) (data string, file o
 	if err != nil {
 		return "", file, err
 	}
-	value, err := object.In(t.blobs).Resolve(ctx, use.Value)
+	value, err := cas.In(t.blobs).Resolve(ctx, use.Value)
 	if err == nil {
 		err = json.Unmarshal([]byte(value), &file)
 	}
@@ -164,7 +164,7 @@ func (t *term) storedData(ctx context.Context, name string) (data string, file o
 }
 
 // profileOf returns what a table holds.
-func (t *term) profileOf(ctx context.Context, file object.File) (*tableProfile, error) {
+func (t *term) profileOf(ctx context.Context, file cas.File) (*tableProfile, error) {
 	key := profilesFolder + file.Digest + "/" + fileFormat(file.Name) + ".json"
 	if known, err := t.knownProfile(ctx, key); known != nil || err != nil {
 		return known, err
@@ -223,7 +223,7 @@ func (t *term) knownProfile(ctx context.Context, key string) (*tableProfile, err
 }
 
 // readProfile reads a table, and not more of it than takes some seconds.
-func readProfile(ctx context.Context, store blob.Store, file object.File) (*tableProfile, error) {
+func readProfile(ctx context.Context, store blob.Store, file cas.File) (*tableProfile, error) {
 	files := source.New(store, nil).Within(source.Access{StoredOnly: true})
 	table, err := files.Table(ctx, edition.Newest, dataloader.Preparation{}, source.PathOf(file))
 	if err != nil {
@@ -324,7 +324,7 @@ func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 func summarizeTable(p *tableProfile, remarkable int) string {
 	records := counted(p.Records, "record")
 	if p.Partial {
-		records = "The first " + records + " of about " + plain.Count(roundedUp(float64(p.Records)/max(p.Share, 1e-6)))
+		records = "The first " + records + " of about " + apijson.Count(roundedUp(float64(p.Records)/max(p.Share, 1e-6)))
 	}
 	text := fmt.Sprintf("%s with %s", records, counted(len(p.Columns), "column"))
 	switch remarkable {
@@ -346,5 +346,5 @@ func counted(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}
-	return plain.Count(n) + " " + thing + "s"
+	return apijson.Count(n) + " " + thing + "s"
 }

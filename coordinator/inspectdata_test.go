@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 func TestProfileOfStoredTable(t *testing.T) {
@@ -24,11 +24,11 @@ func TestProfileOfStoredTable(t *testing.T) {
 	for i := range 200 {
 		fmt.Fprintf(&table, "%d,%s,%d\n", 20+i%40, []string{"Rome", "Oslo", "rome"}[i%3], i%2)
 	}
-	ref, err := object.In(store).Put(t.Context(), []byte(table.String()))
+	ref, err := cas.In(store).Put(t.Context(), []byte(table.String()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	profile, err := readProfile(t.Context(), store, object.File{Name: "people.csv", Digest: ref.Digest, Bytes: ref.Bytes})
+	profile, err := readProfile(t.Context(), store, cas.File{Name: "people.csv", Digest: ref.Digest, Bytes: ref.Bytes})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,10 +63,10 @@ func TestCallerComesBackForAProfile(t *testing.T) {
 		})
 		impatient, end := context.WithTimeout(ctx, 2*time.Second)
 		defer end()
-		if _, err := i.ask(impatient, "a", object.File{}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := i.ask(impatient, "a", cas.File{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the first call: %v", err)
 		}
-		if profile, err := i.ask(ctx, "a", object.File{}); err != nil || profile.Share != 1 || reads != 1 {
+		if profile, err := i.ask(ctx, "a", cas.File{}); err != nil || profile.Share != 1 || reads != 1 {
 			t.Errorf("the second call: %v after %d reads", err, reads)
 		}
 		if len(i.byKey) > 0 {

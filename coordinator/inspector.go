@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -18,7 +18,7 @@ type inspector struct {
 
 type inspection struct {
 	key  string
-	file object.File
+	file cas.File
 	// done is closed when the others are set.
 	done    chan struct{}
 	profile *tableProfile
@@ -33,7 +33,7 @@ func newInspector() *inspector {
 }
 
 // ask waits for the profile of a file.
-func (i *inspector) ask(ctx context.Context, key string, file object.File) (*tableProfile, error) {
+func (i *inspector) ask(ctx context.Context, key string, file cas.File) (*tableProfile, error) {
 	i.mu.Lock()
 	job := i.byKey[key]
 	if job == nil {

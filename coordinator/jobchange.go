@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -139,7 +139,7 @@ func (c *jobChanges) find(ctx context.Context, id *weirv1.JobID) error {
 			c.consider(m, id, run)
 			return
 		}
-		arrayID, team, waiting = run.Id, cmp.Or(run.Team, access.DefaultTeam), slices.Clone(array.Waiting)
+		arrayID, team, waiting = run.Id, cmp.Or(run.Team, rbac.DefaultTeam), slices.Clone(array.Waiting)
 		indices = slices.DeleteFunc(slices.Clone(id.Indices), func(index uint32) bool { return !batch.HasTask(array, index) })
 		if len(id.Indices) == 0 {
 			indices = slices.DeleteFunc(batch.TasksOf(array), func(index uint32) bool { return waiting.Has(index) || batch.Indices(array.Queued).Has(index) })
@@ -195,7 +195,7 @@ func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Ru
 	cause := state.Refusal(run, c.change)
 	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A mistake in it ends the whole call.
 	switch {
-	case !c.caller.MayChange(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.caller.May(access.Operator, run.Team):
+	case !c.caller.MayChange(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.caller.May(rbac.Operator, run.Team):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
 	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && state.IsRequeuing(run):
 		// Already done. A preempted job requeues itself from its signal handler, and must not take that for a failure.
@@ -204,7 +204,7 @@ func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Ru
 	case m.WaitsFor(dependencies, run.Number):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DEPENDENCY)
 	default:
-		team := cmp.Or(run.Team, access.DefaultTeam)
+		team := cmp.Or(run.Team, rbac.DefaultTeam)
 		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: run.Id})
 	}
 }

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/coordinator/vault"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
 // All keys of jobs follow from one secret, which the state has sealed like those of teams. So they outlast a change of the cluster's own.
@@ -46,7 +46,7 @@ var errNoJobsKey = errors.New("the cluster has no encryption key for jobs")
 // jobsKey returns the secret from which the keys of jobs follow.
 func (c *Coordinator) jobsKey() (string, error) {
 	var secret *weirv1.Secret
-	c.store.view(func(m *state.Machine) { secret = m.Secret(access.Cluster, state.JobsKey) })
+	c.store.view(func(m *state.Machine) { secret = m.Secret(rbac.Cluster, state.JobsKey) })
 	if secret == nil || secret.Lost {
 		return "", errNoJobsKey
 	}
@@ -75,7 +75,7 @@ func (t *term) needJobsKey(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	secret := &weirv1.Secret{Team: access.Cluster, Name: state.JobsKey, Sealed: v.Seal(access.Cluster, state.JobsKey, []byte(rand.Text()+rand.Text()))}
+	secret := &weirv1.Secret{Team: rbac.Cluster, Name: state.JobsKey, Sealed: v.Seal(rbac.Cluster, state.JobsKey, []byte(rand.Text()+rand.Text()))}
 	// The entry is awaited even if the caller goes: else it might replace the key that the next one makes.
 	if err := whole(t.reign).changeSecrets(t.ctx, "", &weirv1.SecretsChange{Set: []*weirv1.Secret{secret}}); err != nil {
 		return "", err
@@ -154,8 +154,8 @@ type jobFiles struct {
 }
 
 // keep stores content, and returns its digest.
-func (f *jobFiles) keep(ctx context.Context, objects object.Store, content []byte) (string, error) {
-	digest := object.Digest(content)
+func (f *jobFiles) keep(ctx context.Context, objects cas.Store, content []byte) (string, error) {
+	digest := cas.Digest(content)
 	f.mu.Lock()
 	at := f.stored[digest]
 	f.mu.Unlock()
@@ -180,7 +180,7 @@ func (t *term) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 	if err != nil {
 		return err
 	}
-	objects := object.In(t.blobs)
+	objects := cas.In(t.blobs)
 	if content := strings.Join(batch.ParseEnvironment(variables).Portable().List(), "\x00"); content != "" {
 		spec.EnvironmentSalt = mac(key, "salt:"+callerTeam(ctx)+"/"+callOf(ctx).user+"\x00"+content)
 		wrapped, err := vault.Wrap(environmentKey(key, spec.EnvironmentSalt), []byte(content))
@@ -202,10 +202,10 @@ func (t *term) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][
 
 // storeScript stores a script as content that the team of the caller has brought, and returns its digest.
 func (t *term) storeScript(ctx context.Context, script []byte) (string, error) {
-	if t.severalTeams() && !t.holdings.has(object.Digest(script), callerTeam(ctx)) {
+	if t.severalTeams() && !t.holdings.has(cas.Digest(script), callerTeam(ctx)) {
 		if err := t.takeContent(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{script}}); err != nil {
 			return "", err
 		}
 	}
-	return t.jobFiles.keep(ctx, object.In(t.blobs), script)
+	return t.jobFiles.keep(ctx, cas.In(t.blobs), script)
 }

@@ -17,8 +17,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
 const (
@@ -161,7 +161,7 @@ func (t *term) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool
 	if !wanted {
 		spec.Script = nil
 	} else if spec.ScriptDigest != "" {
-		if spec.Script, err = object.In(t.blobs).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
+		if spec.Script, err = cas.In(t.blobs).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
 			return fmt.Errorf("read the script of job %s: %w", spec.Name, err)
 		}
 	}

@@ -19,14 +19,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/coordinator/vault"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // jobCluster is three coordinators, whose logs and blob store lie below one folder.
@@ -66,7 +66,7 @@ func must(t *testing.T) func(value any, err error) any {
 }
 
 func (c *jobCluster) client(token string) *control.Client {
-	client := must(c.t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Keys: trust.KeyringOf("secret"), Dial: c.network.Dial})).(*control.Client)
+	client := must(c.t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Keys: pki.KeyringOf("secret"), Dial: c.network.Dial})).(*control.Client)
 	c.t.Cleanup(func() { client.Close() })
 	return client
 }
@@ -118,7 +118,7 @@ func TestJobsOfTeams(t *testing.T) {
 			order = must(t)(node.Recv()).(*weirv1.NodeOrder)
 		}
 		task, place := order.Tasks[0].TaskId, order.Tasks[0].Job
-		wrapped := must(t)(object.In(c.store).Get(c.ctx, place.Spec.EnvironmentDigest, 1<<20)).([]byte)
+		wrapped := must(t)(cas.In(c.store).Get(c.ctx, place.Spec.EnvironmentDigest, 1<<20)).([]byte)
 		if got := must(t)(vault.Unwrap(place.EnvironmentKey, wrapped)).([]byte); string(got) != "KEY="+value {
 			t.Errorf("the job gets %q", got)
 		}
@@ -189,7 +189,7 @@ func TestJobNamesNoContentAndItsScriptIsOfItsTeam(t *testing.T) {
 		long := batchJob(nil)
 		long.Spec.Script = append(long.Spec.Script, bytes.Repeat([]byte("#"), batch.MaxScriptBytes-len(long.Spec.Script))...)
 		must(t)(ada.SubmitJob(c.ctx, long))
-		digest := object.Digest(long.Spec.Script)
+		digest := cas.Digest(long.Spec.Script)
 		for name, who := range map[string]weirv1.ControlClient{"ada": ada, "dan": dan} {
 			found := must(t)(who.FindObjects(c.ctx, &weirv1.FindObjectsRequest{Digests: []string{digest}})).(*weirv1.FindObjectsResponse)
 			if has := len(found.Missing) == 0; has != (name == "ada") {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/training/ledger"
 )
 
@@ -20,7 +20,7 @@ func (t *term) addLedgers(ctx context.Context, run *weirv1.Run, told []*weirv1.P
 			}
 		}
 		if step.Ledger == nil {
-			content, err := points.Ledger(ctx, t.blobs, run.GetId(), step.GetName())
+			content, err := series.Ledger(ctx, t.blobs, run.GetId(), step.GetName())
 			if err == nil && content != nil {
 				var stored *ledger.Ledger
 				if stored, err = ledger.Decode(content); err == nil {

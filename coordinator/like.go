@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -47,7 +47,7 @@ func (t *term) completeRequest(ctx context.Context, request *weirv1.SubmitRunReq
 	}
 	maps.Copy(inputs, request.Inputs)
 	request.Inputs = inputs
-	files, err := object.In(t.blobs).Files(ctx, like)
+	files, err := cas.In(t.blobs).Files(ctx, like)
 	request.Files = filesOf(inputs, like.Inputs, files, request.Files)
 	return like, err
 }
@@ -69,7 +69,7 @@ func (t *term) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 	for _, file := range request.Files {
 		sent[file.GetPath()] = true
 	}
-	files, err := object.In(t.blobs).Files(ctx, like)
+	files, err := cas.In(t.blobs).Files(ctx, like)
 	for _, file := range files {
 		if !sent[file.GetPath()] && slices.ContainsFunc(names, func(name string) bool { return source.Means(name, file.GetPath()) }) {
 			request.Files = append(request.Files, file)
@@ -95,15 +95,15 @@ func (t *term) takeOver(run, like *weirv1.Run, anew bool) error {
 	if err != nil {
 		return err
 	}
-	otherTeam := cmp.Or(like.Team, access.DefaultTeam) != cmp.Or(t.team, access.DefaultTeam) // Its outputs are out of scope.
+	otherTeam := cmp.Or(like.Team, rbac.DefaultTeam) != cmp.Or(t.team, rbac.DefaultTeam) // Its outputs are out of scope.
 	if otherTeam || like.Edition != run.Edition || like.Numerics != run.Numerics {
 		return nil
 	}
-	was, err := object.In(t.blobs).Files(t.ctx, like)
+	was, err := cas.In(t.blobs).Files(t.ctx, like)
 	if err != nil {
 		return err
 	}
-	is, err := object.In(t.blobs).Files(t.ctx, run)
+	is, err := cas.In(t.blobs).Files(t.ctx, run)
 	if err != nil {
 		return err
 	}

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func TestSharedDataListsOnlyOwnRuns(t *testing.T) {
 	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
 		f.check(f.root.ChangeTeam(f.ctx, &weirv1.ChangeTeamRequest{Team: "speech"}))
-		owner, guest := f.user("vera", "vision", access.Admin), f.user("sam", "speech", access.Admin)
+		owner, guest := f.user("vera", "vision", rbac.Admin), f.user("sam", "speech", rbac.Admin)
 		f.check(owner.AddVersion(f.ctx, &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: "clicks", Value: `"/clicks.csv"`}}))
 		f.check(owner.ShareName(f.ctx, &weirv1.ShareNameRequest{Kind: "data", Name: "clicks", Team: "speech"}))
 		const spec = `{apiVersion: weir/v1, kind: Workflow, name: w, inputs: {data: {type: file, default: clicks@1}},

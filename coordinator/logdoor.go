@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // Whoever writes to the log decides everything, so its port takes coordinators alone, and knows them by their certificates. Earlier releases
@@ -85,7 +85,7 @@ func (c *Coordinator) closeSeal() error {
 
 // dialLog connects to the log of another coordinator.
 func (c *Coordinator) dialLog(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := trust.Dialer{
+	conn, err := pki.Dialer{
 		Keys: c.papers.keys, Protocols: []string{logProtocol}, Everywhere: true, Older: c.mayBeOlder, Dial: c.network.Dial,
 	}.Connect(ctx, address)
 	if err != nil {
@@ -114,17 +114,17 @@ func (c *clearConn) Close() error {
 
 // newLogDoor returns the listener for the logs of other coordinators.
 func (c *Coordinator) newLogDoor(listener net.Listener) net.Listener {
-	door := &trust.Listener{Listener: listener, TLS: trust.Server(c.papers.show, []string{logProtocol}), Admit: c.admitToLog}
+	door := &pki.Listener{Listener: listener, TLS: pki.Server(c.papers.show, []string{logProtocol}), Admit: c.admitToLog}
 	return clearListener{door, c.seal}
 }
 
 // admitToLog returns an error for those who are no coordinators of this cluster.
-func (c *Coordinator) admitToLog(conn *trust.Conn) error {
-	err := trust.ErrStranger
+func (c *Coordinator) admitToLog(conn *pki.Conn) error {
+	err := pki.ErrStranger
 	if state := conn.State(); state != nil {
-		var who trust.Identity
-		if who, err = c.papers.pins().Identify(*state, time.Now()); err == nil && (who.Role != trust.Coordinator || who.Expired) {
-			err = trust.ErrStranger
+		var who pki.Identity
+		if who, err = c.papers.pins().Identify(*state, time.Now()); err == nil && (who.Role != pki.Coordinator || who.Expired) {
+			err = pki.ErrStranger
 		}
 	} else if c.seal.take(conn.Conn) {
 		err = nil
@@ -146,5 +146,5 @@ func (l clearListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &clearConn{conn, conn.(*trust.Conn).Conn, l.seal}, nil
+	return &clearConn{conn, conn.(*pki.Conn).Conn, l.seal}, nil
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // Whoever writes to the log can run commands on every node.
@@ -47,16 +47,16 @@ func TestWhoMayWriteToTheLog(t *testing.T) {
 			defer conn.Close()
 			if !clear {
 				pins, _ := c.papers.keys.Pins()
-				conn = tls.Client(conn, pins.Client(own, []string{logProtocol}, trust.Coordinator))
+				conn = tls.Client(conn, pins.Client(own, []string{logProtocol}, pki.Coordinator))
 			}
 			return echoes(conn)
 		}
-		certificate := func(secret string, role trust.Role) *tls.Certificate {
-			authority, err := trust.NewAuthority(secret)
+		certificate := func(secret string, role pki.Role) *tls.Certificate {
+			authority, err := pki.NewAuthority(secret)
 			if err != nil {
 				t.Fatal(err)
 			}
-			own, err := authority.Own(trust.Identity{Role: role, Name: "b"}, nil, time.Now())
+			own, err := authority.Own(pki.Identity{Role: role, Name: "b"}, nil, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,9 +67,9 @@ func TestWhoMayWriteToTheLog(t *testing.T) {
 			own   *tls.Certificate
 			want  bool
 		}{
-			"a coordinator":                    {false, certificate("ours", trust.Coordinator), true},
-			"a node":                           {false, certificate("ours", trust.Node), false},
-			"a coordinator of another cluster": {false, certificate("theirs", trust.Coordinator), false},
+			"a coordinator":                    {false, certificate("ours", pki.Coordinator), true},
+			"a node":                           {false, certificate("ours", pki.Node), false},
+			"a coordinator of another cluster": {false, certificate("theirs", pki.Coordinator), false},
 			"nobody":                           {false, nil, false},
 			"an older coordinator":             {true, nil, true},
 		} {

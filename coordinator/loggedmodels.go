@@ -14,9 +14,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/runtime"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -110,10 +110,10 @@ func (k *tracking) AddModel(ctx context.Context, name string, files []mlflow.Fil
 
 // describeLogged finds out what can run a model.
 func (k *tracking) describeLogged(ctx context.Context, files []mlflow.File) (*foreign.Description, error) {
-	kept := &foreign.Description{Runtime: foreign.Kept, Files: make(map[string]object.File)}
+	kept := &foreign.Description{Runtime: foreign.Kept, Files: make(map[string]cas.File)}
 	hasONNX, bytes := false, int64(0)
 	for _, f := range files {
-		kept.Files[f.Path] = object.File{Name: path.Base(f.Path), Digest: f.Digest, Bytes: f.Bytes}
+		kept.Files[f.Path] = cas.File{Name: path.Base(f.Path), Digest: f.Digest, Bytes: f.Bytes}
 		hasONNX = hasONNX || strings.HasSuffix(f.Path, ".onnx") && !strings.Contains(f.Path, "/")
 		bytes += f.Bytes
 	}
@@ -134,7 +134,7 @@ func (k *tracking) describeLogged(ctx context.Context, files []mlflow.File) (*fo
 		kept.Reason = strings.ReplaceAll(err.Error(), folder+string(filepath.Separator), "")
 		return kept, nil
 	}
-	found.Description.Files = make(map[string]object.File)
+	found.Description.Files = make(map[string]cas.File)
 	for name, from := range found.Paths {
 		relative, err := filepath.Rel(folder, from)
 		if err != nil {

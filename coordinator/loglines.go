@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -200,7 +200,7 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 	for _, p := range l.Processes() {
 		process := &weirv1.LogProcess{TaskId: p.TaskID, Name: p.TaskID, Run: l.startedRun(p.TaskID), Lines: p.Lines}
 		if id, err := state.ParseTaskID(p.TaskID); err == nil { // else it is somebody else's file
-			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, cause.Process(id.Role, id.Index)
+			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, explain.Process(id.Role, id.Index)
 			if id.Incarnation > 1 {
 				process.Name += fmt.Sprintf(" #%d", id.Incarnation)
 			}
@@ -225,7 +225,7 @@ func (l *runLog) firstError(ctx context.Context) uint64 {
 
 // guilt is what the last lines of a failed process tell.
 type guilt struct {
-	cause.Excerpt
+	explain.Excerpt
 	task  string
 	lines []runlog.Line
 	first uint64 // the first of them among those of the process
@@ -241,15 +241,15 @@ const (
 
 // guilt looks into the log of the process that made a run fail.
 func (l *runLog) guilt(ctx context.Context, failed *weirv1.Run) (guilt, error) {
-	task := cause.Speaker(failed)
+	task := explain.Speaker(failed)
 	lines, first, err := l.Last(ctx, task.GetId(), guiltLines)
 	return guiltOf(task, lines, first), err
 }
 
 func guiltOf(task *weirv1.Task, lines []runlog.Line, first uint64) guilt {
-	texts := make([]cause.Line, len(lines))
+	texts := make([]explain.Line, len(lines))
 	for i, line := range lines {
-		texts[i] = cause.Line{Text: line.Text, Stderr: line.Stream == "stderr"}
+		texts[i] = explain.Line{Text: line.Text, Stderr: line.Stream == "stderr"}
 	}
-	return guilt{cause.Guilty(texts, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
+	return guilt{explain.Guilty(texts, task.GetExit().GetMessage(), explainedLines), task.GetId(), lines, first}
 }

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/allocs"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 func TestLogsAreMergedByTime(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // storeWait bounds how long a call waits for the log archive. The call succeeds either way.
@@ -90,7 +90,7 @@ func archiveSecret(known []string, rotation *weirv1.SecretRotation) string {
 		wanted = rotation.GetTo()
 	}
 	for _, secret := range known {
-		if authority, err := trust.NewAuthority(secret); err == nil && string(authority.Digest()) == wanted {
+		if authority, err := pki.NewAuthority(secret); err == nil && string(authority.Digest()) == wanted {
 			return secret
 		}
 	}

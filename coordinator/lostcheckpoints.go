@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -25,7 +25,7 @@ func (t *term) modelsBySource(ctx context.Context, run *weirv1.Run) (map[string]
 // lostSteps returns the succeeded steps of a run with an output that a waiting step needs and whose checkpoint has
 // expired or belongs to a removed run. source is the run that had the outputs.
 func (t *term) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []string, err error) {
-	objects := object.In(t.storeOfRun(source))
+	objects := cas.In(t.storeOfRun(source))
 	for _, step := range run.Steps {
 		if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 			continue

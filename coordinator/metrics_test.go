@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // hashicorp/raft reports to whatever its build chose; that choice must be the one which CollectRaft listens to.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"github.com/weir-ml/weir/coordinator/entrylog"
-	"github.com/weir-ml/weir/internal/lasting"
+	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
 // The first release kept entries, terms and votes in one file. They are copied when a newer one opens the directory; the last act
@@ -32,14 +32,14 @@ func migrate(directory string, votes *raftboltdb.BoltStore) error {
 		return err
 	}
 	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
-		return lasting.Replace(name, []byte(note))
+		return atomicfile.Replace(name, []byte(note))
 	}
 	entries := filepath.Join(directory, entriesFolder)
 	if err := copyReleased(directory, entries, votes); err != nil {
 		err = fmt.Errorf("migrate the Raft log of an older release in %s (the original is unchanged): %w", directory, err)
 		return errors.Join(err, os.RemoveAll(entries)) // it may be what fills the disk
 	}
-	return lasting.Replace(name, []byte(note)) // at once and for good
+	return atomicfile.Replace(name, []byte(note)) // at once and for good
 }
 
 func isNote(name string) (bool, error) {
@@ -66,7 +66,7 @@ func copyReleased(directory, entries string, votes *raftboltdb.BoltStore) (err e
 	if err := os.RemoveAll(entries); err != nil {
 		return err
 	}
-	log, err := entrylog.Open(entries)
+	log, err := wal.Open(entries)
 	if err != nil {
 		return err
 	}

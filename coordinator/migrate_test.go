@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"github.com/weir-ml/weir/coordinator/entrylog"
+	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
 	"go.etcd.io/bbolt"
 )
 
@@ -53,7 +53,7 @@ func TestLogOfAReleaseIsTakenOver(t *testing.T) {
 	for _, cut := range []int{-1, 0, 1, 10, 1000} { // entries that the earlier try has copied, −1 for none
 		directory, want, term := releasedFolder(t)
 		if cut >= 0 {
-			partial, err := entrylog.Open(filepath.Join(directory, entriesFolder))
+			partial, err := wal.Open(filepath.Join(directory, entriesFolder))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -131,7 +131,7 @@ func TestOnlyEntriesAfterTheGapAreTakenOver(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	to, err := entrylog.Open(t.TempDir())
+	to, err := wal.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

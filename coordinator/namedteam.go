@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // actFor returns the caller acting for the team that a call names, if the team exists and the rule allows the call.
@@ -17,7 +17,7 @@ import (
 // A caller without a cluster-wide role gets the same error for a missing team as for a foreign one. For the others, the
 // team must exist only where it scopes the call: they can still list and create teams, and a coordinator that inherits
 // WEIR_TEAM can still call its peers.
-func (c *Coordinator) actFor(caller access.Caller, team, method string, r rule) (access.Caller, error) {
+func (c *Coordinator) actFor(caller rbac.Caller, team, method string, r rule) (rbac.Caller, error) {
 	caller, denied := caller.For(team)
 	scoped := r.scope == ofOwnTeam || r.scope == ofItsTeam && method != weirv1.Control_ChangeTeam_FullMethodName
 	var missing bool

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func TestUnknownTeamInARequestSuggestsAVisibleName(t *testing.T) {
@@ -26,7 +26,7 @@ func TestUnknownTeamInARequestSuggestsAVisibleName(t *testing.T) {
 		share := &weirv1.ShareNameRequest{Kind: "data", Name: "clicks", Team: "visoin"}
 		_, err = f.root.ShareName(f.ctx, share)
 		check("share", err, suggested)
-		_, err = f.user("olga", access.DefaultTeam, access.Admin).ShareName(f.ctx, share)
+		_, err = f.user("olga", rbac.DefaultTeam, rbac.Admin).ShareName(f.ctx, share)
 		check("share by an outsider", err, `team "visoin" does not exist;`)
 	})
 }

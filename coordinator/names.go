@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -76,7 +76,7 @@ func (n *names) value(use *weirv1.NameUse) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(n.t.ctx, rpcTimeout)
 	defer cancel()
-	return object.In(n.t.blobs).Resolve(ctx, use.Value)
+	return cas.In(n.t.blobs).Resolve(ctx, use.Value)
 }
 
 // awaits reports whether a workflow starts when there is a new version of something.
@@ -117,9 +117,9 @@ func (s *controlService) AddVersion(ctx context.Context, request *weirv1.AddVers
 		return nil, err
 	}
 	if added.GetDigest() == "" {
-		added.Digest = object.Digest([]byte(added.GetValue()))
+		added.Digest = cas.Digest([]byte(added.GetValue()))
 	}
-	if added.Value, err = object.In(t.blobs).Pack(ctx, added.GetValue()); err != nil {
+	if added.Value, err = cas.In(t.blobs).Pack(ctx, added.GetValue()); err != nil {
 		return nil, err
 	}
 	if _, err := t.execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
@@ -174,11 +174,11 @@ func (t *term) readable(ctx context.Context, value string) error {
 	if value == "" {
 		return nil // The state says what is missing.
 	}
-	digests, err := object.References(value)
+	digests, err := cas.References(value)
 	if !json.Valid([]byte(value)) || err != nil {
 		return status.Errorf(codes.InvalidArgument, "the version's 'value' must be JSON, got %.80q; to upload a file, use PUT /api/v1/data/NAME/FILE", value)
 	}
-	missing, err := object.In(t.blobs).Missing(ctx, digests)
+	missing, err := cas.In(t.blobs).Missing(ctx, digests)
 	if err == nil && len(missing) > 0 {
 		err = status.Errorf(codes.InvalidArgument, "digest %s not found; upload the file first", missing[0])
 	}

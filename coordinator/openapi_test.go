@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/coordinator/httpapi"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 type openAPIOperation struct {

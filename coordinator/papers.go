@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // papers are the certificates of this coordinator. It makes them itself, since it has the authority.
@@ -19,12 +19,12 @@ type papers struct {
 	ring *ring
 	// keys are for calls in the coordinator's own name, and strangerKeys for those that it passes on: they know the cluster, and say
 	// nothing of who calls.
-	keys, strangerKeys *trust.Keyring
+	keys, strangerKeys *pki.Keyring
 	public             *publicCertificate // nil for none
 
-	mu    sync.Mutex                    // guards the fields below
-	hosts []string                      // names and addresses at which it is reached
-	made  map[trust.Digest]*certificate // by authority
+	mu    sync.Mutex                  // guards the fields below
+	hosts []string                    // names and addresses at which it is reached
+	made  map[pki.Digest]*certificate // by authority
 }
 
 type certificate struct {
@@ -35,8 +35,8 @@ type certificate struct {
 
 func newPapers(cfg Config, ring *ring, hosts []string) (*papers, error) {
 	p := &papers{
-		id: cfg.ID, ring: ring, hosts: append(hosts, "localhost", "127.0.0.1", "::1"), made: make(map[trust.Digest]*certificate),
-		keys: trust.NewKeyring(nil, nil), strangerKeys: trust.NewKeyring(nil, nil),
+		id: cfg.ID, ring: ring, hosts: append(hosts, "localhost", "127.0.0.1", "::1"), made: make(map[pki.Digest]*certificate),
+		keys: pki.NewKeyring(nil, nil), strangerKeys: pki.NewKeyring(nil, nil),
 	}
 	if cfg.Certificate != "" {
 		var err error
@@ -48,11 +48,11 @@ func newPapers(cfg Config, ring *ring, hosts []string) (*papers, error) {
 }
 
 // authoritiesOf returns those that follow from secrets.
-func authoritiesOf(secrets []string) ([]*trust.Authority, error) {
-	authorities := make([]*trust.Authority, len(secrets))
+func authoritiesOf(secrets []string) ([]*pki.Authority, error) {
+	authorities := make([]*pki.Authority, len(secrets))
 	for i, secret := range secrets {
 		var err error
-		if authorities[i], err = trust.NewAuthority(secret); err != nil {
+		if authorities[i], err = pki.NewAuthority(secret); err != nil {
 			return nil, err
 		}
 	}
@@ -60,15 +60,15 @@ func authoritiesOf(secrets []string) ([]*trust.Authority, error) {
 }
 
 // by returns a certificate of an authority that is valid for a while, and for a host if it is not empty.
-func (p *papers) by(authority *trust.Authority, host string) (*tls.Certificate, error) {
+func (p *papers) by(authority *pki.Authority, host string) (*tls.Certificate, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if host != "" && !slices.Contains(p.hosts, host) {
 		p.hosts = append(p.hosts, host)
 	}
 	now, last := time.Now(), p.made[authority.Digest()]
-	if last == nil || last.hosts < len(p.hosts) || now.Sub(last.at) > trust.RenewAfter {
-		own, err := authority.Own(trust.Identity{Role: trust.Coordinator, Name: p.id}, p.hosts, now)
+	if last == nil || last.hosts < len(p.hosts) || now.Sub(last.at) > pki.RenewAfter {
+		own, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
 		if err != nil {
 			return nil, err
 		}
@@ -89,7 +89,7 @@ func (p *papers) by(authority *trust.Authority, host string) (*tls.Certificate, 
 // show answers a client that asks who this is: with the public certificate where its name was called, else with one of the cluster that
 // names the address at which the client has arrived. Clients of Weir get one of the authority that they trust, if there is any.
 func (p *papers) show(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	trusted, ours := trust.Expected(hello)
+	trusted, ours := pki.Expected(hello)
 	if !ours && p.public != nil {
 		if certificate := p.public.named(hello.ServerName); certificate != nil {
 			return certificate, nil
@@ -103,14 +103,14 @@ func (p *papers) show(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	chosen := slices.IndexFunc(authorities, func(a *trust.Authority) bool { return slices.Contains(trusted, a.Digest()) })
+	chosen := slices.IndexFunc(authorities, func(a *pki.Authority) bool { return slices.Contains(trusted, a.Digest()) })
 	return p.by(authorities[max(chosen, 0)], host)
 }
 
 // pins returns whose certificates count.
-func (p *papers) pins() trust.Pins {
+func (p *papers) pins() pki.Pins {
 	authorities, _ := authoritiesOf(p.ring.counting()) // renewNow has made them before
-	var pins trust.Pins
+	var pins pki.Pins
 	for _, a := range authorities {
 		pins = append(pins, a.Digest())
 	}

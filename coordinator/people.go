@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // tokenLife is how long a token is good if nobody says it.
@@ -32,8 +32,8 @@ func (s *controlService) GetCaller(ctx context.Context, _ *weirv1.GetCallerReque
 }
 
 // boundsOf returns those of a token; one that does not exist, such as the secret of the cluster, has none.
-func boundsOf(token *weirv1.PersonToken) access.Token {
-	return access.Token{AtMost: access.Right(token.GetAtMost()), Team: token.GetTeam()}
+func boundsOf(token *weirv1.PersonToken) rbac.Token {
+	return rbac.Token{AtMost: rbac.Right(token.GetAtMost()), Team: token.GetTeam()}
 }
 
 func (s *controlService) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
@@ -54,9 +54,9 @@ func (s *controlService) CreateToken(ctx context.Context, request *weirv1.Create
 		return nil, status.Error(codes.InvalidArgument, "token lifetime: must not be negative")
 	}
 	var known bool
-	var held access.Token
+	var held rbac.Token
 	t.store.view(func(m *state.Machine) { known, held = m.KnowsPerson(person), boundsOf(m.Token(who.token, time.Now())) })
-	wanted := access.Token{AtMost: access.Right(request.GetRight()), Team: request.GetTeam()}
+	wanted := rbac.Token{AtMost: rbac.Right(request.GetRight()), Team: request.GetTeam()}
 	bounds, err := who.caller.Make(person, wanted, held)
 	if err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
@@ -65,15 +65,15 @@ func (s *controlService) CreateToken(ctx context.Context, request *weirv1.Create
 	if !known {
 		// Somebody new has these rights for good, and a token without bounds, unless it comes from the admin of a team.
 		grant.Person = &weirv1.Person{Name: person}
-		grant.Team, grant.Right = cmp.Or(bounds.Team, who.caller.Team, access.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
-		if bounds = (access.Token{}); !who.caller.Governs(access.Admin) {
+		grant.Team, grant.Right = cmp.Or(bounds.Team, who.caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
+		if bounds = (rbac.Token{}); !who.caller.Governs(rbac.Admin) {
 			bounds.Team = grant.Team
 		}
 	}
-	if bounds.Team == access.Cluster {
+	if bounds.Team == rbac.Cluster {
 		bounds.Team = ""
 	}
-	secret := trust.NewToken(t.papers.pins()[0])
+	secret := pki.NewToken(t.papers.pins()[0])
 	grant.Token = &weirv1.PersonToken{
 		Id: secret.ID, Hash: secret.Hash(), Person: person, Note: request.GetNote(), AtMost: weirv1.Right(bounds.AtMost), Team: bounds.Team, CreatedBy: who.user,
 	}
@@ -129,16 +129,16 @@ func (s *controlService) ListTeams(ctx context.Context, _ *weirv1.ListTeamsReque
 	response := new(weirv1.ListTeamsResponse)
 	err := who.term.read(ctx, func(m *state.Machine) {
 		for _, team := range m.Teams() {
-			if who.caller.Governs(access.Viewer) || team.Name != access.Cluster && who.caller.Sees(team.Name) {
+			if who.caller.Governs(rbac.Viewer) || team.Name != rbac.Cluster && who.caller.Sees(team.Name) {
 				response.Teams = append(response.Teams, team)
 			}
 		}
-		if who.caller.Governs(access.Admin) {
+		if who.caller.Governs(rbac.Admin) {
 			response.People = m.People()
 		}
 	})
 	// First what holds everywhere.
-	if i := slices.IndexFunc(response.Teams, func(t *weirv1.Team) bool { return t.Name == access.Cluster }); i > 0 {
+	if i := slices.IndexFunc(response.Teams, func(t *weirv1.Team) bool { return t.Name == rbac.Cluster }); i > 0 {
 		everywhere := response.Teams[i]
 		response.Teams = slices.Insert(slices.Delete(response.Teams, i, i+1), 0, everywhere)
 	}
@@ -152,9 +152,9 @@ func (s *controlService) ChangeTeam(ctx context.Context, request *weirv1.ChangeT
 		return nil, err
 	}
 	// Teams themselves, and rights that hold everywhere, are the cluster's.
-	lacks := who.caller.Lacks(access.Admin, request.GetTeam())
-	if request.GetMember() == "" || request.GetTeam() == access.Cluster {
-		lacks = who.caller.LacksOverCluster(access.Admin)
+	lacks := who.caller.Lacks(rbac.Admin, request.GetTeam())
+	if request.GetMember() == "" || request.GetTeam() == rbac.Cluster {
+		lacks = who.caller.LacksOverCluster(rbac.Admin)
 	}
 	if lacks != nil {
 		return nil, status.Error(codes.PermissionDenied, lacks.Error())

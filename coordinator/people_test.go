@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // TestPeople lets an admin in, who lets in a colleague, who is cut off again.
@@ -41,7 +41,7 @@ func TestPeople(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		root := as("secret")
-		first, err := root.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada", Team: access.Cluster, Right: weirv1.Right_RIGHT_ADMIN})
+		first, err := root.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN})
 		if err != nil {
 			t.Fatal(err)
 		}

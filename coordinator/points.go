@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -58,9 +58,9 @@ func (s *controlService) ListPoints(ctx context.Context, request *weirv1.ListPoi
 	if first > 0 {
 		first++
 	}
-	return response, s.readSeries(ctx, from, func(series *points.Series) error {
-		var page []points.Point
-		page, response.More = series.Points(first, limit)
+	return response, s.readSeries(ctx, from, func(curve *series.Series) error {
+		var page []series.Point
+		page, response.More = curve.Points(first, limit)
 		for _, p := range page {
 			point := &weirv1.Point{Step: p.Step, Values: p.Values}
 			if !p.Time.IsZero() {
@@ -82,7 +82,7 @@ type teller struct {
 const loggedStep = "logged"
 
 // readSeries calls f with what a step has told. f must neither change nor keep it.
-func (c *Coordinator) readSeries(ctx context.Context, from teller, f func(*points.Series) error) error {
+func (c *Coordinator) readSeries(ctx context.Context, from teller, f func(*series.Series) error) error {
 	if from.step == loggedStep && from.run.GetLogged() != nil {
 		return c.histories.ReadSeries(ctx, from.run.GetId(), f)
 	}
@@ -91,7 +91,7 @@ func (c *Coordinator) readSeries(ctx context.Context, from teller, f func(*point
 
 // tellers returns those of a run by the names of its steps. A step that took its outputs from another run has that one's points.
 func (t *term) tellers(ctx context.Context, run *weirv1.Run) (map[string]teller, error) {
-	own, err := points.Steps(ctx, t.blobs, run.Id)
+	own, err := series.Steps(ctx, t.blobs, run.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (t *term) tellers(ctx context.Context, run *weirv1.Run) (map[string]teller,
 		} else if err != nil {
 			return nil, err
 		}
-		told, err := points.Steps(ctx, t.blobs, earlier.Id)
+		told, err := series.Steps(ctx, t.blobs, earlier.Id)
 		if err != nil {
 			return nil, err
 		}

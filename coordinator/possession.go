@@ -16,12 +16,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/object"
-	teamscope "github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	teamscope "github.com/weir-ml/weir/internal/security/scope"
 )
 
 // Content is stored once, whoever brings it, under a digest that stands in records and in what people send each other. So whoever knows a
@@ -95,13 +95,13 @@ func (t *term) mayName(ctx context.Context, digest string) (bool, error) {
 		}
 	}
 	if len(holders) == 0 {
-		return teams.Has(access.DefaultTeam), nil
+		return teams.Has(rbac.DefaultTeam), nil
 	}
 	if !slices.ContainsFunc(holders, func(holder blob.Object) bool { return path.Base(holder.Key) == inChunks }) {
 		return false, nil
 	}
-	chunks, _, err := object.In(t.blobs).Needs(ctx, digest)
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, object.ErrDamaged) {
+	chunks, _, err := cas.In(t.blobs).Needs(ctx, digest)
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
 		return false, nil
 	}
 	if err != nil || len(chunks) == 0 {
@@ -178,9 +178,9 @@ func unescapeASCII(text []byte) []byte {
 
 // checkMentions looks at every digest in a text, and into stored values: what they refer to is named as well.
 func (t *term) checkMentions(ctx context.Context, text []byte, depth int) error {
-	objects := object.In(t.blobs)
+	objects := cas.In(t.blobs)
 	text = unescapeASCII(text)
-	mentioned := object.Mentions(text)
+	mentioned := cas.Mentions(text)
 	strange, err := t.strange(ctx, mentioned)
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func (t *term) holdOutputs(ctx context.Context, taskID string, outputs map[strin
 	var owner state.Owner
 	t.store.view(func(m *state.Machine) { owner = m.Owner(state.Thing{Kind: state.KindRun, Name: id.Run}, nil) })
 	for _, value := range outputs {
-		digests, _ := object.References(value) // What cannot be read refers to nothing.
+		digests, _ := cas.References(value) // What cannot be read refers to nothing.
 		for _, digest := range digests {
 			if err := t.hold(ctx, digest, owner.Team); err != nil && ctx.Err() == nil {
 				t.logger.Warn("cannot record the team of an output; its users cannot refer to it by digest", "task", taskID, "error", err)

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 const (
@@ -124,7 +124,7 @@ func (s *controlService) SetQueueSettings(ctx context.Context, request *weirv1.S
 		response.Warnings = schedule.Overcommitted(settings, m.Room())
 		for _, name := range slices.Sorted(maps.Keys(settings.Teams)) {
 			exists := slices.ContainsFunc(m.Access().GetTeams(), func(team *weirv1.Team) bool { return team.Name == name })
-			if !exists && name != schedule.Everybody && name != access.DefaultTeam {
+			if !exists && name != schedule.Everybody && name != rbac.DefaultTeam {
 				unknown := &state.UnknownTeamError{Name: name, Nearest: m.NearestTeam(name, *t.caller)}
 				response.Warnings = append(response.Warnings, unknown.Error())
 			}
@@ -166,7 +166,7 @@ func (t *term) granted(run *weirv1.Run) (priority weirv1.Priority) {
 
 func (t *term) teamOf(run *weirv1.Run) string {
 	if run.Number == 0 {
-		return cmp.Or(run.Team, t.team, access.DefaultTeam)
+		return cmp.Or(run.Team, t.team, rbac.DefaultTeam)
 	}
-	return cmp.Or(run.Team, access.DefaultTeam)
+	return cmp.Or(run.Team, rbac.DefaultTeam)
 }

@@ -19,7 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/runs/tensorboard"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -78,7 +78,7 @@ func (s *controlService) ReadEvents(ctx context.Context, request *weirv1.ReadEve
 		if place.Offset == 0 {
 			content, first = tensorboard.Begin(began, fmt.Sprintf("%s-%d", run.Workflow, run.Number), about.Params), 0
 		}
-		err := s.readSeries(ctx, tellers[name], func(series *points.Series) error {
+		err := s.readSeries(ctx, tellers[name], func(series *series.Series) error {
 			page, _ := series.Points(first, left)
 			for _, p := range page {
 				at := p.Time

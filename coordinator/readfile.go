@@ -14,7 +14,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/mlflow"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -54,10 +54,10 @@ func (s *controlService) ReadFile(request *weirv1.ReadFileRequest, stream weirv1
 }
 
 // openOutput opens a file of a run, or else an output that is a value, as JSON.
-func (s *controlService) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (object.File, io.ReadCloser, error) {
+func (s *controlService) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, io.ReadCloser, error) {
 	file, notFound := s.findFile(ctx, request)
 	if notFound == nil {
-		content, err := object.In(s.blobs).Open(ctx, file.Digest)
+		content, err := cas.In(s.blobs).Open(ctx, file.Digest)
 		return file, content, err
 	}
 	if status.Code(notFound) != codes.NotFound || request.GetArtifact() != "" {
@@ -68,11 +68,11 @@ func (s *controlService) openOutput(ctx context.Context, request *weirv1.ReadFil
 	if err != nil || value == "" {
 		return file, nil, notFound
 	}
-	content, err := object.In(s.storeOfRun(run)).Splice(ctx, value)
+	content, err := cas.In(s.storeOfRun(run)).Splice(ctx, value)
 	if err != nil {
 		return file, nil, fmt.Errorf("read output %s of run %d: %w", request.GetOutput(), run.Number, err)
 	}
-	return object.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
+	return cas.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
 }
 
 // valueOfOutput returns an output of the workflow or of a command, or one in the blob store; "" if there is none. Other
@@ -88,37 +88,37 @@ func valueOfOutput(run *weirv1.Run, name string) string {
 }
 
 // findFile finds what a step has handed on, or a program has logged.
-func (s *controlService) findFile(ctx context.Context, request *weirv1.ReadFileRequest) (object.File, error) {
+func (s *controlService) findFile(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, error) {
 	if owner, name, logged := strings.Cut(request.GetArtifact(), "/"); logged {
 		if err := callOf(ctx).term.seesFilesOf(ctx, owner); err != nil {
-			return object.File{}, err
+			return cas.File{}, err
 		}
 		found, err := mlflow.Find(ctx, s.blobs, owner, name)
-		return object.File{Name: name, Digest: found.Digest, Bytes: found.Bytes}, err
+		return cas.File{Name: name, Digest: found.Digest, Bytes: found.Bytes}, err
 	}
 	run, err := callOf(ctx).term.findRun(ctx, request.GetRun())
 	if err != nil {
-		return object.File{}, err
+		return cas.File{}, err
 	}
 	file, err := fileOf(run, request.GetOutput())
 	if err != nil && run.GetLogged() != nil {
 		if found, logged := mlflow.Find(ctx, s.blobs, run.Id, request.GetOutput()); logged == nil {
-			return object.File{Name: path.Base(found.Path), Digest: found.Digest, Bytes: found.Bytes}, nil
+			return cas.File{Name: path.Base(found.Path), Digest: found.Digest, Bytes: found.Bytes}, nil
 		}
 	}
 	if err == nil { // A command can write any digest into its outputs.
-		err = object.In(s.storeOfRun(run)).CheckRead(ctx, file.Digest)
+		err = cas.In(s.storeOfRun(run)).CheckRead(ctx, file.Digest)
 	}
 	return file, err
 }
 
 // fileOf finds an output that is a file: of a step, such as clean.table, or of the workflow, such as table. Where a loop has made a list of
 // them, table[0] is the first one.
-func fileOf(run *weirv1.Run, name string) (object.File, error) {
-	files := make(map[string]object.File)
+func fileOf(run *weirv1.Run, name string) (cas.File, error) {
+	files := make(map[string]cas.File)
 	add := func(name, value string) {
-		var file object.File
-		var list []object.File
+		var file cas.File
+		var list []cas.File
 		if json.Unmarshal([]byte(value), &file) == nil && file.Name != "" {
 			files[name] = file
 		} else if json.Unmarshal([]byte(value), &list) == nil {
@@ -141,7 +141,7 @@ func fileOf(run *weirv1.Run, name string) (object.File, error) {
 		return file, nil
 	}
 	if len(files) == 0 {
-		return object.File{}, status.Errorf(codes.NotFound, "run %d has no output files; a command step declares them with the 'files' setting", run.GetNumber())
+		return cas.File{}, status.Errorf(codes.NotFound, "run %d has no output files; a command step declares them with the 'files' setting", run.GetNumber())
 	}
-	return object.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; available files: %s", run.GetNumber(), name, strings.Join(slices.Sorted(maps.Keys(files)), ", "))
+	return cas.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; available files: %s", run.GetNumber(), name, strings.Join(slices.Sorted(maps.Keys(files)), ", "))
 }

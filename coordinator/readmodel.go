@@ -15,7 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
@@ -58,7 +58,7 @@ func (s *controlService) readModel(written string, stream weirv1.Control_ReadFil
 // writeModel writes the files of a version: those in its folder, and those that the description of a model from elsewhere lists.
 func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
 	add := func(name string, size int64, content io.Reader) error {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: object.ArchiveTime, Format: tar.FormatPAX}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		return err
 	}
 	for name, file := range d.Files {
-		content, err := object.In(store).Open(ctx, file.Digest)
+		content, err := cas.In(store).Open(ctx, file.Digest)
 		if err != nil {
 			return err
 		}

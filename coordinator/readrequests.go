@@ -12,7 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -54,7 +54,7 @@ func (s *controlService) readRequests(deployment string, since time.Time, stream
 		if err != nil {
 			return err
 		}
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: path.Base(found.Key), Size: int64(len(content)), Mode: 0o644, ModTime: object.ArchiveTime, Format: tar.FormatPAX}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: path.Base(found.Key), Size: int64(len(content)), Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}

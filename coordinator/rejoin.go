@@ -8,12 +8,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // readmit lists a node again whose membership a restore has lost, and reports whether it did. After an error the node
 // should retry: it must not conclude that it was removed.
-func (c *Coordinator) readmit(node trust.Identity) (bool, error) {
+func (c *Coordinator) readmit(node pki.Identity) (bool, error) {
 	t, eligible := c.currentTerm(), false
 	c.store.view(func(m *state.Machine) { eligible = m.MayRejoin(node.Name, node.Issued, time.Now()) })
 	if t == nil || !eligible {

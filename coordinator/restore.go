@@ -16,12 +16,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/saved"
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -240,7 +240,7 @@ func (r *Restoring) compare(ctx context.Context, m *state.Machine, stateTime tim
 			})
 		}
 		for _, step := range run.Steps {
-			found, err := saved.List(ctx, r.Blobs, id+"/"+step.Name)
+			found, err := command.List(ctx, r.Blobs, id+"/"+step.Name)
 			if err != nil {
 				return err
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -52,7 +52,7 @@ func (r *Restoring) startTimeline(
 	before, now := logarchive.Timeline(m.LogArchive().GetTimeline()), time.Now()
 	newer := listing.LastIndex(before.Cluster()) > last.index
 	if before == "" && r.Backup != nil { // The cluster may have been upgraded after the backup.
-		stream, err := listing.Select(logarchive.KeyName(trust.Digest(r.Backup.About.Cluster)), "")
+		stream, err := listing.Select(logarchive.KeyName(pki.Digest(r.Backup.About.Cluster)), "")
 		before, newer = stream.Timeline, err == nil
 	}
 	recovery.Incarnation = max(m.Incarnation(), listing.Incarnation()) + 1

@@ -16,7 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -167,11 +167,11 @@ func (t *term) isThere(ctx context.Context, value string) (bool, error) {
 			return false, err
 		}
 	}
-	digests, err := object.References(value)
+	digests, err := cas.References(value)
 	if err != nil {
 		return false, nil
 	}
-	objects := object.In(t.blobs)
+	objects := cas.In(t.blobs)
 	for len(digests) > 0 {
 		if missing, err := objects.Missing(ctx, digests); err != nil || len(missing) > 0 {
 			return false, err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // A result is taken only while everything that it refers to is stored, and will be for some time.
@@ -18,7 +18,7 @@ func TestResultsNeedTheirObjects(t *testing.T) {
 	}
 	defer blobs.Close()
 	lead := whole(&reign{Coordinator: &Coordinator{store: newStore(), blobs: &blob.Watched{Store: blobs}, cfg: Config{Keep: time.Hour}}})
-	ref, err := object.In(blobs).Put(t.Context(), make([]byte, object.ChunkBytes+1))
+	ref, err := cas.In(blobs).Put(t.Context(), make([]byte, cas.ChunkBytes+1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,11 +54,11 @@ func TestResultsNeedTheirObjects(t *testing.T) {
 	if !find("young") || find("old") || find("unknown") {
 		t.Errorf("young: %v, old: %v, unknown: %v", find("young"), find("old"), find("unknown"))
 	}
-	chunks, _, err := object.In(blobs).Needs(t.Context(), ref.Digest)
+	chunks, _, err := cas.In(blobs).Needs(t.Context(), ref.Digest)
 	if err != nil || len(chunks) == 0 {
 		t.Fatal(chunks, err)
 	}
-	if err := blobs.Delete(t.Context(), object.Prefix+chunks[0]); err != nil {
+	if err := blobs.Delete(t.Context(), cas.Prefix+chunks[0]); err != nil {
 		t.Fatal(err)
 	}
 	if find("young") {

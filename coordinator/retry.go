@@ -12,7 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -103,7 +103,7 @@ func (t *term) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if err != nil {
 			return nil, err
 		}
-		before, err := object.In(t.blobs).Files(ctx, run)
+		before, err := cas.In(t.blobs).Files(ctx, run)
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func (t *term) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			retry.Changed = nil // Steps that succeeded have had enough memory and time.
 		}
 		if run.Packs {
-			if retry.Files, retry.FileList, err = object.In(t.blobs).PackFiles(ctx, retry.Files); err != nil {
+			if retry.Files, retry.FileList, err = cas.In(t.blobs).PackFiles(ctx, retry.Files); err != nil {
 				return nil, err
 			}
 		}

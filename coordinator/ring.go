@@ -13,10 +13,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/coordinator/vault"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/lasting"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/vault"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
@@ -35,10 +35,10 @@ type ring struct {
 // kept is the last change of the secret. Coordinators may be started with the old one for ever: the new one lies beside their log.
 type kept struct {
 	// Earlier are the authorities of all secrets before New.
-	Earlier []trust.Digest `json:"earlier"`
-	Old     string         `json:"old"`
-	New     string         `json:"new"`
-	Step    uint32         `json:"step"`
+	Earlier []pki.Digest `json:"earlier"`
+	Old     string       `json:"old"`
+	New     string       `json:"new"`
+	Step    uint32       `json:"step"`
 	// LastRun is the number of the last run whose gang has a key that follows from Old.
 	LastRun uint64 `json:"last_run"`
 }
@@ -65,7 +65,7 @@ func openRing(directory, secret string) (*ring, error) {
 	if err := json.Unmarshal(content, &last); err != nil {
 		return nil, fmt.Errorf("coordinator: %s: %w", r.path, err)
 	}
-	authority, err := trust.NewAuthority(secret)
+	authority, err := pki.NewAuthority(secret)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (r *ring) known() []string {
 func (r *ring) isAt(now *weirv1.SecretRotation) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	newest, err := trust.NewAuthority(r.kept.New)
+	newest, err := pki.NewAuthority(r.kept.New)
 	return now == nil || err == nil && string(newest.Digest()) == now.To && r.kept.Step >= now.Step
 }
 
@@ -140,12 +140,12 @@ func (r *ring) follow(now *weirv1.SecretRotation) (news bool, err error) {
 	last := r.kept
 	r.mu.RUnlock()
 	next := last
-	newest, err := trust.NewAuthority(last.New)
+	newest, err := pki.NewAuthority(last.New)
 	if err != nil || now == nil {
 		return false, err
 	}
 	switch {
-	case slices.Contains(last.Earlier, trust.Digest(now.To)):
+	case slices.Contains(last.Earlier, pki.Digest(now.To)):
 		return false, nil // The log is read again, and has come to a change before the last.
 	case string(newest.Digest()) == now.To:
 		if now.Step <= last.Step {
@@ -181,7 +181,7 @@ func (r *ring) save(next kept) error {
 	if err != nil {
 		return err
 	}
-	if err := lasting.Replace(r.path, content); err != nil {
+	if err := atomicfile.Replace(r.path, content); err != nil {
 		return fmt.Errorf("coordinator: %w", err)
 	}
 	return nil

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func specWith(steps string) string {
@@ -18,8 +18,8 @@ func specWith(steps string) string {
 
 func TestUnknownTeamIsRefused(t *testing.T) {
 	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
-		admin, member := f.user("ada", access.Cluster, access.Admin), f.user("lea", "vision", access.Submitter)
-		outsider := f.user("olga", access.DefaultTeam, access.Admin)
+		admin, member := f.user("ada", rbac.Cluster, rbac.Admin), f.user("lea", "vision", rbac.Submitter)
+		outsider := f.user("olga", rbac.DefaultTeam, rbac.Admin)
 		for name, c := range map[string]struct {
 			client  weirv1.ControlClient
 			team    string
@@ -29,7 +29,7 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 			"cluster secret":         {f.root, "visoin", codes.NotFound, `team "visoin" does not exist (did you mean "vision"?)`},
 			"cluster admin":          {admin, "visoin", codes.NotFound, `team "visoin" does not exist (did you mean "vision"?)`},
 			"no similar name":        {admin, "speech", codes.NotFound, `team "speech" does not exist;`},
-			"the cluster-wide scope": {admin, access.Cluster, codes.NotFound, `team "everywhere" does not exist;`},
+			"the cluster-wide scope": {admin, rbac.Cluster, codes.NotFound, `team "everywhere" does not exist;`},
 			"member":                 {member, "visoin", codes.PermissionDenied, `lea is not a member of team "visoin" (did you mean "vision"?)`},
 			"outsider":               {outsider, "visoin", codes.PermissionDenied, `olga is not a member of team "visoin"`},
 			"outsider, right name":   {outsider, "vision", codes.PermissionDenied, `olga is not a member of team "vision"`},
@@ -75,7 +75,7 @@ func TestCrossTeamPreemptionCannotBeSetInFormat5(t *testing.T) {
 
 func TestRolesBelowTheRequiredOneAreDenied(t *testing.T) {
 	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
-		submitter, teamAdmin := f.user("lea", "vision", access.Submitter), f.user("tom", "vision", access.Admin)
+		submitter, teamAdmin := f.user("lea", "vision", rbac.Submitter), f.user("tom", "vision", rbac.Admin)
 		_, err := submitter.SubmitRun(f.ctx, &weirv1.SubmitRunRequest{
 			Spec: specWith("{inner: {workflow: inner.yaml}}"), Workflows: map[string]string{"inner.yaml": specWith(deploySteps)},
 		})
@@ -86,8 +86,8 @@ func TestRolesBelowTheRequiredOneAreDenied(t *testing.T) {
 			t.Errorf("a team admin removes the team: %v", err)
 		}
 
-		f.user("ada", access.Cluster, access.Admin)
-		limited := f.user("ada", "", access.Viewer)
+		f.user("ada", rbac.Cluster, rbac.Admin)
+		limited := f.user("ada", "", rbac.Viewer)
 		f.check(limited.ListRuns(f.ctx, &weirv1.ListRunsRequest{}))
 		if _, err := limited.RemovePerson(f.ctx, &weirv1.RemovePersonRequest{Person: "lea"}); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("the viewer token of an admin removes a user: %v", err)

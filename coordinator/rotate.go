@@ -12,9 +12,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/coordinator/vault"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/vault"
 )
 
 // rotationPause is the least time between two changes: whoever asks again wants to know what became of the last one.
@@ -64,12 +64,12 @@ func (t *term) nextSecret(last *weirv1.SecretRotation) (*weirv1.SecretRotation, 
 		return nil, status.Error(codes.FailedPrecondition, "no admin has a token, so retiring the old secret would "+
 			"lock everyone out; create one with 'weir token create --user NAME --team everywhere --role admin' and log in with it")
 	}
-	before, err := trust.NewAuthority(t.ring.current())
+	before, err := pki.NewAuthority(t.ring.current())
 	if err != nil {
 		return nil, err
 	}
 	secret := rand.Text() + rand.Text()
-	after, err := trust.NewAuthority(secret)
+	after, err := pki.NewAuthority(secret)
 	if err != nil {
 		return nil, err
 	}

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/coordinator/vault"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/security/vault"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -35,7 +35,7 @@ func TestAClusterChangesItsSecret(t *testing.T) {
 		if _, err := client.Control().RotateSecret(ctx, &weirv1.RotateSecretRequest{}); status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("without an admin who gets in by another way than the old secret: %v", err)
 		}
-		let := &weirv1.CreateTokenRequest{Person: "ada", Team: access.Cluster, Right: weirv1.Right_RIGHT_ADMIN}
+		let := &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN}
 		if _, err := client.Control().CreateToken(ctx, let); err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestAClusterChangesItsSecret(t *testing.T) {
 		}
 		<-time.After(time.Second) // of virtual time: the others hear of it with the next heartbeat
 		for id, c := range p.running {
-			if !slices.Equal(c.papers.pins(), trust.Pins{trust.Digest(answer.Authority)}) || c.ring.current() != leader.ring.current() {
+			if !slices.Equal(c.papers.pins(), pki.Pins{pki.Digest(answer.Authority)}) || c.ring.current() != leader.ring.current() {
 				t.Errorf("coordinator %s trusts %v", id, c.papers.pins())
 			}
 		}
@@ -70,7 +70,7 @@ func TestAClusterChangesItsSecret(t *testing.T) {
 		if _, err := next.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: before.Id}); err != nil {
 			t.Errorf("with the new secret: %v", err)
 		}
-		use := state.Task{Team: access.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
+		use := state.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
 		if opened := leader.currentTerm().openSecrets(use); string(opened[0].Value) != "hunter22" {
 			t.Errorf("a stored secret has become %v", opened[0])
 		}
@@ -90,14 +90,14 @@ func TestACoordinatorRemembersTheNextSecret(t *testing.T) {
 		return r
 	}
 	digest := func(secret string) string {
-		a, err := trust.NewAuthority(secret)
+		a, err := pki.NewAuthority(secret)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return string(a.Digest())
 	}
 	change := func(from, to string, step uint32) *weirv1.SecretRotation {
-		before, err := trust.NewAuthority(from)
+		before, err := pki.NewAuthority(from)
 		if err != nil {
 			t.Fatal(err)
 		}

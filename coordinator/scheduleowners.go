@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/coordinator/audit"
+	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // migrationPause is the time between two attempts to migrate schedules, which may need the blob store.
@@ -44,7 +44,7 @@ func takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest
 		return state.ErrNotFound
 	}
 	authority := authorityFor(s.Request, who.secret)
-	denied := who.caller.Lacks(access.Right(authority.Role), s.Team)
+	denied := who.caller.Lacks(rbac.Right(authority.Role), s.Team)
 	if denied == nil && s.Suspended == "" {
 		denied = t.mayChange(state.Thing{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
 	}
@@ -96,7 +96,7 @@ func (t *term) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	for _, s := range schedules {
 		s.Authority = authorityFor(s.Request, s.User == "")
 		var missing string
-		t.store.view(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, access.Right(s.Authority.Role)) })
+		t.store.view(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)) })
 		if missing != "" && s.User != "" {
 			ambiguous = append(ambiguous, s)
 		} else if err := commit(s); err != nil {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // rolesFixture is a control plane with the team vision, for tests that call it as several users.
@@ -65,7 +65,7 @@ func (f *rolesFixture) dial(token, login string) weirv1.ControlClient {
 }
 
 // user adds a user with a role in a team.
-func (f *rolesFixture) user(name, team string, role access.Right) weirv1.ControlClient {
+func (f *rolesFixture) user(name, team string, role rbac.Right) weirv1.ControlClient {
 	f.t.Helper()
 	response, err := f.root.CreateToken(f.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: weirv1.Right(role)})
 	f.check(nil, err)
@@ -98,7 +98,7 @@ func (f *rolesFixture) takeOver(client weirv1.ControlClient, name string) error 
 
 func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
-		lea, colleague := f.user("lea", "vision", access.Operator), f.user("max", "vision", access.Submitter)
+		lea, colleague := f.user("lea", "vision", rbac.Operator), f.user("max", "vision", rbac.Submitter)
 		f.addSchedule(lea, "nightly", commandSteps)
 		f.addSchedule(lea, "release", deploySteps)
 		f.addSchedule(f.dial("s", "lea"), "cleanup", commandSteps)
@@ -127,8 +127,8 @@ func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 			schedule string
 			want     codes.Code
 		}{
-			"a viewer":                         {f.user("vic", "vision", access.Viewer), "nightly", codes.PermissionDenied},
-			"another team":                     {f.user("olga", access.DefaultTeam, access.Admin), "nightly", codes.NotFound},
+			"a viewer":                         {f.user("vic", "vision", rbac.Viewer), "nightly", codes.PermissionDenied},
+			"another team":                     {f.user("olga", rbac.DefaultTeam, rbac.Admin), "nightly", codes.NotFound},
 			"a submitter, of one that deploys": {colleague, "release", codes.PermissionDenied},
 		} {
 			if err := f.takeOver(c.client, c.schedule); status.Code(err) != c.want {
@@ -147,9 +147,9 @@ func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 
 func TestUpgradeSuspendsSchedulesOfUsersRemovedEarlier(t *testing.T) {
 	withRoles(t, 5, func(t *testing.T, f *rolesFixture) {
-		f.addSchedule(f.user("lea", "vision", access.Submitter), "removed", commandSteps)
-		f.addSchedule(f.user("kim", "vision", access.Submitter), "demoted", commandSteps)
-		f.addSchedule(f.user("max", "vision", access.Submitter), "member", commandSteps)
+		f.addSchedule(f.user("lea", "vision", rbac.Submitter), "removed", commandSteps)
+		f.addSchedule(f.user("kim", "vision", rbac.Submitter), "demoted", commandSteps)
+		f.addSchedule(f.user("max", "vision", rbac.Submitter), "member", commandSteps)
 		f.addSchedule(f.root, "secret", commandSteps)
 		f.check(f.root.RemovePerson(f.ctx, &weirv1.RemovePersonRequest{Person: "lea"}))
 		f.check(f.root.ChangeTeam(f.ctx, &weirv1.ChangeTeamRequest{Team: "vision", Member: "kim", Right: weirv1.Right_RIGHT_VIEWER}))

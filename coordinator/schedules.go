@@ -9,8 +9,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -92,7 +92,7 @@ func (t *term) submitFiring(ctx context.Context, due state.Due) error {
 }
 
 // ofSchedule returns the view of the team that owns a schedule.
-func (t *term) ofSchedule(due state.Due) *term { return t.within(cmp.Or(due.Team, access.DefaultTeam)) }
+func (t *term) ofSchedule(due state.Due) *term { return t.within(cmp.Or(due.Team, rbac.DefaultTeam)) }
 
 // submitScheduled submits a run for a firing.
 func (t *term) submitScheduled(ctx context.Context, due state.Due, run *weirv1.Run) error {

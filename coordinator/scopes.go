@@ -12,14 +12,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/object"
-	teamscope "github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	teamscope "github.com/weir-ml/weir/internal/security/scope"
 )
 
 // This file connects the leader to package scope, which limits work that is done for a team to the data of that team.
@@ -52,7 +52,7 @@ func (t *term) teamOfRun(ctx context.Context, name string) (string, error) {
 	if err != nil || run.Team != "" {
 		return run.GetTeam(), err
 	}
-	return access.DefaultTeam, nil
+	return rbac.DefaultTeam, nil
 }
 
 // storeOfRun returns the blob store for following the references in a run's settings and outputs.
@@ -69,7 +69,7 @@ func (c *Coordinator) completeRuns(ctx context.Context, runs []*weirv1.Run, limi
 	several := false
 	c.store.view(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
 	if !several {
-		return object.In(c.blobs).CompleteRuns(ctx, runs, limit)
+		return cas.In(c.blobs).CompleteRuns(ctx, runs, limit)
 	}
 	for _, run := range runs {
 		limit -= proto.Size(run)
@@ -78,7 +78,7 @@ func (c *Coordinator) completeRuns(ctx context.Context, runs []*weirv1.Run, limi
 		store := c.storeOfRun(run)
 		store.Allow(run.GetFileList().GetDigest())
 		limit += proto.Size(run)
-		if err := object.In(store).CompleteRuns(ctx, []*weirv1.Run{run}, limit); err != nil {
+		if err := cas.In(store).CompleteRuns(ctx, []*weirv1.Run{run}, limit); err != nil {
 			return err
 		}
 		limit -= proto.Size(run)
@@ -115,7 +115,7 @@ func (c *Coordinator) bucketAccess(m *state.Machine) (policy *weirv1.BucketAcces
 func (t *term) addBuckets(limits *weirv1.TaskScope) {
 	key := state.Task{Team: limits.Team}
 	t.store.store.view(func(m *state.Machine) {
-		limits.Buckets, _ = t.bucketAccess(m.For(access.Teams{limits.Team}))
+		limits.Buckets, _ = t.bucketAccess(m.For(rbac.Teams{limits.Team}))
 		for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"} {
 			if m.Secret(limits.Team, name) != nil {
 				key.Secrets = append(key.Secrets, &weirv1.SecretUse{Variable: name, Name: name})
@@ -173,11 +173,11 @@ func (t *term) backfillCheckpointOwners(ctx context.Context) {
 			wait(ctx, changed, time.Time{})
 			continue
 		}
-		runs, err := trained.WithoutOwner(ctx, t.blobs)
+		runs, err := reader.WithoutOwner(ctx, t.blobs)
 		for _, run := range runs {
 			team, runErr := t.teamOfRun(ctx, strconv.FormatUint(run, 10))
 			if team != "" {
-				runErr = trained.SetOwner(ctx, t.blobs, run, team)
+				runErr = reader.SetOwner(ctx, t.blobs, run, team)
 			}
 			if runErr != nil {
 				err = runErr

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	teamscope "github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	teamscope "github.com/weir-ml/weir/internal/security/scope"
 )
 
 func bucketEntry(request *weirv1.ChangeBucketAccessRequest) *weirv1.Entry {
@@ -45,16 +45,16 @@ func TestBucketModeDependsOnTheFoundingUntilAnAdminChooses(t *testing.T) {
 
 func TestBucketGrantsBelongToTheirTeam(t *testing.T) {
 	r := newRights(t)
-	r.team("vision", "", access.None)
+	r.team("vision", "", rbac.None)
 	r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://all"}, {Url: "s3://scans", Team: "vision"}}}))
-	count := func(team string) int { return len(r.For(access.Teams{team}).BucketAccess().GetGrants()) }
-	if count("vision") != 2 || count(teamscope.DefaultTeam) != 1 || teamscope.DefaultTeam != access.DefaultTeam {
-		t.Errorf("vision has %d grants and the default team %d; want 2 and 1", count("vision"), count(access.DefaultTeam))
+	count := func(team string) int { return len(r.For(rbac.Teams{team}).BucketAccess().GetGrants()) }
+	if count("vision") != 2 || count(teamscope.DefaultTeam) != 1 || teamscope.DefaultTeam != rbac.DefaultTeam {
+		t.Errorf("vision has %d grants and the default team %d; want 2 and 1", count("vision"), count(rbac.DefaultTeam))
 	}
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
 		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: "vision", Removed: true}},
 	}}})
-	r.team("vision", "", access.None)
+	r.team("vision", "", rbac.None)
 	if count("vision") != 1 {
 		t.Error("a new team inherits the grants of a removed one")
 	}

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/coordinator/vault"
-	"github.com/weir-ml/weir/internal/redact"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/security/redact"
+	"github.com/weir-ml/weir/internal/security/vault"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -27,9 +27,9 @@ const maxSecretBytes = 64 << 10
 
 // vault returns what seals the secrets of this cluster, and opens what was sealed before its own was changed.
 func (c *Coordinator) vault() (*vault.Vault, error) {
-	var authorities []*trust.Authority
+	var authorities []*pki.Authority
 	for _, secret := range c.ring.known() {
-		a, err := trust.NewAuthority(secret)
+		a, err := pki.NewAuthority(secret)
 		if err != nil {
 			return nil, err
 		}
@@ -41,9 +41,9 @@ func (c *Coordinator) vault() (*vault.Vault, error) {
 // callerTeam returns the team to which belongs what the caller makes.
 func callerTeam(ctx context.Context) string {
 	if team, given := ctx.Value(teamKey{}).(string); given {
-		return cmp.Or(team, access.DefaultTeam)
+		return cmp.Or(team, rbac.DefaultTeam)
 	}
-	return cmp.Or(callOf(ctx).caller.Team, access.DefaultTeam)
+	return cmp.Or(callOf(ctx).caller.Team, rbac.DefaultTeam)
 }
 
 type teamKey struct{}
@@ -111,7 +111,7 @@ func (t *term) hasSecret(ctx context.Context) func(name string) error {
 	team := cmp.Or(t.team, callerTeam(ctx))
 	return func(name string) error {
 		if t.caller != nil {
-			if err := t.caller.Lacks(access.Viewer, t.team); err != nil {
+			if err := t.caller.Lacks(rbac.Viewer, t.team); err != nil {
 				return err
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // term is a reign as somebody sees it. The leader's own loops see all of it. The handler of a call gets one with what the caller's teams have
@@ -24,14 +24,14 @@ type term struct {
 	// team is the one for which something is made; empty for the leader itself, and for callers with several teams who name none.
 	team string
 	// caller is whoever has called, and right what the call takes in the team whose things it changes. Nil for the leader itself.
-	caller *access.Caller
-	right  access.Right
+	caller *rbac.Caller
+	right  rbac.Right
 }
 
 // sight is the state as some teams see it.
 type sight struct {
 	*store
-	teams access.Teams // nil for all
+	teams rbac.Teams // nil for all
 }
 
 // view calls f with the state, which f must neither change nor keep.
@@ -57,7 +57,7 @@ func whole(r *reign) *term {
 }
 
 // as returns the term for somebody whose call takes a right.
-func (t *term) as(caller access.Caller, right access.Right) *term {
+func (t *term) as(caller rbac.Caller, right rbac.Right) *term {
 	who := whole(t.reign)
 	who.team, who.caller, who.right = caller.Team, &caller, right
 	if seen := caller.Seen(); seen != nil {
@@ -66,7 +66,7 @@ func (t *term) as(caller access.Caller, right access.Right) *term {
 	return who
 }
 
-func (t *term) see(teams access.Teams) {
+func (t *term) see(teams rbac.Teams) {
 	t.store.teams = teams
 	if t.runs != nil {
 		t.runs = t.runs.For(teams)
@@ -80,7 +80,7 @@ func (t *term) within(team string) *term {
 	}
 	own := whole(t.reign)
 	own.team = team
-	own.see(access.Teams{team})
+	own.see(rbac.Teams{team})
 	return own
 }
 
@@ -109,7 +109,7 @@ func (t *term) claim(entry *weirv1.Entry) error {
 	}
 	_, begins := entry.GetCommand().(*weirv1.Entry_Submit)
 	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (begins || len(state.Things(entry)) > 0) {
-		return status.Error(codes.PermissionDenied, t.caller.Lacks(access.Submitter, "").Error())
+		return status.Error(codes.PermissionDenied, t.caller.Lacks(rbac.Submitter, "").Error())
 	}
 	return nil
 }
@@ -130,11 +130,11 @@ func (t *term) ownerOf(thing state.Thing, entry *weirv1.Entry) (owner state.Owne
 }
 
 func (t *term) mayChange(thing state.Thing, owner state.Owner) error {
-	if t.right == access.Submitter && !thing.Made && (thing.Kind == state.KindRun || thing.Kind == state.KindSchedule) {
+	if t.right == rbac.Submitter && !thing.Made && (thing.Kind == state.KindRun || thing.Kind == state.KindSchedule) {
 		if t.caller.MayChange(owner.Team, owner.User) {
 			return nil
 		}
-		if t.caller.May(access.Submitter, owner.Team) {
+		if t.caller.May(rbac.Submitter, owner.Team) {
 			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), thing.Kind, owner.Team)
 		}
 	}
@@ -155,7 +155,7 @@ func (s *controlService) ShareName(ctx context.Context, request *weirv1.ShareNam
 	if err := t.knows(ctx, state.RuleTeams); err != nil {
 		return nil, err
 	}
-	known := request.GetTeam() == access.DefaultTeam
+	known := request.GetTeam() == rbac.DefaultTeam
 	t.store.store.view(func(m *state.Machine) {
 		for _, team := range m.Access().GetTeams() {
 			known = known || team.Name == request.GetTeam()

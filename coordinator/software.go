@@ -5,8 +5,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/software"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/software"
 )
 
 // packagesTimeout bounds the delay of a response by a blob store that does not respond.
@@ -25,7 +25,7 @@ func (t *term) addPackages(ctx context.Context, runs ...*weirv1.Run) {
 				continue
 			}
 			if _, known := loaded[s.Digest]; !known {
-				record, _ := software.Load(ctx, object.In(t.blobs), s.Digest) // See above.
+				record, _ := software.Load(ctx, cas.In(t.blobs), s.Digest) // See above.
 				loaded[s.Digest] = record.Packages
 			}
 			s.Packages = loaded[s.Digest]

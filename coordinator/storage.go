@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"github.com/weir-ml/weir/coordinator/entrylog"
+	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 )
@@ -34,7 +34,7 @@ type Storage struct {
 	// TryRoom returns an error if so many bytes cannot be written; nil for a storage that is never full.
 	TryRoom func(bytes int64) error
 
-	entries *entrylog.Log // nil unless the log is on disk
+	entries *wal.Log // nil unless the log is on disk
 }
 
 // NewMemoryStorage returns a storage that ends with the process, for tests. A coordinator may be started again on it.
@@ -68,14 +68,14 @@ func openStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 	if err := migrate(directory, votes); err != nil {
 		return nil, nil, err
 	}
-	original, err := entrylog.Salvage(filepath.Join(directory, entriesFolder))
+	original, err := wal.Salvage(filepath.Join(directory, entriesFolder))
 	if err != nil {
 		return nil, nil, fmt.Errorf("repair log in %s: %w", directory, err)
 	} else if original != "" {
 		logger.Error("an earlier release lost log entries at each restart, because the path contains '[' or '\\'; continuing with its newest state",
 			"original_files", original)
 	}
-	entries, err := entrylog.Open(filepath.Join(directory, entriesFolder))
+	entries, err := wal.Open(filepath.Join(directory, entriesFolder))
 	if err != nil {
 		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
 	}

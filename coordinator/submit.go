@@ -15,10 +15,10 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -103,11 +103,11 @@ func (s *controlService) SubmitRun(ctx context.Context, request *weirv1.SubmitRu
 
 // mayDeploy refuses a workflow that deploys, itself or by one that it names, to whoever may run workflows but not deploy.
 func (t *term) mayDeploy(request *weirv1.SubmitRunRequest) error {
-	if t.caller == nil || t.caller.May(access.Operator, t.team) {
+	if t.caller == nil || t.caller.May(rbac.Operator, t.team) {
 		return nil
 	}
 	if step := deployingStep(request); step != "" {
-		return status.Errorf(codes.PermissionDenied, "step %s deploys a model: %s", step, t.caller.Lacks(access.Operator, t.team))
+		return status.Errorf(codes.PermissionDenied, "step %s deploys a model: %s", step, t.caller.Lacks(rbac.Operator, t.team))
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/saved"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 // sweepEvery is the pause between two sweeps. It is also the time that a reader has to finish with a checkpoint which is
@@ -93,7 +93,7 @@ func (t *term) sweepTraining(ctx context.Context, training string, kept []string
 
 // sweepCommand deletes what a command has saved before, and reports whether it is done.
 func (t *term) sweepCommand(ctx context.Context, step string, kept []*weirv1.Checkpoint) bool {
-	_, err := saved.Sweep(ctx, t.blobs, step, kept)
+	_, err := command.Sweep(ctx, t.blobs, step, kept)
 	if err != nil && ctx.Err() == nil {
 		t.logger.Warn("cannot delete old checkpoints of a command", "step", step, "error", err)
 	}

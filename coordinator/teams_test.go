@@ -19,9 +19,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // things are a run, and the name that a model, a data set, a workflow, a deployment and a schedule have together.
@@ -324,7 +324,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 
 		// Knowing a digest does not give the content. Bringing it does.
 		content := []byte("what vista knows")
-		digest := object.Digest(content)
+		digest := cas.Digest(content)
 		file := fmt.Sprintf(`{"$file":"notes.txt","bytes":%d,"object":"%s"}`, len(content), digest)
 		naming := func(name, value string) *weirv1.AddVersionRequest {
 			return &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: name, Value: value}}
@@ -336,7 +336,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 			if answer := team.must("FindObjects", &weirv1.FindObjectsRequest{Digests: []string{digest}}); !strings.Contains(answer, digest) {
 				t.Errorf("content of another team is there: %s", answer)
 			}
-			for _, value := range []string{file, `{"$object":"` + object.Digest([]byte(file)) + `"}`} {
+			for _, value := range []string{file, `{"$object":"` + cas.Digest([]byte(file)) + `"}`} {
 				if answer, err := team.ask("AddVersion", naming("copied", value)); err == nil || !strings.Contains(answer, "not found; upload") {
 					t.Errorf("%s names content of another team: %s, %v", value, answer, err)
 				}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/times"
+	"github.com/weir-ml/weir/internal/explain/timeline"
 )
 
 // ShowTimes says where the time of a run went.
@@ -14,5 +14,5 @@ func (s *controlService) ShowTimes(ctx context.Context, request *weirv1.ShowTime
 	if err != nil {
 		return nil, err
 	}
-	return times.Of(run, time.Now()), nil
+	return timeline.Of(run, time.Now()), nil
 }

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/history"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -55,7 +55,7 @@ func newTracking(t *term) *tracking {
 			k.unsettled[id], k.unseen[id] = true, true
 		}
 	})
-	k.service = mlflow.New(k, t.blobs, access.DefaultTeam)
+	k.service = mlflow.New(k, t.blobs, rbac.DefaultTeam)
 	return k
 }
 
@@ -67,7 +67,7 @@ func (s *controlService) Track(ctx context.Context, request *weirv1.TrackRequest
 	}
 	// What does not exist gets the answer that says so.
 	_, need := t.tracking.service.Needs(request.GetMethod(), request.GetPath())
-	if need.Right > access.None {
+	if need.Right > rbac.None {
 		of := ofItsTeam
 		if need.Makes {
 			of = ofOwnTeam
@@ -85,7 +85,7 @@ func (s *controlService) Track(ctx context.Context, request *weirv1.TrackRequest
 
 // serviceFor returns what answers MLflow's client for the team that the caller works for, and a context in which there is no other team. The
 // call takes a right there.
-func (k *tracking) serviceFor(ctx context.Context, right access.Right) (*mlflow.Service, context.Context, error) {
+func (k *tracking) serviceFor(ctx context.Context, right rbac.Right) (*mlflow.Service, context.Context, error) {
 	c := callOf(ctx)
 	caller := *c.term.caller
 	if caller.Team == "" {
@@ -97,7 +97,7 @@ func (k *tracking) serviceFor(ctx context.Context, right access.Right) (*mlflow.
 }
 
 func (k *tracking) serviceOf(team string) *mlflow.Service {
-	if team == access.DefaultTeam {
+	if team == rbac.DefaultTeam {
 		return k.service
 	}
 	k.mu.Lock()
@@ -275,7 +275,7 @@ func (k *tracking) ReadHistory(ctx context.Context, run string, f func(*history.
 }
 
 // ReadSteps calls f with what each step of a workflow has told.
-func (k *tracking) ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *points.Series)) error {
+func (k *tracking) ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *series.Series)) error {
 	tellers, err := k.tellers(ctx, run)
 	if err != nil {
 		return err
@@ -284,7 +284,7 @@ func (k *tracking) ReadSteps(ctx context.Context, run *weirv1.Run, f func(step s
 		if step == loggedStep {
 			continue
 		}
-		if err := k.readSeries(ctx, tellers[step], func(s *points.Series) error { f(step, s); return nil }); err != nil {
+		if err := k.readSeries(ctx, tellers[step], func(s *series.Series) error { f(step, s); return nil }); err != nil {
 			return err
 		}
 	}

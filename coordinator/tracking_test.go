@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the answers that MLflow's client gets to testdata")

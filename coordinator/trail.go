@@ -18,11 +18,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/coordinator/audit"
+	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // trail notes calls that change something, and calls that are refused.
@@ -169,13 +169,13 @@ func subjectOf(request, response any) string {
 				continue
 			}
 			if field.Kind() == protoreflect.EnumKind {
-				parts = append(parts, plain.Enum(field.Enum(), m.Get(field).Enum()))
+				parts = append(parts, apijson.Enum(field.Enum(), m.Get(field).Enum()))
 				continue
 			}
 			parts = append(parts, fmt.Sprintf("%s %v", strings.TrimSuffix(string(name), "_id"), m.Get(field)))
 		}
 		if field := m.Descriptor().Fields().ByName("right"); field != nil && m.Has(field) {
-			parts = append(parts, "right "+access.Right(m.Get(field).Enum()).String())
+			parts = append(parts, "right "+rbac.Right(m.Get(field).Enum()).String())
 		}
 	}
 	switch request := request.(type) {
@@ -230,6 +230,6 @@ func subjectOf(request, response any) string {
 func (s *controlService) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
 	who := callOf(ctx)
 	return who.term.trail.Find(ctx, audit.Query{ReadAuditRequest: request, Sees: func(record *weirv1.AuditRecord) bool {
-		return who.caller.Governs(access.Admin) || record.Team != "" && who.caller.May(access.Admin, record.Team)
+		return who.caller.Governs(rbac.Admin) || record.Team != "" && who.caller.May(rbac.Admin, record.Team)
 	}})
 }

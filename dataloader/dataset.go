@@ -10,7 +10,7 @@ import (
 	"encoding/hex"
 	"math/bits"
 
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -81,7 +81,7 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 		isTime = isTime || c.times.add(text)
 	}
 	if !isTime && c.noTime == "" {
-		_, err := moment.Parse(text, moment.Plain)
+		_, err := datetime.Parse(text, datetime.Plain)
 		c.noTime = at(err)
 	}
 	if !isTime && !isNumber {

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/model"
 )
 
 // asksForOrder reports whether an error says that a text is a time, but does not tell day from month.
 func asksForOrder(err error) bool {
-	var order *moment.OrderError
+	var order *datetime.OrderError
 	return errors.As(err, &order)
 }
 
@@ -26,7 +26,7 @@ func orderTimes(ctx context.Context, open Opener, d Description, asked error) (c
 	var columns []string
 	for _, c := range parsed {
 		for _, term := range c.Terms {
-			if term.TakesTimes() && term.Order == moment.Plain && !slices.Contains(columns, term.Column) {
+			if term.TakesTimes() && term.Order == datetime.Plain && !slices.Contains(columns, term.Column) {
 				columns = append(columns, term.Column)
 			}
 		}
@@ -47,7 +47,7 @@ func orderTimes(ctx context.Context, open Opener, d Description, asked error) (c
 	for _, c := range parsed {
 		for i, term := range c.Terms {
 			place := slices.Index(columns, term.Column)
-			if place < 0 || !term.TakesTimes() || term.Order != moment.Plain {
+			if place < 0 || !term.TakesTimes() || term.Order != datetime.Plain {
 				continue
 			}
 			var column Column
@@ -55,7 +55,7 @@ func orderTimes(ctx context.Context, open Opener, d Description, asked error) (c
 				return nil, asked
 			}
 			if len(column.Orders) == 1 {
-				c.Terms[i].Order, isTold = moment.Order(column.Orders[0]), true
+				c.Terms[i].Order, isTold = datetime.Order(column.Orders[0]), true
 			}
 		}
 		categories = append(categories, c.String())

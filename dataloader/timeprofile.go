@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
 )
 
 // timeProfiler finds out whether the values of a column are times, and in which order their parts come. A single 1/5/2023 does not
@@ -39,7 +39,7 @@ func newTimeProfiler(limit int) timeProfiler {
 const sureAdvances = 20
 
 // dayOrders are those in which day, month and year may come.
-var dayOrders = [3]moment.Order{moment.DMY, moment.MDY, moment.YMD}
+var dayOrders = [3]datetime.Order{datetime.DMY, datetime.MDY, datetime.YMD}
 
 // count returns the number of values that are times in one order.
 func (p *timeProfiler) count() int {
@@ -51,7 +51,7 @@ func (p *timeProfiler) add(text string) bool {
 	if !strings.ContainsAny(text, "0123456789") { // as most texts
 		return false
 	}
-	t, err := moment.Parse(text, moment.Plain)
+	t, err := datetime.Parse(text, datetime.Plain)
 	if err == nil {
 		at := t.In(time.UTC)
 		p.noteOffset(text, t)
@@ -65,11 +65,11 @@ func (p *timeProfiler) add(text string) bool {
 		}
 		return true
 	}
-	if asks := (*moment.OrderError)(nil); !errors.As(err, &asks) {
+	if asks := (*datetime.OrderError)(nil); !errors.As(err, &asks) {
 		return false
 	}
 	for i, order := range dayOrders {
-		if t, err := moment.Parse(text, order); err == nil {
+		if t, err := datetime.Parse(text, order); err == nil {
 			p.noteOffset(text, t)
 			p.ordered[i].count++
 			p.ordered[i].follow(t.In(time.UTC))
@@ -82,7 +82,7 @@ func (p *timeProfiler) add(text string) bool {
 }
 
 // noteOffset keeps the first offset from UTC that is not zero. t is the parsed text.
-func (p *timeProfiler) noteOffset(text string, t moment.Time) {
+func (p *timeProfiler) noteOffset(text string, t datetime.Time) {
 	if p.offset != "" || !t.IsInstant() {
 		return
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // csvOfTimes returns a file with a column t of times and the label y.
@@ -131,7 +131,7 @@ func TestInstantsAreTheSameInAllFiles(t *testing.T) {
 		"plain.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) plainNumbers { return plainNumbers{at.Unix(), y} }),
 	}
 	for _, name := range []string{"", "Asia/Tokyo", "America/New_York"} {
-		zone, err := moment.Zone(name)
+		zone, err := datetime.Zone(name)
 		if err != nil {
 			t.Fatal(err)
 		}

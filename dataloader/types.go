@@ -3,8 +3,8 @@ package dataloader
 import (
 	"context"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/formula"
-	"github.com/weir-ml/weir/internal/moment"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -28,7 +28,7 @@ func (d *TypeDetector) Type() formula.Type {
 	var described Column
 	c.times.describe(&described)
 	for _, order := range described.Orders {
-		t.Orders = append(t.Orders, moment.Order(order))
+		t.Orders = append(t.Orders, datetime.Order(order))
 	}
 	return t
 }

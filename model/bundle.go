@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/raw"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/allocs"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 func newBundle(tb testing.TB) Bundle {

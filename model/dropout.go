@@ -1,6 +1,6 @@
 package model
 
-import "github.com/weir-ml/weir/internal/random"
+import "github.com/weir-ml/weir/internal/kernel/random"
 
 // dropout sets a share of its inputs to 0 while a model is trained, others in every training step, and scales the rest so that
 // their mean stays. Elsewhere it changes nothing. Source: Srivastava et al. 2014, with the scaling moved to the training.

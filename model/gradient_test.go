@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // randomBatch returns records with normally distributed features.

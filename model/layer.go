@@ -1,6 +1,6 @@
 package model
 
-import "github.com/weir-ml/weir/internal/random"
+import "github.com/weir-ml/weir/internal/kernel/random"
 
 // layer is a step on the way from the features to the output. Implementations hold shapes and places of parameters, never
 // values, so that a Model can be used from several goroutines.

@@ -3,7 +3,7 @@ package model
 import (
 	"math"
 
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // after returns what layer number i makes of x in training, where x belongs to record r: all layers once more, in float64 with

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // Markers are the texts that stand for a missing value; an empty one always does. There is one list for files, requests and commands. The
@@ -127,7 +127,7 @@ func IsQuantity(text string) bool {
 	if _, err := parseFinite(text); err == nil {
 		return true
 	}
-	_, err := moment.Parse(text, moment.Plain)
-	ambiguous := (*moment.OrderError)(nil)
+	_, err := datetime.Parse(text, datetime.Plain)
+	ambiguous := (*datetime.OrderError)(nil)
 	return err == nil || errors.As(err, &ambiguous)
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // maxParameters bounds the flat vector, so that every offset fits an int32 and no product of sizes overflows.

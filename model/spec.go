@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // Bounds of a Spec. They are far beyond what trains in one process and keep a wrong number from taking the memory.
@@ -198,7 +198,7 @@ func (s Schema) validate(loss string) error {
 	if !s.Edition.Known() {
 		return fmt.Errorf("model: the data schema requires Weir edition %d, but this release supports only editions up to %d; upgrade Weir", s.Edition, edition.Newest)
 	}
-	if _, err := moment.Zone(s.Zone); err != nil {
+	if _, err := datetime.Zone(s.Zone); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
 	if len(s.Features) == 0 && len(s.Categories) == 0 {

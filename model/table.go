@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // Table is a part of a model whose rows are found by a 64-bit key, see Category. It grows with the data and is never whole in

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // Term is a column or a function of one:
@@ -37,7 +37,7 @@ type Term struct {
 	// Function is "" for the value itself.
 	Function string
 	// Order is that of day, month and year, for a function of time, if the fields need it.
-	Order moment.Order
+	Order datetime.Order
 	clock clock
 	// Width is that of an interval, for "bin".
 	Width float64
@@ -256,7 +256,7 @@ func (t Term) String() string {
 		return operand
 	}
 	arguments := []string{operand}
-	if t.Order != moment.Plain {
+	if t.Order != datetime.Plain {
 		arguments = append(arguments, string(t.Order))
 	}
 	switch t.Function {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // timeFunctions are the functions of a term that take a time.
@@ -25,7 +25,7 @@ func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 		return nil, err
 	}
 	c := clock{everyForm: s.Edition.Has(edition.Times)}
-	if c.zone, err = moment.Zone(s.Zone); err != nil {
+	if c.zone, err = datetime.Zone(s.Zone); err != nil {
 		return nil, err
 	}
 	for _, category := range categories {
@@ -43,7 +43,7 @@ func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 func (s Schema) tellOrders(category Category) {
 	for i := range category.Terms {
 		term := &category.Terms[i]
-		if !term.TakesTimes() || term.Order != moment.Plain {
+		if !term.TakesTimes() || term.Order != datetime.Plain {
 			continue
 		}
 		for _, text := range s.Categories {
@@ -52,7 +52,7 @@ func (s Schema) tellOrders(category Category) {
 				continue // New says so.
 			}
 			for _, other := range known.Terms {
-				if other.Column == term.Column && other.Order != moment.Plain {
+				if other.Column == term.Column && other.Order != datetime.Plain {
 					term.Order = other.Order
 				}
 			}
@@ -65,8 +65,8 @@ func (t *Term) readOrder(text string, arguments []string) error {
 	if len(arguments) == 0 {
 		return nil
 	}
-	t.Order = moment.Order(arguments[0])
-	if len(arguments) > 1 || !slices.Contains(moment.Orders, t.Order) {
+	t.Order = datetime.Order(arguments[0])
+	if len(arguments) > 1 || !slices.Contains(datetime.Orders, t.Order) {
 		return fmt.Errorf("%q: the argument after the column must be a date order: DMY, MDY, YMD, YMDH (with the hour) or unix (seconds since 1970)",
 			text)
 	}
@@ -81,7 +81,7 @@ func (t *Term) readTime(field string) (time.Time, error) {
 		}
 		return time.Time{}, fmt.Errorf("%.40q is not a time, such as 2006-01-02 15:04", field)
 	}
-	at, err := moment.Parse(field, t.Order)
+	at, err := datetime.Parse(field, t.Order)
 	if err != nil {
 		return time.Time{}, err
 	}

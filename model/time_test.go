@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // A request and a file are read by the schema of the model, so they see one instant alike.
@@ -42,7 +42,7 @@ func TestTermsSeeInstantsInTheZoneOfTheSchema(t *testing.T) {
 
 func TestFunctionsOfTimeNameTheOrder(t *testing.T) {
 	c, err := ParseCategory("month( day ,MDY) * weekday(each(days), unix)")
-	if err != nil || c.String() != "month(day, MDY) * weekday(each(days), unix)" || c.Terms[0].Order != moment.MDY {
+	if err != nil || c.String() != "month(day, MDY) * weekday(each(days), unix)" || c.Terms[0].Order != datetime.MDY {
 		t.Errorf("%v, %v", c, err)
 	}
 	if _, err := ParseCategory("month(day, YDM)"); err == nil || !strings.Contains(err.Error(), "DMY, MDY, YMD") {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/paramserver"
 )
 

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/allocs"
-	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -78,7 +78,7 @@ func FuzzAnswerFrame(f *testing.F) {
 		nc := &script{}
 		nc.say(t, wire.Header{Type: wire.Type(kind), Version: version}, payload)
 		nc.say(t, wire.Header{Type: training.FramePong})
-		p.r = link.NewReader(nc)
+		p.r = transport.NewReader(nc)
 		var h wire.Header
 		if err := p.r.Next(&h); err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/memnet"
+	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/paramserver"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
@@ -57,7 +57,7 @@ type ClientConfig struct {
 	// Dial opens connections to the servers.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Fallbacks is shared by all clients of a process; nil means that each connection finds its way by itself.
-	Fallbacks *link.Fallbacks
+	Fallbacks *transport.Fallbacks
 	// Accuse is told of a server that does not answer, again and again while it does not. It must not block.
 	Accuse func(taskID, reason string)
 	// Faults are planned for the worker; nil means none.

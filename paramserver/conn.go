@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -30,7 +30,7 @@ type conn struct {
 	closed bool
 
 	writing sync.Mutex // guards the fields below; whoever has it may lock mu and partitions, and not the reverse
-	out     *link.Writer
+	out     *transport.Writer
 	sending []answer
 	parts   [][]byte
 }
@@ -164,7 +164,7 @@ func (c *conn) flush() error {
 		if err := c.frame(&c.sending[i]); err != nil {
 			return err
 		}
-		if c.out.Pending() >= link.PipelineBytes {
+		if c.out.Pending() >= transport.PipelineBytes {
 			if err := c.out.Flush(); err != nil {
 				return err
 			}
@@ -207,9 +207,9 @@ func (c *conn) release() {
 
 // isLarge reports whether a part of the payload is written from where it is, which may take a while.
 func (a *answer) isLarge() bool {
-	large := len(a.Bytes) > link.CopyBytes || a.Values != nil && 4*len(a.Values.Data) > link.CopyBytes
+	large := len(a.Bytes) > transport.CopyBytes || a.Values != nil && 4*len(a.Values.Data) > transport.CopyBytes
 	for _, rows := range a.Lookup.Sent() {
-		large = large || 4*len(rows) > link.CopyBytes
+		large = large || 4*len(rows) > transport.CopyBytes
 	}
 	return large
 }

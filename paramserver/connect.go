@@ -6,23 +6,23 @@ import (
 	"net"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/shm"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
 
 // open opens a connection.
 func (p *peer) open() error {
-	server := link.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
+	server := transport.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
 	opened, err := server.Open(p.ctx)
 	if err != nil {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conn, p.r, p.w = opened, opened.Reader, link.NewWriter(opened)
+	p.conn, p.r, p.w = opened, opened.Reader, transport.NewWriter(opened)
 	return nil
 }
 
@@ -58,7 +58,7 @@ const scratchBytes = 2 * wire.MaxPayloadBytes
 // share says hello to a server on this machine, with memory for what both have to say later.
 func (p *peer) share(conn *net.UnixConn, hello wire.Header, proof []byte) error {
 	var b bytes.Buffer
-	w := link.NewWriter(&b)
+	w := transport.NewWriter(&b)
 	w.Frame(&hello, proof)
 	if err := w.Flush(); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (p *peer) share(conn *net.UnixConn, hello wire.Header, proof []byte) error 
 	if err != nil {
 		return err
 	}
-	shared, all := link.Shared{Scratch: memory.Bytes()}, []*shm.Memory{memory}
+	shared, all := transport.Shared{Scratch: memory.Bytes()}, []*shm.Memory{memory}
 	if v := p.vectors; v != nil {
 		shared.Vectors, all = v.memory.Bytes(), append(all, v.memory)
 	}

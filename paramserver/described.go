@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/described"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -26,7 +26,7 @@ type undescribed struct {
 // settingsOf returns those of a training. Where scripts train, they say some of them.
 func settingsOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (config workflow.TrainConfig, err error) {
 	if spec.GetOperator() == "replicate" {
-		if config, err = described.Loop(ctx, store, spec); errors.Is(err, blob.ErrNotFound) {
+		if config, err = modelspec.Loop(ctx, store, spec); errors.Is(err, blob.ErrNotFound) {
 			return config, errUndescribed
 		}
 		return config, err
@@ -42,11 +42,11 @@ func takeDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSpe
 	if config.Model.Program == nil || config.Model.Program.Layout != nil {
 		return nil
 	}
-	key, err := described.KeyOf(spec, config)
+	key, err := modelspec.KeyOf(spec, config)
 	if err != nil {
 		return err
 	}
-	d, err := described.Read(ctx, store, key)
+	d, err := modelspec.Read(ctx, store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		return errUndescribed
 	} else if err != nil {
@@ -78,7 +78,7 @@ func (s *host) resume() error {
 
 // newborn returns the model of a program as it is at version 0.
 func (s *host) newborn() (*model.Model, error) {
-	start, err := described.ReadStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
+	start, err := modelspec.ReadStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
 	if err != nil {
 		return nil, err
 	}

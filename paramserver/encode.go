@@ -1,9 +1,9 @@
 package paramserver
 
 import (
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/random"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training/codec"
 )
 
@@ -46,7 +46,7 @@ type decoder struct {
 }
 
 // view returns the next values where they lie in shared memory, and nil if they do not, or are encoded. See link.Reader.View.
-func (d *decoder) view(r *link.Reader, c codec.Codec, n int) (values []float32, kept bool) {
+func (d *decoder) view(r *transport.Reader, c codec.Codec, n int) (values []float32, kept bool) {
 	if c != codec.None {
 		return nil, false
 	}
@@ -55,7 +55,7 @@ func (d *decoder) view(r *link.Reader, c codec.Codec, n int) (values []float32, 
 }
 
 // read takes the next values of a payload, which are in codec c.
-func (d *decoder) read(r *link.Reader, c codec.Codec, dst []float32) error {
+func (d *decoder) read(r *transport.Reader, c codec.Codec, dst []float32) error {
 	if c == codec.None {
 		return r.Part(wire.Bytes(dst))
 	}

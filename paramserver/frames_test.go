@@ -16,10 +16,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/allocs"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -39,7 +39,7 @@ func (s *script) SetDeadline(time.Time) error { return nil }
 // say adds a frame to what the other end has said.
 func (s *script) say(tb testing.TB, h wire.Header, payload ...[]byte) {
 	tb.Helper()
-	w := link.NewWriter(&s.in)
+	w := transport.NewWriter(&s.in)
 	w.Frame(&h, payload...)
 	if err := w.Flush(); err != nil {
 		tb.Fatal(err)
@@ -116,9 +116,9 @@ func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 
 // connect returns a server's side of a connection.
 func (s *host) connect(nc *script) *reader {
-	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: link.NewWriter(nc)}
+	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc)}
 	s.peers.enter(c)
-	return &reader{host: s, frame: server.Frame{From: c.peer, Task: workerTask}, conn: c, frames: link.NewReader(nc), named: make(map[uint32]*lookup)}
+	return &reader{host: s, frame: server.Frame{From: c.peer, Task: workerTask}, conn: c, frames: transport.NewReader(nc), named: make(map[uint32]*lookup)}
 }
 
 // FuzzHello says anything to a server first. Only a hello is taken, and only from a task that knows the secret.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/shm"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -82,7 +82,7 @@ func (c *fullConn) Close() error {
 // more than before.
 func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	const units = 100_000 // enough that no answer fits into a socket
-	listener, err := link.Listen("127.0.0.1:0")
+	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,18 +103,18 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 		}
 		step++
 	}
-	train(link.Dial)
+	train(transport.Dial)
 	train(dialTCP)
 	before := belongingsNow(t)
 
 	var hello bytes.Buffer
-	w := link.NewWriter(&hello)
+	w := transport.NewWriter(&hello)
 	w.Frame(&wire.Header{Type: training.FrameHello}, make([]byte, 40))
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	for _, size := range []int{1, 50, hello.Len()} { // with memory, and without the secret
-		conn, err := link.Dial(t.Context(), listener.Addr().String())
+		conn, err := transport.Dial(t.Context(), listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	}
 	deaf.disconnect()
 
-	train(link.Dial)
+	train(transport.Dial)
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
 		after := belongingsNow(t)
 		if after.atMost(before) {

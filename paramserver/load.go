@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/earlier"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -22,7 +22,7 @@ import (
 // origin is what the partitions of a lineage begin with.
 type origin struct {
 	manifest   *checkpoint.Manifest // nil for version 0
-	start      *earlier.Start       // nil unless version 0 comes from another model
+	start      *warmstart.Start     // nil unless version 0 comes from another model
 	initialize func(dst []float32, first int, seed uint64)
 }
 
@@ -104,7 +104,7 @@ func (s *host) originOf(g *gang) (from origin, err error) {
 	initial := make([]float32, s.spec.Model.NumParameters())
 	from.initialize(initial, 0, s.spec.Seed)
 	from.start, err = s.earlier.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
-	if errors.Is(err, earlier.ErrUnfit) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
+	if errors.Is(err, warmstart.ErrUnfit) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
 		return from, permanentError{errors.New(err.Error())} // No checkpoint of this training is to blame.
 	}
 	return from, err

@@ -3,14 +3,14 @@ package paramserver
 import (
 	"sync/atomic"
 
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/shm"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/shm"
 )
 
 // loan is memory that a worker on this machine shares, as its server sees it. Gradients that lie there may be needed after the
 // connection has ended, and even after the worker: so the memory stays until nobody uses it.
 type loan struct {
-	shared   link.Shared
+	shared   transport.Shared
 	memories []*shm.Memory
 	uses     atomic.Int64 // the connection, and every gradient that is kept
 	giveBack func()       // end, made once
@@ -22,7 +22,7 @@ func newLoan(r *shm.Receiver) (*loan, error) {
 	if err != nil || len(memories) == 0 {
 		return nil, err
 	}
-	l := &loan{memories: memories, shared: link.Shared{Scratch: memories[0].Bytes()}}
+	l := &loan{memories: memories, shared: transport.Shared{Scratch: memories[0].Bytes()}}
 	if len(memories) > 1 {
 		l.shared.Vectors = memories[1].Bytes()
 	}

@@ -3,9 +3,9 @@ package paramserver
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training/codec"
 )
 
@@ -72,7 +72,7 @@ func (b *payload) withoutKeys() {
 }
 
 // placeGradients names the places of a push's gradients for rows instead of sending them. It reports false unless all lie in shared memory.
-func (b *payload) placeGradients(w *link.Writer) bool {
+func (b *payload) placeGradients(w *transport.Writer) bool {
 	if !b.place(w, len(b.valued), func(table int) []byte { return b.parts[b.valued[table]] }) {
 		return false
 	}
@@ -83,12 +83,12 @@ func (b *payload) placeGradients(w *link.Writer) bool {
 }
 
 // placeRows does the same for the rows that a pull asks for.
-func (b *payload) placeRows(w *link.Writer, tables []Rows, dimensions []int, s *slice) bool {
+func (b *payload) placeRows(w *transport.Writer, tables []Rows, dimensions []int, s *slice) bool {
 	return b.place(w, len(tables), func(table int) []byte { return wire.Bytes(s.rowsOf(tables, table, dimensions[table])) })
 }
 
 // place adds the places of rows to the payload, if there are some and all lie in shared memory.
-func (b *payload) place(w *link.Writer, tables int, rows func(table int) []byte) bool {
+func (b *payload) place(w *transport.Writer, tables int, rows func(table int) []byte) bool {
 	b.places = b.places[:0]
 	some := false
 	for table := range tables {

@@ -12,10 +12,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/random"
-	"github.com/weir-ml/weir/internal/shm"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -27,7 +27,7 @@ const (
 	// version is no silence: a server that waits itself answers pings.
 	quiet = time.Second
 	// silence is how long a server may say nothing before its connection is given up.
-	silence = link.Silence
+	silence = transport.Silence
 	// accuseAfter is how long a server cannot be reached before the coordinators hear of it.
 	accuseAfter = time.Second
 	// minBytesPerSecond is the rate at which a payload must arrive.
@@ -55,11 +55,11 @@ type peer struct {
 	err    error         // what ended the last talk
 	waited bool          // see Client.talkAtOnce
 
-	conn     *link.Opened // nil while there is none
-	memory   *shm.Memory  // for messages to a server on the same machine, else nil
-	vectors  *vectors     // of the client, which such servers share as well
-	r        *link.Reader
-	w        *link.Writer
+	conn     *transport.Opened // nil while there is none
+	memory   *shm.Memory       // for messages to a server on the same machine, else nil
+	vectors  *vectors          // of the client, which such servers share as well
+	r        *transport.Reader
+	w        *transport.Writer
 	received wire.Header
 	payload  payload
 	heard    bool          // anything but a challenge since the last try began
@@ -234,7 +234,7 @@ func (p *peer) ask(x *exchange) error {
 			continue // It was asked of another server since.
 		}
 		p.request(x, r, s)
-		if p.w.Pending() < link.PipelineBytes {
+		if p.w.Pending() < transport.PipelineBytes {
 			continue
 		}
 		if err := p.flush(); err != nil {
@@ -268,7 +268,7 @@ func (p *peer) flush() error {
 	if p.memory != nil { // Only headers pass, and a healthy server may work on each for long. The leader finds one that is frozen.
 		return p.w.Flush()
 	}
-	if size < link.PipelineBytes && p.w.TryFlush() {
+	if size < transport.PipelineBytes && p.w.TryFlush() {
 		return nil
 	}
 	if err := p.conn.SetWriteDeadline(time.Now().Add(allowance(size))); err != nil {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -40,7 +40,7 @@ func pipe(t *testing.T, p *peer) net.Conn {
 	t.Cleanup(func() { far.Close() })
 	p.cfg.Dial = func(context.Context, string) (net.Conn, error) { return near, nil }
 	go func() {
-		w := link.NewWriter(far)
+		w := transport.NewWriter(far)
 		w.Frame(&wire.Header{Type: training.FrameChallenge}, make([]byte, wire.NonceBytes))
 		_, _ = far.Read(make([]byte, 100)) // the preface; open meets any error
 		_ = w.Flush()
@@ -120,7 +120,7 @@ func TestMalformedAnswersEndTheConnection(t *testing.T) {
 	for _, kind := range []wire.Type{training.FramePong, training.FrameRefused} {
 		synctest.Test(t, func(t *testing.T) {
 			p := unconnected(t, withCopies(4, here, here)).peers[0]
-			w := link.NewWriter(pipe(t, p))
+			w := transport.NewWriter(pipe(t, p))
 			w.Frame(&wire.Header{Type: kind}, other)
 			go w.Flush()
 			err := p.next(quiet)

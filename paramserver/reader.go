@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/shm"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/server"
@@ -33,7 +33,7 @@ const wakeBytes = 4 << 20
 type reader struct {
 	host   *host
 	conn   *conn
-	frames *link.Reader
+	frames *transport.Reader
 	frame  server.Frame // in hand
 	woken  wakeList     // connections that got answers since the last wait
 	behind []*partition // copies that have updates to apply
@@ -66,7 +66,7 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	defer cancel()
 	var from io.Reader = nc
 	var sharing *shm.Receiver
-	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: link.NewWriter(nc), faults: s.cfg.Faults}
+	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: s.cfg.Faults}
 	s.peers.enter(c)
 	defer s.peers.leave(c)
 	if unix, ok := nc.(*net.UnixConn); ok {
@@ -74,7 +74,7 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 		defer sharing.Drop() // if the worker ends before its greeting does
 		from = sharing
 	}
-	r := &reader{host: s, conn: c, frames: link.NewReader(from), named: make(map[uint32]*lookup)}
+	r := &reader{host: s, conn: c, frames: transport.NewReader(from), named: make(map[uint32]*lookup)}
 	nonce, hello, err := r.greet()
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -24,7 +24,7 @@ func greeted(t *testing.T, s *host) (conn net.Conn, ended chan struct{}) {
 		defer close(ended)
 		_ = s.serve(s.ctx, far) // Every connection ends with an error.
 	}()
-	r, nonce := link.NewReader(conn), make([]byte, wire.NonceBytes)
+	r, nonce := transport.NewReader(conn), make([]byte, wire.NonceBytes)
 	if err := errors.Join(r.Next(new(wire.Header)), r.Payload(nonce)); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func greeted(t *testing.T, s *host) (conn net.Conn, ended chan struct{}) {
 
 func write(t *testing.T, conn net.Conn, h wire.Header, payload ...[]byte) {
 	t.Helper()
-	w := link.NewWriter(conn)
+	w := transport.NewWriter(conn)
 	w.Frame(&h, payload...)
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)

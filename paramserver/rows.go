@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -55,7 +55,7 @@ func newLookup() *lookup {
 
 // readLengths reads the number of keys of each table from a payload with some bytes left. size returns the bytes that some
 // rows of a table take in what follows: at least 4 for each.
-func readLengths(r *link.Reader, lengths []uint64, left int, size func(table, rows int) int) error {
+func readLengths(r *transport.Reader, lengths []uint64, left int, size func(table, rows int) int) error {
 	if left < 8*len(lengths) {
 		return fmt.Errorf("%w: the payload (%d bytes) is too short to hold the row counts of %d tables", wire.ErrCorrupt, left, len(lengths))
 	}
@@ -84,7 +84,7 @@ func placeBytes(h *wire.Header, tables int) int {
 }
 
 // placed returns some values that lie in shared memory.
-func placed(r *link.Reader, place uint64, values int) ([]float32, error) {
+func placed(r *transport.Reader, place uint64, values int) ([]float32, error) {
 	if values == 0 {
 		return nil, nil
 	}
@@ -96,7 +96,7 @@ func placed(r *link.Reader, place uint64, values int) ([]float32, error) {
 }
 
 // read takes the payload of a pull. The rows go to their places, or to the room for the answer behind the dense values, if the worker names either.
-func (l *lookup) read(r *link.Reader, h *wire.Header, denseBytes int, tables []shard.Table) error {
+func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, tables []shard.Table) error {
 	l.lengths, l.keys = sparse.Resize(l.lengths, len(tables)), sparse.Resize(l.keys, len(tables))
 	l.Names, l.Into = sparse.Resize(l.Names, len(tables)), sparse.Resize(l.Into, len(tables))
 	if err := readLengths(r, l.lengths, int(h.PayloadBytes)-placeBytes(h, len(tables)), func(_, rows int) int { return 8 * rows }); err != nil {
@@ -137,7 +137,7 @@ func (l *lookup) read(r *link.Reader, h *wire.Header, denseBytes int, tables []s
 	return nil
 }
 
-func (l *lookup) readPlaces(r *link.Reader, tables []shard.Table) error {
+func (l *lookup) readPlaces(r *transport.Reader, tables []shard.Table) error {
 	l.places = sparse.Resize(l.places, len(tables))
 	err := r.Part(wire.Bytes(l.places))
 	for i := 0; i < len(tables) && err == nil; i++ {
@@ -156,7 +156,7 @@ type gradients struct {
 }
 
 // read takes what follows the dense gradient, a number of bytes. Gradients that lie in shared memory stay there.
-func (g *gradients) read(r *link.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
+func (g *gradients) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
 	isPlaced := h.Flags&training.FlagPlaced != 0
 	keyBytes := 8
 	if g.named != nil {
@@ -207,7 +207,7 @@ func (g *gradients) read(r *link.Reader, h *wire.Header, payloadBytes int, dst [
 	return nil
 }
 
-func (g *gradients) readPlaces(r *link.Reader, dst []shard.RowGradients) error {
+func (g *gradients) readPlaces(r *transport.Reader, dst []shard.RowGradients) error {
 	g.places = sparse.Resize(g.places, len(g.tables))
 	if err := r.Part(wire.Bytes(g.places)); err != nil {
 		return err

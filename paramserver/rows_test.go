@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/link"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"
@@ -22,15 +22,15 @@ func twoTables() []shard.Table {
 }
 
 // frame returns a reader that is about to read a payload.
-func frame(tb testing.TB, parts ...[]byte) (*link.Reader, int) {
+func frame(tb testing.TB, parts ...[]byte) (*transport.Reader, int) {
 	tb.Helper()
 	var b bytes.Buffer
-	w := link.NewWriter(&b)
+	w := transport.NewWriter(&b)
 	w.Frame(new(wire.Header), parts...)
 	if err := w.Flush(); err != nil {
 		tb.Fatal(err)
 	}
-	r := link.NewReader(&b)
+	r := transport.NewReader(&b)
 	var h wire.Header
 	if err := r.Next(&h); err != nil {
 		tb.Fatal(err)
@@ -125,9 +125,9 @@ func TestSmallestRowsAreRead(t *testing.T) {
 // The second table has no rows in this partition.
 func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 	vectors := make([]float32, 8)
-	shared := link.Shared{Scratch: make([]byte, 1024), Vectors: wire.Bytes(vectors)}
+	shared := transport.Shared{Scratch: make([]byte, 1024), Vectors: wire.Bytes(vectors)}
 	var connection bytes.Buffer
-	w, r := link.NewWriter(&connection), link.NewReader(&connection)
+	w, r := transport.NewWriter(&connection), transport.NewReader(&connection)
 	w.Share(shared)
 	r.Share(shared)
 	var b payload
@@ -181,7 +181,7 @@ func FuzzPlacedRows(f *testing.F) {
 	f.Fuzz(func(t *testing.T, rows uint8, place uint64) {
 		const sharedValues = 16
 		r, size := frame(t, wire.Bytes([]uint64{uint64(rows), 0}), make([]byte, 8*int(rows)), wire.Bytes([]uint64{place, 0}))
-		r.Share(link.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
+		r.Share(transport.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
 		var l lookup
 		err := l.read(r, &wire.Header{Flags: training.FlagPlaced, PayloadBytes: uint32(size)}, 0, twoTables())
 		if fits := rows == 0 || place%4 == 1 && place/4+uint64(rows) <= sharedValues; fits != (err == nil) {

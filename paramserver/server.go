@@ -25,12 +25,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/earlier"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/scope"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/training"
 )
 
@@ -76,7 +76,7 @@ func isPermanent(err error) bool {
 // error when ctx ends or the task cannot go on; the latter was delivered to them before.
 func Run(ctx context.Context, cfg Config, session Session) error {
 	if cfg.Dial == nil {
-		cfg.Dial = link.Dial
+		cfg.Dial = transport.Dial
 	}
 	s := newHost(cfg, session)
 	var err error
@@ -91,7 +91,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	s.group, s.ctx = errgroup.WithContext(ctx)
 	s.group.Go(s.obeyOrders)
 	s.group.Go(s.watchMemory)
-	s.group.Go(func() error { return link.Accept(s.ctx, cfg.Listener, s.attend) })
+	s.group.Go(func() error { return transport.Accept(s.ctx, cfg.Listener, s.attend) })
 	err = s.group.Wait()
 	switch {
 	case errors.Is(err, errStopped):
@@ -109,7 +109,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 
 func newHost(cfg Config, session Session) *host {
 	s := &host{
-		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: link.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
+		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
 		visited: make(chan struct{}, 1),
 	}
 	s.siblings = newSiblings(s)
@@ -122,7 +122,7 @@ type host struct {
 	cfg       Config
 	session   Session
 	metrics   *metrics
-	fallbacks *link.Fallbacks // of connections to other servers
+	fallbacks *transport.Fallbacks // of connections to other servers
 	// checkpoints writes all partitions.
 	checkpoints *checkpoint.Writer
 	// group owns every goroutine, and ctx ends them. It is a field like the group: a checkpoint is written by a goroutine that
@@ -132,7 +132,7 @@ type host struct {
 	// spec is set by the first order and constant from the first assignment on; earlier is the model that the training goes on from, if there is
 	// one.
 	spec    *training.Spec
-	earlier *earlier.Model
+	earlier *warmstart.Model
 	// undescribed is set until a worker has described the tensors of the model; only obeyOrders uses it. visited gets a value when a worker connects.
 	undescribed *undescribed
 	visited     chan struct{}
@@ -152,13 +152,13 @@ type host struct {
 
 // newSpec returns an error that a new process would meet again, or that of the store. The second result is the model that the training goes on
 // from, if there is one.
-func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*training.Spec, *earlier.Model, error) {
+func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*training.Spec, *warmstart.Model, error) {
 	config, err := settingsOf(ctx, store, spec)
 	if err != nil {
 		return nil, nil, err
 	}
-	before, err := earlier.Open(ctx, store, &config)
-	if errors.Is(err, earlier.ErrUnfit) || errors.Is(err, blob.ErrNotFound) {
+	before, err := warmstart.Open(ctx, store, &config)
+	if errors.Is(err, warmstart.ErrUnfit) || errors.Is(err, blob.ErrNotFound) {
 		return nil, nil, permanentError{err}
 	} else if err != nil {
 		return nil, nil, err

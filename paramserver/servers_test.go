@@ -12,7 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/link"
+	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -48,7 +48,7 @@ type servers struct {
 	kill       []func()     // ends one at once
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dimensions []int // of the model's tables
-	fallbacks  *link.Fallbacks
+	fallbacks  *transport.Fallbacks
 }
 
 // spec describes a model with 4 features, 2 classes and one hidden layer: 7·units + 2 parameters.

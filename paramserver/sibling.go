@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -95,7 +95,7 @@ func (all *siblings) find(task string) *sibling {
 	}
 	ctx, cancel := context.WithCancel(all.host.ctx)
 	b = &sibling{host: all.host, member: member, wakes: make(chan struct{}, 1), end: cancel}
-	b.filling, b.drained.L, b.updates = link.NewWriter(b), &b.mu, make([]int, all.gang.GetPartitions())
+	b.filling, b.drained.L, b.updates = transport.NewWriter(b), &b.mu, make([]int, all.gang.GetPartitions())
 	if b.maxUpdates = maxBacklogSteps; all.host.spec.Mode == training.Async { // Each replica's gradient may be an update of its own.
 		b.maxUpdates *= int(all.gang.GetReplicas())
 	}
@@ -148,12 +148,12 @@ type sibling struct {
 	wakes chan struct{} // holds a token when there is something to write
 	peer  *peer         // its connection; of the goroutine that keeps it
 
-	writing sync.Mutex   // guards sending and, with mu, filling while it is replaced; whoever has it may lock mu
-	sending *link.Writer // nil while there is no connection
-	unsent  atomic.Int64 // bytes in sending
+	writing sync.Mutex        // guards sending and, with mu, filling while it is replaced; whoever has it may lock mu
+	sending *transport.Writer // nil while there is no connection
+	unsent  atomic.Int64      // bytes in sending
 
 	mu      sync.Mutex // guards the fields below
-	filling *link.Writer
+	filling *transport.Writer
 	updates []int                   // in filling, by partition
 	hangUp  context.CancelCauseFunc // ends the connection, or the try to open one; nil before the first
 	drained sync.Cond               // less waits for the sibling than before, or it has ended
@@ -182,8 +182,8 @@ func (b *sibling) add(h *wire.Header, parts [][]byte) {
 	}
 	b.pieces = b.pieces[:0]
 	for _, part := range parts {
-		for ; len(part) > link.CopyBytes; part = part[link.CopyBytes:] { // Larger ones would be written from where they are.
-			b.pieces = append(b.pieces, part[:link.CopyBytes])
+		for ; len(part) > transport.CopyBytes; part = part[transport.CopyBytes:] { // Larger ones would be written from where they are.
+			b.pieces = append(b.pieces, part[:transport.CopyBytes])
 		}
 		b.pieces = append(b.pieces, part)
 	}
@@ -198,7 +198,7 @@ func (b *sibling) add(h *wire.Header, parts [][]byte) {
 		b.passes, b.version = point, h.Version
 	}
 	b.asked = true
-	isFirst, isMuch := !b.noted, b.filling.Pending() >= link.PipelineBytes
+	isFirst, isMuch := !b.noted, b.filling.Pending() >= transport.PipelineBytes
 	b.noted = true
 	b.mu.Unlock()
 	if isFirst {
@@ -300,7 +300,7 @@ func (b *sibling) lose(reason error) error {
 		missed := b.missed
 		b.missed = false
 		if !missed {
-			b.filling, b.asked, b.broken, b.noted = link.NewWriter(b), false, false, false
+			b.filling, b.asked, b.broken, b.noted = transport.NewWriter(b), false, false, false
 			clear(b.updates)
 			b.drained.Broadcast()
 		}
@@ -366,7 +366,7 @@ func (b *sibling) open() error {
 	defer b.writing.Unlock()
 	b.mu.Lock()
 	before := b.filling
-	b.filling, b.sending = link.NewWriter(b.peer.conn), link.NewWriter(b.peer.conn)
+	b.filling, b.sending = transport.NewWriter(b.peer.conn), transport.NewWriter(b.peer.conn)
 	clear(b.updates)
 	b.mu.Unlock()
 	return before.Flush()

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/test/memnet"
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -53,8 +53,8 @@ func withFrozenSibling(t *testing.T, config string, a *weirv1.Assignment, test f
 		f := &frozenSibling{host: s, accepted: make(chan net.Conn, 8)}
 		s.cfg.Dial, s.session = network.Dial, f
 		s.group.Go(func() error {
-			_ = link.Accept(s.ctx, listener, func(ctx context.Context, conn net.Conn) error { // It ends with the test.
-				w := link.NewWriter(conn)
+			_ = transport.Accept(s.ctx, listener, func(ctx context.Context, conn net.Conn) error { // It ends with the test.
+				w := transport.NewWriter(conn)
 				w.Frame(&wire.Header{Type: training.FrameChallenge}, make([]byte, wire.NonceBytes))
 				err := w.Flush()
 				f.accepted <- conn
@@ -73,7 +73,7 @@ func withFrozenSibling(t *testing.T, config string, a *weirv1.Assignment, test f
 // say lets the other server send some frames at once.
 func (f *frozenSibling) say(t *testing.T, frames ...wire.Header) {
 	t.Helper()
-	w := link.NewWriter(<-f.accepted)
+	w := transport.NewWriter(<-f.accepted)
 	for i := range frames {
 		w.Frame(&frames[i])
 	}

@@ -19,7 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/link"
+	"github.com/weir-ml/weir/internal/transport"
 )
 
 // proxies forward HTTP/2, and nothing else, to whatever address is dialled.
@@ -76,7 +76,7 @@ func TestTrainingThroughProxyForHTTP2(t *testing.T) {
 
 // TestBrokenStreamIsResumed breaks the connection to a proxy while a worker waits for another one.
 func TestBrokenStreamIsResumed(t *testing.T) {
-	listener, err := link.Listen("127.0.0.1:0")
+	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestBrokenStreamIsResumed(t *testing.T) {
 	defer s.stop(t)
 	s.assign(s.assignment)
 	var log bytes.Buffer
-	s.fallbacks = link.NewFallbacks(slog.New(slog.NewTextHandler(&log, nil)))
+	s.fallbacks = transport.NewFallbacks(slog.New(slog.NewTextHandler(&log, nil)))
 	var p proxies
 	s.dial = p.dial(t)
 	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
@@ -197,7 +197,7 @@ func TestFirewallThatLetsOnlyHTTP2Through(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener, err := link.Encrypt(plain)
+	listener, err := transport.Encrypt(plain)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +261,7 @@ func TestStreamWaitsForHours(t *testing.T) {
 		s := inMemory(t, 2, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		s.fallbacks = link.NewFallbacks(slog.New(slog.DiscardHandler))
+		s.fallbacks = transport.NewFallbacks(slog.New(slog.DiscardHandler))
 		open := s.dial
 		s.dial = onlyHTTP2(open, false)
 		began := time.Now()
@@ -297,7 +297,7 @@ func TestOneBrokenConnectionIsNoReasonForGRPC(t *testing.T) {
 		defer s.stop(t)
 		s.assign(s.assignment)
 		var log bytes.Buffer
-		s.fallbacks = link.NewFallbacks(slog.New(slog.NewTextHandler(&log, nil)))
+		s.fallbacks = transport.NewFallbacks(slog.New(slog.NewTextHandler(&log, nil)))
 		open, dials := s.dial, 0
 		s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := open(ctx, address)

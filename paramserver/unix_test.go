@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/link"
+	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
@@ -25,7 +25,7 @@ import (
 func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 	var listeners []net.Listener
 	for range 2 {
-		listener, err := link.Listen("127.0.0.1:0")
+		listener, err := transport.Listen("127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 	var mu sync.Mutex // guards unix: a connection that broke is opened again by a goroutine of its own
 	var unix []net.Conn
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := link.Dial(ctx, address)
+		conn, err := transport.Dial(ctx, address)
 		if _, ok := conn.(*net.UnixConn); err == nil && !ok {
 			t.Errorf("%s is on this machine, but the connection is a %T", address, conn)
 		}
@@ -89,14 +89,14 @@ func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 // TestServersOutliveBrokenGreetings ends connections with a part of the server's challenge unread, as a worker does that is killed
 // while it connects.
 func TestServersOutliveBrokenGreetings(t *testing.T) {
-	listener, err := link.Listen("127.0.0.1:0")
+	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := start(t, spec(t, numUnits), nil, 1, 3, listener)
 	defer s.stop(t)
 	s.assign(s.assignment)
-	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return link.Dial(ctx, address) }
+	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return transport.Dial(ctx, address) }
 	for range 3 {
 		for _, dial := range []func(context.Context, string) (net.Conn, error){s.dial, dialTCP} {
 			conn, err := dial(t.Context(), listener.Addr().String())
@@ -125,7 +125,7 @@ func TestServersOutliveBrokenGreetings(t *testing.T) {
 // TestVectorsAreUsedInPlace trains with a worker whose gradient and parameters the servers reach, and whose memory changes as soon as
 // it may. Once its connections break: then the servers keep that memory, and it goes on with other memory in the same place.
 func TestVectorsAreUsedInPlace(t *testing.T) {
-	listener, err := link.Listen("127.0.0.1:0")
+	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 	s.assign(s.assignment)
 	var conn net.Conn
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err = link.Dial(ctx, address)
+		conn, err = transport.Dial(ctx, address)
 		return conn, err
 	}
 	const steps, broken = 6, 3
@@ -159,7 +159,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 		}
 		ended <- err
 	}()
-	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return link.Dial(ctx, address) }
+	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return transport.Dial(ctx, address) }
 	for step := uint64(0); step < steps; step++ {
 		for i := range vectors[1] {
 			vectors[1][i] = float32(step)
@@ -187,7 +187,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 
 // TestWorkersOfOtherMachinesSpeakTLS listens where other machines could come from.
 func TestWorkersOfOtherMachinesSpeakTLS(t *testing.T) {
-	listener, err := link.Listen("0.0.0.0:0")
+	listener, err := transport.Listen("0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +243,7 @@ func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener, err := link.Listen("127.0.0.1:0")
+	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +318,7 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 }
 
 func TestSharedMemoryChangesNoRow(t *testing.T) {
-	if unix, all := trainRows(t, link.Dial), trainRows(t, dialTCP); !slices.Equal(unix, all) {
+	if unix, all := trainRows(t, transport.Dial), trainRows(t, dialTCP); !slices.Equal(unix, all) {
 		t.Error("rows differ between a training with shared memory and one without")
 	}
 }

@@ -1,8 +1,8 @@
 package paramserver
 
 import (
-	"github.com/weir-ml/weir/internal/shm"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
 // vectors is memory of a worker that servers on its machine read and write in place.

@@ -9,8 +9,8 @@ import (
 	"io"
 	"os"
 
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/raw"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 )
 

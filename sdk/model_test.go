@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/sdk"
-	"github.com/weir-ml/weir/worker/program"
 )
 
 // TestMain is the program of these tests as well.

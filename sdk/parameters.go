@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // layout says where the parameters of a model lie in one vector: in the order of their names.

@@ -8,12 +8,12 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // answer answers a request of any kind.
-func (p *Process) answer(ctx context.Context, r *link.Request) (*link.Answer, error) {
+func (p *Process) answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	if r.Deployment == "" {
 		return p.aboutProcess(r)
 	}
@@ -68,7 +68,7 @@ type modelReady struct {
 }
 
 // answerAbsent answers a request about a version that does not answer here.
-func (p *Process) answerAbsent(r *link.Request, err error) (*link.Answer, error) {
+func (p *Process) answerAbsent(r *mux.Request, err error) (*mux.Answer, error) {
 	if r.IsPrediction() {
 		p.metrics.nobody.count(codeOf(err))
 	}
@@ -79,7 +79,7 @@ func (p *Process) answerAbsent(r *link.Request, err error) (*link.Answer, error)
 }
 
 // aboutProcess answers requests that are about no model.
-func (p *Process) aboutProcess(r *link.Request) (*link.Answer, error) {
+func (p *Process) aboutProcess(r *mux.Request) (*mux.Answer, error) {
 	if r.Path == "models/stats" || r.Path == "ModelStatistics" {
 		return p.answerStatistics(r, p.names.all())
 	}

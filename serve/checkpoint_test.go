@@ -9,11 +9,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve"
-	"github.com/weir-ml/weir/serve/link"
 )
 
 // commit stores a checkpoint of the training "RUN/train" of run 17, which gives every record one class.
@@ -33,7 +33,7 @@ func commit(t *testing.T, store blob.Store, version uint64, winner string) {
 		t.Fatal(err)
 	}
 	b.Digest = ""
-	if err := trained.Describe(t.Context(), store, 17, 1, b); err != nil {
+	if err := reader.Describe(t.Context(), store, 17, 1, b); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -64,8 +64,8 @@ func TestACheckpointAnswersByItsName(t *testing.T) {
 		if strings.HasSuffix(c.point, "500") {
 			version.Version = 500
 		}
-		a := p.Answer(t.Context(), &link.Request{
-			Deployment: c.name, Version: version, Method: http.MethodPost, Path: "infer", Header: link.Header{JSONBytes: -1}, Body: []byte(oneRecord),
+		a := p.Answer(t.Context(), &mux.Request{
+			Deployment: c.name, Version: version, Method: http.MethodPost, Path: "infer", Header: mux.Header{JSONBytes: -1}, Body: []byte(oneRecord),
 		})
 		if a.Code != c.code || !strings.Contains(string(a.Body), c.want) {
 			t.Errorf("%s@%s: %d %s, want %d with %s", c.name, c.point, a.Code, a.Body, c.code, c.want)

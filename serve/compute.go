@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/weir-ml/weir/serve/runtime"
+	"github.com/weir-ml/weir/internal/model/runtime"
 )
 
 // compute answers requests for one model. Each has the same answer as if it were alone.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -68,8 +68,8 @@ func newDeepModel(t *testing.T) servable {
 // ask returns a job for a request about some records, each a row of protocol V1.
 func ask(t *testing.T, s servable, rows ...string) *job {
 	body := fmt.Sprintf(`{"instances":[%s]}`, strings.Join(rows, ","))
-	j := newJob(t.Context(), s, &link.Request{
-		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Body: []byte(body), Header: link.Header{JSONBytes: -1},
+	j := newJob(t.Context(), s, &mux.Request{
+		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Body: []byte(body), Header: mux.Header{JSONBytes: -1},
 	})
 	j.Value = j
 	return j

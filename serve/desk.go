@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/queue"
 )
@@ -46,8 +46,8 @@ type job struct {
 	item
 	ctx     context.Context
 	model   servable
-	request *link.Request
-	answer  *link.Answer
+	request *mux.Request
+	answer  *mux.Answer
 	err     error
 	times   times
 	// memory is what it will take beside its body.
@@ -65,7 +65,7 @@ type job struct {
 var jobs = sync.Pool{New: func() any { return &job{turn: make(chan []*item, 1)} }}
 
 // newJob returns one for a request, which release gives back.
-func newJob(ctx context.Context, s servable, r *link.Request) *job {
+func newJob(ctx context.Context, s servable, r *mux.Request) *job {
 	j := jobs.Get().(*job)
 	j.ctx, j.model, j.request, j.answer, j.err, j.times = ctx, s, r, nil, nil, times{}
 	return j
@@ -161,7 +161,7 @@ func (d *desk) do(j *job) error {
 }
 
 // plainBytes returns the size of a body without compression, as far as it is known before: a file of gzip ends with it (RFC 1952).
-func plainBytes(r *link.Request, most int) int64 {
+func plainBytes(r *mux.Request, most int) int64 {
 	n := len(r.Body)
 	switch strings.ToLower(r.Header.ContentEncoding) {
 	case "", "identity":

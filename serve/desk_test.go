@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/serve/link"
-	"github.com/weir-ml/weir/serve/runtime"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // slow is a model that takes as many milliseconds for a request as its width says.
@@ -250,7 +250,7 @@ func TestCompressedRequestsCountAsWhatTheyHold(t *testing.T) {
 		t.Fatal(err)
 	}
 	for encoding, want := range map[string]int64{"": int64(body.Len()), "GZIP": 1 << 20, "deflate": int64(compression * body.Len())} {
-		r := &link.Request{Body: body.Bytes(), Header: link.Header{ContentEncoding: encoding}}
+		r := &mux.Request{Body: body.Bytes(), Header: mux.Header{ContentEncoding: encoding}}
 		if got := plainBytes(r, maxTestBytes); got != want {
 			t.Errorf("%q: %d bytes, want %d", encoding, got, want)
 		}

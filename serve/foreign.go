@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // stranger runs a model from elsewhere.

@@ -6,9 +6,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // While a model from elsewhere is loaded, its files are in memory beside what is made of them. A process that has no room for both would be
@@ -22,11 +22,11 @@ func TestModelsFromElsewhereNeedRoomToBeLoaded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := object.In(store).PutFile(t.Context(), found.Paths[foreign.ONNXFile])
+	file, err := cas.In(store).PutFile(t.Context(), found.Paths[foreign.ONNXFile])
 	if err != nil {
 		t.Fatal(err)
 	}
-	found.Description.Files = map[string]object.File{foreign.ONNXFile: file}
+	found.Description.Files = map[string]cas.File{foreign.ONNXFile: file}
 	exported, err := foreign.Register(t.Context(), store, "m", &found.Description)
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -21,7 +21,7 @@ func TestKeptRequestsAreATable(t *testing.T) {
 	if status := r.deployBundle(3, b); status.GetError() != "" {
 		t.Fatal(status)
 	}
-	client := link.NewClient(link.ClientConfig{Address: r.address})
+	client := mux.NewClient(mux.ClientConfig{Address: r.address})
 	defer client.Close()
 	version := &weirv1.ServedVersion{Version: 3, Prefix: "models/shapes/3"}
 	for i, keep := range []bool{true, false, true} {
@@ -29,8 +29,8 @@ func TestKeptRequestsAreATable(t *testing.T) {
 			`{"instances":[{"delay":1.5,"origin":"ORD","date":"2001-01-14 21:55"},{"delay":-2,"origin":"Łódź, PL","date":"2001-01-14 05:00"}]}`,
 			`{"instances":[{"delay":99,"origin":"JFK","date":""}]}`, `{"instances":[{"delay":3,"origin":"","date":""}]}`,
 		}[i]
-		answer, err := client.Answer(t.Context(), &link.Request{
-			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", Header: link.Header{JSONBytes: -1},
+		answer, err := client.Answer(t.Context(), &mux.Request{
+			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", Header: mux.Header{JSONBytes: -1},
 		})
 		if err != nil || answer.Code != 200 {
 			t.Fatalf("%v, %+v", err, answer)

@@ -8,12 +8,12 @@ import (
 	"path"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 const (
@@ -70,22 +70,22 @@ func (s *shelf) readCheckpoint(ctx context.Context, version *weirv1.ServedVersio
 	folder := version.GetPrefix()
 	if folder == "" {
 		var err error
-		if folder, err = trained.Find(ctx, s.store, point); err != nil {
+		if folder, err = reader.Find(ctx, s.store, point); err != nil {
 			return nil, 0, absence(err)
 		}
 	}
-	manifest, bundle, m, err := trained.Open(ctx, s.store, folder, point)
+	manifest, bundle, m, err := reader.Open(ctx, s.store, folder, point)
 	if err != nil {
 		return nil, 0, absence(err)
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
 	}
-	need := volumeBytes + trained.MemoryBytes(manifest, m) + programBytes(bundle)
+	need := volumeBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
 	if err := makeRoom(need); err != nil {
 		return nil, 0, err
 	}
-	table, err := trained.ReadAfter(ctx, s.store, manifest, bundle, m, s.tableOf(bundle.Training))
+	table, err := reader.ReadAfter(ctx, s.store, manifest, bundle, m, s.tableOf(bundle.Training))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -97,7 +97,7 @@ func (s *shelf) readCheckpoint(ctx context.Context, version *weirv1.ServedVersio
 }
 
 // tableOf returns the table of the checkpoint of a training that was loaded last; nil if it has none, or is not in memory any more.
-func (s *shelf) tableOf(training string) *trained.Table {
+func (s *shelf) tableOf(training string) *reader.Table {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tables[training]
@@ -105,7 +105,7 @@ func (s *shelf) tableOf(training string) *trained.Table {
 
 // absence tells a caller that there is no such checkpoint.
 func absence(err error) error {
-	var absent *trained.Absent
+	var absent *reader.Absent
 	if errors.As(err, &absent) {
 		return protocol.Refuse(http.StatusNotFound, "%s", absent.Message)
 	}

@@ -10,11 +10,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/trained"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // commitRows stores a checkpoint of run 17 with a weight for each key, and one value of an optimizer beside it.
@@ -46,7 +46,7 @@ func commitRows(t *testing.T, store *slowStore, version uint64, keys []uint64, w
 		t.Fatal(err)
 	}
 	b.Digest = ""
-	if err := trained.Describe(t.Context(), store.Store, 17, 1, *b); err != nil {
+	if err := reader.Describe(t.Context(), store.Store, 17, 1, *b); err != nil {
 		t.Fatal(err)
 	}
 	return len(part.Tables[0].Chunks)

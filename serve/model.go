@@ -4,7 +4,7 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -28,7 +28,7 @@ type loaded struct {
 	// workflow is that of the training from whose checkpoint it comes; empty for a registered version.
 	workflow string
 	// table has the rows of a checkpoint of the training, from which the next one takes those that have not changed; it may be nil.
-	table    *trained.Table
+	table    *reader.Table
 	training string
 	// schema is nil for a model from elsewhere.
 	schema  *model.Schema

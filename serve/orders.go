@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/door"
+	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
 // A version that could not be loaded is tried again after a pause, which doubles: the store may only be out of reach.
@@ -86,7 +86,7 @@ func (o *orders) follow(ctx context.Context, orders <-chan *weirv1.TaskOrder) er
 			case *weirv1.TaskOrder_Stop:
 				return errStopped
 			case *weirv1.TaskOrder_Spec:
-				o.process.rules.Store(door.New(order.Spec.GetDoors()))
+				o.process.rules.Store(auth.New(order.Spec.GetDoors()))
 			case *weirv1.TaskOrder_Deployment:
 				o.isFirstRelease = true
 				o.takeDeployment(order.Deployment)

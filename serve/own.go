@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-ml/weir/checkpoint/trained"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/worker/program"
 )
 
 // own runs a model that Weir has trained.
@@ -25,7 +25,7 @@ const maxOutputValues = 16 << 20
 
 // newOwn returns a version whose parameters are there. The folder is that of an exported one, else empty.
 func (s *shelf) newOwn(ctx context.Context, folder string, bundle *model.Bundle, m *model.Model) (*loaded, error) {
-	if err := trained.Network(ctx, s.store, folder, bundle, m); err != nil {
+	if err := reader.Network(ctx, s.store, folder, bundle, m); err != nil {
 		return nil, err
 	}
 	if bundle.Spec.Program == nil || bundle.Network != nil {

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -29,7 +29,7 @@ func (o *runOwners) check(ctx context.Context, store blob.Store, version *weirv1
 	point, _ := model.ParsePoint(version.GetPoint()) // Run 0 has no owner.
 	team, err := o.find(ctx, store, point.Run)
 	if err == nil && !slices.Contains(version.CallerTeams, team) {
-		return absence(trained.NoCheckpoint(point))
+		return absence(reader.NoCheckpoint(point))
 	}
 	return err
 }
@@ -41,7 +41,7 @@ func (o *runOwners) find(ctx context.Context, store blob.Store, run uint64) (str
 	if cached {
 		return team, nil
 	}
-	team, err := trained.Owner(ctx, store, run)
+	team, err := reader.Owner(ctx, store, run)
 	if err != nil || team == "" {
 		return "", err
 	}

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // Process answers requests for many models. It loads a version when it is asked for it, whatever it was told to have ready. Its methods may
@@ -28,7 +28,7 @@ type Process struct {
 	owners   runOwners
 	draining atomic.Bool
 	// rules say who may come in.
-	rules atomic.Pointer[door.Rules]
+	rules atomic.Pointer[auth.Rules]
 	// struck has models that are refused from now on, for whoever tells the coordinators.
 	struck chan *volume
 }
@@ -42,7 +42,7 @@ func New(cfg Config) *Process {
 	p.names.explain("no model is loaded yet")
 	p.metrics = newMetrics(cfg.Registry, p)
 	p.keeper = newKeeper(cfg.Store, cfg.Logger)
-	p.rules.Store(door.New(&weirv1.Doors{Closed: cfg.Closed}))
+	p.rules.Store(auth.New(&weirv1.Doors{Closed: cfg.Closed}))
 	return p
 }
 
@@ -83,7 +83,7 @@ func (p *Process) ready() error {
 }
 
 // open returns the version that a request names, loaded; the caller closes it.
-func (p *Process) open(ctx context.Context, r *link.Request) (servable, error) {
+func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 	v, err := p.shelf.take(ctx, r.Version, true)
 	if err != nil {
 		return servable{}, wrapLoading(r.Version, err)
@@ -109,8 +109,8 @@ func (p *Process) open(ctx context.Context, r *link.Request) (servable, error) {
 func (p *Process) close(s servable) { p.shelf.release(s.volume) }
 
 // Answer answers a request. What it refuses without having begun is marked untouched.
-func (p *Process) Answer(ctx context.Context, r *link.Request) *link.Answer {
-	var answer *link.Answer
+func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
+	var answer *mux.Answer
 	var err error = errBusy
 	if !r.Shadow || p.desk.isIdle() {
 		answer, err = p.answer(ctx, r)
@@ -124,7 +124,7 @@ func (p *Process) Answer(ctx context.Context, r *link.Request) *link.Answer {
 }
 
 // infer answers a request for predictions.
-func (p *Process) infer(ctx context.Context, r *link.Request) (*link.Answer, error) {
+func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	arrived := time.Now()
 	if len(r.Body) > smallBytes { // Small ones never take long, nor wait for it.
 		var cancel context.CancelFunc
@@ -164,7 +164,7 @@ func (p *Process) strike(v *volume) {
 }
 
 // refuse tells a caller what is wrong. What only we can mend is logged.
-func (p *Process) refuse(r *link.Request, err error) *link.Answer {
+func (p *Process) refuse(r *mux.Request, err error) *mux.Answer {
 	var refusal *protocol.Refusal
 	switch {
 	case errors.As(err, &refusal):

@@ -24,8 +24,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/link"
 )
 
 // Config is what a serving replica needs from its process. Zero limits mean the defaults.
@@ -84,7 +84,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	p := New(cfg)
 	defer p.Close()
 	door := front.New(front.Config{
-		Handler: p, Logger: cfg.Logger, Frames: true, Room: link.NewRoom(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
+		Handler: p, Logger: cfg.Logger, Frames: true, Room: mux.NewRoom(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
 		// Waiting and computing have a limit of their own, which says more.
 		AnswerTimeout: 2 * cfg.RequestTimeout,
 		Rules:         p.rules.Load, TLS: func() *tls.Config { return cfg.TLS },

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // shelf has the model versions that are in memory. Each is loaded once, however many ask for it, and given up when others need its room:
@@ -31,11 +31,11 @@ type shelf struct {
 	limit    int64      // of all models, and what requests have claimed
 	closed   bool
 	volumes  map[volumeKey]*volume
-	tables   map[string]*trained.Table // by training, see tableOf
-	rows     [2]list.List              // of *volume, the longest unused first: those that are not held, and those that are
-	spare    [2]int64                  // bytes of the volumes in these lists that nobody uses
-	models   int64                     // bytes of all volumes
-	requests int64                     // bytes that requests have claimed
+	tables   map[string]*reader.Table // by training, see tableOf
+	rows     [2]list.List             // of *volume, the longest unused first: those that are not held, and those that are
+	spare    [2]int64                 // bytes of the volumes in these lists that nobody uses
+	models   int64                    // bytes of all volumes
+	requests int64                    // bytes that requests have claimed
 }
 
 // volumeKey names the content of a version, whatever it is called.
@@ -78,7 +78,7 @@ const (
 func newShelf(store blob.Store, limit int64, runtimes runtime.Config) *shelf {
 	return &shelf{
 		store: store, runtimes: runtimes, limit: limit, reserve: min(limit/4, 64<<20),
-		loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume), tables: make(map[string]*trained.Table),
+		loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume), tables: make(map[string]*reader.Table),
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // slowStore counts what is read, and takes a second for it.

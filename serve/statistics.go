@@ -8,7 +8,7 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -54,14 +54,14 @@ func (p *Process) statisticsOf(deployment string, version *weirv1.ServedVersion)
 }
 
 // answerStatistics tells those of some versions of deployments.
-func (p *Process) answerStatistics(r *link.Request, versions map[string][]*weirv1.ServedVersion) (*link.Answer, error) {
+func (p *Process) answerStatistics(r *mux.Request, versions map[string][]*weirv1.ServedVersion) (*mux.Answer, error) {
 	all := []statistics{}
 	for _, deployment := range slices.Sorted(maps.Keys(versions)) {
 		for _, v := range versions[deployment] {
 			all = append(all, p.statisticsOf(deployment, v))
 		}
 	}
-	if r.Protocol == link.HTTP {
+	if r.Protocol == mux.HTTP {
 		if refusal := r.CheckMethod("GET"); refusal != nil {
 			return refusal, nil
 		}

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // mortal has a process of its own, which some records end.

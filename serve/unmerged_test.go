@@ -12,11 +12,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
@@ -41,9 +41,9 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	check(err)
 	store, err := blob.Open(t.Context(), "mem://")
 	check(err)
-	file, err := object.In(store).PutFile(t.Context(), path)
+	file, err := cas.In(store).PutFile(t.Context(), path)
 	check(err)
-	found.Description.Files = map[string]object.File{foreign.ONNXFile: file}
+	found.Description.Files = map[string]cas.File{foreign.ONNXFile: file}
 	exported, err := foreign.Register(t.Context(), store, "m", &found.Description)
 	check(err)
 	version := &weirv1.ServedVersion{Version: 1, Prefix: exported.Prefix}
@@ -52,8 +52,8 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	s := servable{volume: &volume{loaded: newForeign(m, "")}, name: "m", version: version, account: new(account)}
 	var batch []*item
 	for range 2 {
-		j := newJob(t.Context(), s, &link.Request{
-			Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: link.Header{JSONBytes: -1},
+		j := newJob(t.Context(), s, &mux.Request{
+			Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: mux.Header{JSONBytes: -1},
 			Body: []byte(`{"instances":[3,3]}`),
 		})
 		j.Value = j

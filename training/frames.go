@@ -1,6 +1,6 @@
 package training
 
-import "github.com/weir-ml/weir/internal/wire"
+import "github.com/weir-ml/weir/internal/transport/wire"
 
 // The frames between workers and servers. A server begins, with a challenge. After the hello every frame of a worker carries a fence and a
 // lineage. Every request has one answer of the same request id; a push has none unless it is refused, since the answer to the pull of the

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/planted"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
 // Peer is a connection, as its shell numbers it from 1 on; whoever connects again is a new peer.

@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/training/ledger"
 )
 
@@ -75,7 +75,7 @@ func (b *book) open(ctx context.Context, a *weirv1.Assignment) error {
 	}
 	b.run, b.step, _ = strings.Cut(a.GetTraining(), "/")
 	b.turn = fmt.Sprintf("%06d-%020d", a.GetFence().GetIncarnation(), a.GetFence().GetIndex())
-	content, err := points.Ledger(ctx, b.store, b.run, b.step)
+	content, err := series.Ledger(ctx, b.store, b.run, b.step)
 	if err != nil {
 		return err
 	}
@@ -136,5 +136,5 @@ func (b *book) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return points.PutLedger(ctx, b.store, run, step, turn, content)
+	return series.PutLedger(ctx, b.store, run, step, turn, content)
 }

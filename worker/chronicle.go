@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -53,8 +53,8 @@ type chronicle struct {
 	lineage   uint32
 	after     uint64       // training step behind which the lineage began
 	told      uint64       // version up to which the points are stored or pending
-	clocked   points.Point // the last one with a speed, or the first
-	pending   []points.Point
+	clocked   series.Point // the last one with a speed, or the first
+	pending   []series.Point
 }
 
 func newChronicle(t *trainer, b *book) *chronicle {
@@ -93,7 +93,7 @@ func (o *objective) versionOf(step uint64) uint64 {
 }
 
 // begin reads what is stored already under an assignment, and returns it.
-func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignment) (*points.Series, error) {
+func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignment) (*series.Series, error) {
 	if err := c.acquire(ctx); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignmen
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.run, c.step, _ = strings.Cut(a.GetTraining(), "/")
-	series, err := points.Read(ctx, c.store, c.run, c.step)
+	curve, err := series.Read(ctx, c.store, c.run, c.step)
 	if err == nil {
 		err = c.book.open(ctx, a)
 	}
@@ -109,9 +109,9 @@ func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignmen
 		return nil, err
 	}
 	c.lineage, c.after = a.GetLineage(), o.stepOf(a.GetRestore().GetVersion())
-	series.Begin(c.lineage, c.after)
-	c.told, c.clocked, c.pending = max(o.versionOf(series.Last()), a.GetRestore().GetVersion()), points.Point{}, nil
-	return series, nil
+	curve.Begin(c.lineage, c.after)
+	c.told, c.clocked, c.pending = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion()), series.Point{}, nil
+	return curve, nil
 }
 
 // collect asks the servers how the loss went since the last time.
@@ -130,7 +130,7 @@ func (c *chronicle) collect(o *objective, client *paramserver.Client) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range news {
-		point := points.Point{Step: o.stepOf(p.Version), Time: p.Time, Values: make(map[string]float64)}
+		point := series.Point{Step: o.stepOf(p.Version), Time: p.Time, Values: make(map[string]float64)}
 		if rate, known := c.rateAt(o.stepOf(p.Version)); known {
 			point.Values["rate"] = short(rate)
 		}
@@ -157,7 +157,7 @@ func (c *chronicle) collect(o *objective, client *paramserver.Client) error {
 func (c *chronicle) score(o *objective, version uint64, values map[string]float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pending = append(c.pending, points.Point{Step: o.stepOf(version), Time: time.Now(), Values: values})
+	c.pending = append(c.pending, series.Point{Step: o.stepOf(version), Time: time.Now(), Values: values})
 	c.told = max(c.told, version)
 }
 
@@ -171,9 +171,9 @@ func (c *chronicle) write(ctx context.Context) error {
 	}
 	defer c.release()
 	c.mu.Lock()
-	run, step, told, chunk := c.run, c.step, c.told, points.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}
+	run, step, told, chunk := c.run, c.step, c.told, series.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}
 	c.mu.Unlock()
-	if err := points.Write(ctx, c.store, run, step, chunk); err != nil {
+	if err := series.Write(ctx, c.store, run, step, chunk); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -203,7 +203,7 @@ func (c *chronicle) insist(ctx context.Context) error {
 }
 
 // join puts all that is stored into one chunk.
-func (c *chronicle) join(ctx context.Context) error { return points.Join(ctx, c.store, c.run, c.step) }
+func (c *chronicle) join(ctx context.Context) error { return series.Join(ctx, c.store, c.run, c.step) }
 
 // isDue reports whether it is time for the next chunk, for those who watch. It is not while one is being written.
 func (c *chronicle) isDue(now time.Time) bool {

@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/described"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/optim"
-	"github.com/weir-ml/weir/worker/program"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -67,7 +67,7 @@ func openCrew(ctx context.Context, cfg Config, step Step, session Session, confi
 			c.close()
 		}
 	}()
-	key, err := described.KeyOf(step.Spec, config)
+	key, err := modelspec.KeyOf(step.Spec, config)
 	if err != nil {
 		return c, err
 	}
@@ -79,7 +79,7 @@ func openCrew(ctx context.Context, cfg Config, step Step, session Session, confi
 		return c, err
 	}
 	c.add(first)
-	d, err := described.Read(ctx, cfg.Store, key)
+	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		d, err = describe(ctx, cfg.Store, key, first, own)
 	}
@@ -122,9 +122,9 @@ func layCode(ctx context.Context, cfg Config, step Step) (folder string, leave f
 		return "", nil, err
 	}
 	if code := step.Spec.GetFolder().GetCode(); code != nil {
-		files, err := object.In(cfg.Store).Open(ctx, code.GetDigest())
+		files, err := cas.In(cfg.Store).Open(ctx, code.GetDigest())
 		if err == nil {
-			err = object.Unpack(files, folder)
+			err = cas.Unpack(files, folder)
 		}
 		if err != nil {
 			leave()
@@ -155,20 +155,20 @@ func (c *crew) add(p *program.Program) {
 }
 
 // describe stores what a program says of its model, for all processes of the training.
-func describe(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d described.Description, err error) {
+func describe(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d modelspec.Description, err error) {
 	d.Layout = own.Layout
 	graph, reason, err := p.Graph(ctx, own)
 	if err != nil {
 		return d, programError(err)
 	}
 	if d.Layout.NoNetwork = reason; reason == "" {
-		ref, err := object.In(store).Put(ctx, graph)
+		ref, err := cas.In(store).Put(ctx, graph)
 		if err != nil {
 			return d, fmt.Errorf("store the model's graph: %w", err)
 		}
 		d.Layout.Network = ref.Digest
 	}
-	return described.Write(ctx, store, key, d, own.Start)
+	return modelspec.Write(ctx, store, key, d, own.Start)
 }
 
 // differs says why a process cannot compute what others have begun.

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -217,10 +217,10 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 		return nil, nil, checkpointError(err)
 	}
 	bundle := &model.Bundle{Digest: t.Digest, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
-	if err := trained.Read(ctx, step.Store, manifest, bundle, m); err != nil {
+	if err := reader.Read(ctx, step.Store, manifest, bundle, m); err != nil {
 		return nil, nil, checkpointError(err)
 	}
-	return bundle, m, checkpointError(trained.Network(ctx, step.Store, "", bundle, m))
+	return bundle, m, checkpointError(reader.Network(ctx, step.Store, "", bundle, m))
 }
 
 // checkpointError marks damage as permanent: what is stored never changes, so a new try would find the same.

@@ -8,23 +8,23 @@ import (
 	"path/filepath"
 
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 // fileIn returns a setting that is a file or folder which a command has handed on.
-func fileIn(config, setting string) (file object.File, is bool) {
+func fileIn(config, setting string) (file cas.File, is bool) {
 	var settings map[string]json.RawMessage
 	var path string
 	if json.Unmarshal([]byte(config), &settings) != nil || json.Unmarshal(settings[setting], &path) != nil {
-		return object.File{}, false
+		return cas.File{}, false
 	}
 	return source.StoredFile(path)
 }
 
 // exportForeign registers a model that a command has made, once it has answered made-up records.
-func exportForeign(ctx context.Context, step Step, file object.File) (map[string]any, error) {
+func exportForeign(ctx context.Context, step Step, file cas.File) (map[string]any, error) {
 	var config struct{ Name string }
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
 		return nil, Permanent(fmt.Errorf("export: settings: %w", err))
@@ -39,7 +39,7 @@ func exportForeign(ctx context.Context, step Step, file object.File) (map[string
 	}
 	defer func() { _ = os.RemoveAll(folder) }() // Nothing depends on it.
 	path := filepath.Join(folder, file.Name)
-	objects := object.In(step.Store)
+	objects := cas.In(step.Store)
 	if err := objects.Fetch(ctx, file, path); err != nil {
 		return nil, fmt.Errorf("export: %w", err)
 	}
@@ -50,7 +50,7 @@ func exportForeign(ctx context.Context, step Step, file object.File) (map[string
 	if found.Coupled {
 		step.Logger.Warn(runtime.CoupledNote, "model", name)
 	}
-	found.Description.Files = make(map[string]object.File)
+	found.Description.Files = make(map[string]cas.File)
 	for name, path := range found.Paths {
 		if found.Description.Files[name], err = objects.PutFile(ctx, path); err != nil {
 			return nil, fmt.Errorf("export: %w", err)

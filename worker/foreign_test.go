@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/worker"
@@ -23,7 +23,7 @@ func TestExportTakesModelsOfCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	export := func(path string) (map[string]any, error) {
-		file, err := object.In(store).PutFile(t.Context(), path)
+		file, err := cas.In(store).PutFile(t.Context(), path)
 		if err != nil {
 			t.Fatal(err)
 		}

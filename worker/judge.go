@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -68,7 +68,7 @@ func (t *trainer) openJudge(ctx context.Context) error {
 }
 
 // resume takes the scores that are stored of the versions before this one.
-func (j *judge) resume(o *objective, version uint64, patience int, series *points.Series) {
+func (j *judge) resume(o *objective, version uint64, patience int, series *series.Series) {
 	j.contest = contest{higher: moreIsBetter(j.metric), patience: patience}
 	for step, score := range series.Values(scorePrefix + j.metric) {
 		if o.versionOf(step) < version {

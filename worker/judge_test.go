@@ -16,7 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker"
 	"github.com/weir-ml/weir/workflow"
@@ -64,13 +64,13 @@ type judged struct {
 	result
 	score, best string
 	points      string
-	scores      []points.Point
+	scores      []series.Point
 }
 
 func (g *gang) judged(t *testing.T) judged {
 	t.Helper()
 	j := judged{result: g.wait(), score: g.all["score"], best: g.all["best"]}
-	series, err := points.Read(t.Context(), g.store, "01TEST", "train")
+	series, err := series.Read(t.Context(), g.store, "01TEST", "train")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,10 +86,10 @@ func (g *gang) judged(t *testing.T) judged {
 }
 
 // winner finds the best version of a list of scores on its own: of all, or of those up to the one with which patience ends.
-func winner(scores []points.Point, patience int) (best, last uint64) {
+func winner(scores []series.Point, patience int) (best, last uint64) {
 	for i, p := range scores {
 		score := p.Values["validation_log_loss"]
-		place := slices.IndexFunc(scores[:i], func(q points.Point) bool { return q.Step == best })
+		place := slices.IndexFunc(scores[:i], func(q series.Point) bool { return q.Step == best })
 		if place < 0 || score < scores[place].Values["validation_log_loss"] {
 			best, place = p.Step, i
 		}

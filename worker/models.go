@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"path"
 
-	"github.com/weir-ml/weir/checkpoint/trained"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/worker/program"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -123,7 +123,7 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	if bundle.Digest != t.Digest {
 		return nil, nil, Permanent(fmt.Errorf("%s: model digest mismatch: expected %.12s… (from the export), got %.12s…", t.Prefix, t.Digest, bundle.Digest))
 	}
-	return bundle, m, checkpointError(trained.Network(ctx, step.Store, t.Prefix, bundle, m))
+	return bundle, m, checkpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))
 }
 
 // frameworkBytes is what PyTorch takes before it has computed anything.

@@ -15,8 +15,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 	"github.com/weir-ml/weir/training/optim"
@@ -104,7 +104,7 @@ func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 			Data: data, Model: model.Spec{Program: &model.Program{Class: "net:Net"}}, Optimizer: optim.Spec{Name: "sgd", Rate: 0.5},
 			Replicas: 2, Partitions: 6, Batch: 30, Epochs: 20, CheckpointEvery: 7,
 		})
-		ref, err := object.In(g.store).Put(t.Context(), code.Bytes())
+		ref, err := cas.In(g.store).Put(t.Context(), code.Bytes())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,8 +12,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -76,7 +76,7 @@ func TestPredictionThatIsNotFiniteNamesItsRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		content, err := object.In(store).Get(t.Context(), outputs["table"].(object.File).Digest, 1<<20)
+		content, err := cas.In(store).Get(t.Context(), outputs["table"].(cas.File).Digest, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -19,7 +19,7 @@ import (
 type tableOutput struct {
 	name    string
 	encoder *dataloader.Encoder
-	writer  *object.Writer
+	writer  *cas.Writer
 	store   blob.Store
 	key     string // of the note; empty for steps that begin anew
 	purpose string // of the table, which another note does not have
@@ -38,7 +38,7 @@ const maxNoteBytes = 256 << 20
 // newTableOutput begins a table, or goes on with one of the same purpose that another process of the step has begun. purpose names
 // everything that the content follows from; it is empty for a table that cannot be resumed.
 func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, purpose string) (*tableOutput, error) {
-	o := &tableOutput{name: name, store: step.Store, purpose: purpose, writer: object.In(step.Store).Writer(ctx)}
+	o := &tableOutput{name: name, store: step.Store, purpose: purpose, writer: cas.In(step.Store).Writer(ctx)}
 	var err error
 	if o.encoder, err = dataloader.NewEncoder(name, fields, markers); err != nil {
 		return nil, Permanent(err)
@@ -68,7 +68,7 @@ func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, mar
 	if note.Purpose != o.purpose {
 		return errors.New("the settings or the data have changed")
 	}
-	writer, err := object.In(o.store).Resume(ctx, note.Writer)
+	writer, err := cas.In(o.store).Resume(ctx, note.Writer)
 	if err != nil {
 		return err
 	}
@@ -119,23 +119,23 @@ func (o *tableOutput) flush() error {
 }
 
 // close returns the file when all of it is stored.
-func (o *tableOutput) close(ctx context.Context) (object.File, error) {
+func (o *tableOutput) close(ctx context.Context) (cas.File, error) {
 	if err := o.flush(); err != nil {
-		return object.File{}, err
+		return cas.File{}, err
 	}
 	end, err := o.encoder.End()
 	if err != nil {
-		return object.File{}, err
+		return cas.File{}, err
 	}
 	if _, err := o.writer.Write(end); err != nil {
-		return object.File{}, err
+		return cas.File{}, err
 	}
 	ref, err := o.writer.Close()
 	if err != nil {
-		return object.File{}, err
+		return cas.File{}, err
 	}
 	if o.key != "" {
 		_ = o.store.Delete(ctx, o.key) // Otherwise it goes with the run.
 	}
-	return object.File{Name: o.name, Bytes: ref.Bytes, Digest: ref.Digest}, nil
+	return cas.File{Name: o.name, Bytes: ref.Bytes, Digest: ref.Digest}, nil
 }

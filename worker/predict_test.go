@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker"
 	"github.com/weir-ml/weir/workflow"
@@ -24,7 +24,7 @@ import (
 // readObject returns the content of a file that a step has made.
 func readObject(t *testing.T, store blob.Store, file any) []byte {
 	t.Helper()
-	content, err := object.In(store).Get(t.Context(), file.(object.File).Digest, 1<<30)
+	content, err := cas.In(store).Get(t.Context(), file.(cas.File).Digest, 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestPredictionsAreThoseThatAreEvaluated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if outputs["records"] != 2000 || outputs["table"].(object.File).Name != name {
+		if outputs["records"] != 2000 || outputs["table"].(cas.File).Name != name {
 			t.Errorf("%s: %v", name, outputs)
 		}
 		path := filepath.Join(t.TempDir(), name)
@@ -143,7 +143,7 @@ func TestPredictGoesOnWhereItWasInterrupted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.Delete(t.Context(), object.Prefix+whole["table"].(object.File).Digest); err != nil {
+		if err := store.Delete(t.Context(), cas.Prefix+whole["table"].(cas.File).Digest); err != nil {
 			t.Fatal(err)
 		}
 		b := &breaking{Store: store, notes: 3}

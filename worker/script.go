@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/raw"
-	"github.com/weir-ml/weir/internal/shm"
+	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 )

@@ -12,15 +12,15 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weir-ml/weir/checkpoint/described"
-	"github.com/weir-ml/weir/earlier"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/sandbox"
-	"github.com/weir-ml/weir/internal/shm"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -36,7 +36,7 @@ type scripts struct {
 	environment []string
 	source      *shm.Memory // of the Python package
 	leave       func()      // deletes the folder
-	user        *account.User
+	user        *uid.User
 	edition     edition.Edition
 	notes       *Notes
 	trained     int // number of tensors that the optimizer updates
@@ -67,7 +67,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	if t.config, err = s.describe(ctx, cfg, step, int(t.carries(a)[0])); err != nil {
 		return nil, err
 	}
-	if t.earlier, err = earlier.Open(ctx, cfg.Store, &t.config); err != nil {
+	if t.earlier, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
 		return nil, Permanent(err)
 	}
 	t.objective = objective{pace: paceOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), programs: s, release: func() {}}
@@ -93,7 +93,7 @@ func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
 	if s.folder, s.leave, err = layCode(ctx, cfg, step); err != nil {
 		return nil, err
 	}
-	s.user = account.Current().In(sandbox.Current())
+	s.user = uid.Current().In(sandbox.Current())
 	handed := filepath.Dir(s.outputs())
 	if err := errors.Join(os.Mkdir(handed, 0o700), s.user.Own(handed)); err != nil {
 		s.leave()
@@ -116,11 +116,11 @@ func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
 
 // describe returns the settings of the training, as the first script says them that anybody has heard.
 func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica int) (config workflow.TrainConfig, err error) {
-	key, err := described.KeyOfLoop(step.Spec)
+	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
 		return config, Permanent(err)
 	}
-	d, err := described.Read(ctx, cfg.Store, key)
+	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		var p *script
 		if p, err = s.of(replica); err != nil {
@@ -135,7 +135,7 @@ func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica i
 			return config, Permanent(err)
 		}
 		start := p.values() // check reports a wrong length.
-		d, err = described.Write(ctx, cfg.Store, key, d, start[:max(len(start)-max(d.Layout.Reserved, 0), 0)])
+		d, err = modelspec.Write(ctx, cfg.Store, key, d, start[:max(len(start)-max(d.Layout.Reserved, 0), 0)])
 	}
 	if err != nil {
 		return config, err
@@ -374,7 +374,7 @@ func (s *scripts) handOnFiles(outputs map[string]any) error {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(s.folder, path)
 		}
-		file, err := object.In(s.store).ReadingAs(s.user.Do).PutFile(s.ctx, path)
+		file, err := cas.In(s.store).ReadingAs(s.user.Do).PutFile(s.ctx, path)
 		if errors.Is(err, os.ErrNotExist) {
 			return Permanent(fmt.Errorf("the script of replica 0 exited successfully, but did not create %s for the output %s", s.config.Files[name], name))
 		} else if err != nil {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/raw"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )

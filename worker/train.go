@@ -9,9 +9,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint/trained"
-	"github.com/weir-ml/weir/earlier"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/workflow"
@@ -26,9 +26,9 @@ type trainer struct {
 	config     workflow.TrainConfig
 	session    Session
 	orders     *orders
-	earlier    *earlier.Model // that the training goes on from, if there is one
-	crew       *crew          // nil for a model of layers
-	scripts    *scripts       // nil unless they keep the loop
+	earlier    *warmstart.Model // that the training goes on from, if there is one
+	crew       *crew            // nil for a model of layers
+	scripts    *scripts         // nil unless they keep the loop
 	progress   *progress
 	chronicle  *chronicle     // nil if the servers tell nothing
 	judge      *judge         // nil unless this worker scores versions
@@ -60,7 +60,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
-	if t.earlier, err = earlier.Open(ctx, cfg.Store, &t.config); errors.Is(err, earlier.ErrUnfit) {
+	if t.earlier, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrUnfit) {
 		return nil, Permanent(err)
 	} else if err != nil {
 		return nil, checkpointError(err)
@@ -308,11 +308,11 @@ func (t *trainer) describe(ctx context.Context) error {
 		return nil // The coordinators would not know when to delete it.
 	}
 	if team := t.step.Spec.GetScope().GetTeam(); team != "" {
-		if err := trained.SetOwner(ctx, t.cfg.Store, run, team); err != nil {
+		if err := reader.SetOwner(ctx, t.cfg.Store, run, team); err != nil {
 			return err
 		}
 	}
-	return trained.Describe(ctx, t.cfg.Store, run, t.assignment.GetLineage(), model.Bundle{
+	return reader.Describe(ctx, t.cfg.Store, run, t.assignment.GetLineage(), model.Bundle{
 		Name: t.step.Spec.GetWorkflow(), Training: t.assignment.GetTraining(), Spec: t.config.Model, Schema: t.config.Data.Schema,
 		Parallel: t.config.ModelParallel, History: t.earlier.History,
 	})

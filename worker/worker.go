@@ -22,12 +22,12 @@ import (
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/transport"
 )
 
 // Config is what a worker needs from its process.
@@ -51,7 +51,7 @@ type Config struct {
 
 	// Set by Run:
 	metrics   *metrics
-	fallbacks *link.Fallbacks
+	fallbacks *transport.Fallbacks
 }
 
 // Session is the connection to the coordinators that Run uses; *control.Session is one.
@@ -69,9 +69,9 @@ var errStopped = errors.New("stop requested")
 // delivered to them before.
 func Run(ctx context.Context, cfg Config, session Session) error {
 	if cfg.Dial == nil {
-		cfg.Dial = link.Dial
+		cfg.Dial = transport.Dial
 	}
-	cfg.metrics, cfg.fallbacks = newMetrics(cfg.Registry), link.NewFallbacks(cfg.Logger)
+	cfg.metrics, cfg.fallbacks = newMetrics(cfg.Registry), transport.NewFallbacks(cfg.Logger)
 	var follower sync.WaitGroup
 	defer follower.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -115,7 +115,7 @@ func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.
 		encoded[name] = string(content)
 	}
 	if err == nil {
-		err = object.In(cfg.Store).PackOutputs(ctx, o.knownSpec(), encoded)
+		err = cas.In(cfg.Store).PackOutputs(ctx, o.knownSpec(), encoded)
 	}
 	if err != nil {
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
@@ -137,7 +137,7 @@ func operate(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	if err := store.CompleteTask(ctx, spec); err != nil {
 		return nil, err
 	}
-	if spec.Config, err = object.Localize(spec.GetConfig(), func(f object.File) (string, error) { return source.PathOf(f), nil }); err != nil {
+	if spec.Config, err = cas.Localize(spec.GetConfig(), func(f cas.File) (string, error) { return source.PathOf(f), nil }); err != nil {
 		return nil, Permanent(err)
 	}
 	files := source.New(store, spec.GetFiles()).Within(source.Access{

@@ -8,8 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/moment"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -342,7 +342,7 @@ func zoneRule(config map[string]any) (problem string) {
 	if found, _ := references(zone); len(found) > 0 {
 		return ""
 	}
-	if _, err := moment.Zone(zone); err != nil {
+	if _, err := datetime.Zone(zone); err != nil {
 		return err.Error()
 	}
 	return ""

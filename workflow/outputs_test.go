@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/allocs"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 // FuzzOutputs lets a command hand on anything as the value of any setting, and compares with it. The run goes on or fails and names the

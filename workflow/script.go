@@ -9,7 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
 // maxStepScriptBytes bounds the script of a step: every run of a loop has a copy in the state.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/cron"
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/datetime/cron"
 )
 
 // Ways in which a firing can meet a run of its own schedule that still goes on.
@@ -90,7 +90,7 @@ func newClock(start *weirv1.Start) (clock, *clockError) {
 	if err != nil {
 		return clock{}, &clockError{"cron", err.Error()}
 	}
-	zone, err := moment.Zone(start.Zone)
+	zone, err := datetime.Zone(start.Zone)
 	if err != nil {
 		return clock{}, &clockError{"zone", err.Error()}
 	}

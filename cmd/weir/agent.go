@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/agent"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/portrange"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
@@ -169,7 +169,7 @@ running while the agent is down, and the agent reattaches to them when it restar
 	flags.StringVar(&cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
 	flags.StringVar(&taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
 	flags.IntVar(&servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
-	flags.StringVar(&ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+account.Usual.String()+" if the agent is root and has joined with a token)")
+	flags.StringVar(&ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
 	flags.BoolVar(&sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
 	flags.BoolVar(&quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
 	flags.StringVar(&metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
@@ -181,18 +181,18 @@ running while the agent is down, and the agent reattaches to them when it restar
 
 // userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who
 // the agent is.
-func userIDs(given string, joined bool, logger *slog.Logger) (account.Range, error) {
-	ids := account.None
+func userIDs(given string, joined bool, logger *slog.Logger) (uid.Range, error) {
+	ids := uid.None
 	switch {
 	case given != "":
 		var err error
-		if ids, err = account.ParseRange(given); err != nil {
+		if ids, err = uid.ParseRange(given); err != nil {
 			return ids, usageError("--user-ids: %w", err)
 		}
-	case joined && account.Possible():
-		ids = account.Usual
+	case joined && uid.Possible():
+		ids = uid.Usual
 	}
-	if ids == account.None && joined {
+	if ids == uid.None && joined {
 		logger.Warn("commands run as the agent's user: any submitter can read that user's files, so only the API isolates teams from each other")
 	}
 	return ids, nil

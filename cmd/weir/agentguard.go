@@ -13,14 +13,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/telemetry"
-	"github.com/weir-ml/weir/internal/trust"
 )
 
 // watchers remembers who may look at the metrics of a node: the coordinators know, and Prometheus asks every few seconds.
 type watchers struct {
 	client *control.Client
-	keys   *trust.Keyring
+	keys   *pki.Keyring
 
 	mu    sync.Mutex // guards known
 	known map[[sha256.Size]byte]verdict
@@ -38,7 +38,7 @@ const (
 )
 
 // guardOfAgent lets those look at a node who may look at the cluster.
-func guardOfAgent(client *control.Client, keys *trust.Keyring, certificate func() *tls.Certificate) *telemetry.Guard {
+func guardOfAgent(client *control.Client, keys *pki.Keyring, certificate func() *tls.Certificate) *telemetry.Guard {
 	w := &watchers{client: client, keys: keys, known: make(map[[sha256.Size]byte]verdict)}
 	return &telemetry.Guard{May: w.may, Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		if own := certificate(); own != nil {
@@ -75,7 +75,7 @@ func (w *watchers) ask(ctx context.Context, token string) (err error, decided bo
 	if err != nil {
 		return err, false
 	}
-	asking, err := control.New(control.Config{Addresses: w.client.Addresses(), Token: token, Keys: trust.NewKeyring(pins, nil)})
+	asking, err := control.New(control.Config{Addresses: w.client.Addresses(), Token: token, Keys: pki.NewKeyring(pins, nil)})
 	if err != nil {
 		return err, false
 	}

@@ -20,8 +20,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/member"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // agentIdentity is how an agent finds its cluster, and shows there who it is.
@@ -41,21 +41,21 @@ const exitRemoved = 5
 func (i *agentIdentity) enter(ctx context.Context, cfg *agent.Config) (reach control.Config, keep func(context.Context), err error) {
 	i.folder = cmp.Or(i.folder, defaultIdentity(cfg.Node))
 	secret := os.Getenv("WEIR_TOKEN")
-	if _, err := trust.ParseToken(secret); i.join == "" && secret != "" && err != nil { // not that of a person
+	if _, err := pki.ParseToken(secret); i.join == "" && secret != "" && err != nil { // not that of a person
 		return i.withSecret(cfg, secret)
 	}
-	known := member.NodeConfig{Folder: i.folder, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	known := enroll.NodeConfig{Folder: i.folder, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
 	if i.join != "" {
-		invitation, err := member.ParseInvitation(i.join)
+		invitation, err := enroll.ParseInvitation(i.join)
 		if err != nil {
 			return reach, nil, usageError("--join: %w", err)
 		}
 		known.Invitation = &invitation
 	}
-	node, err := member.Join(ctx, known)
-	if errors.Is(err, member.ErrUnknown) {
+	node, err := enroll.Join(ctx, known)
+	if errors.Is(err, enroll.ErrUnknown) {
 		return reach, nil, usageError("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
-	} else if errors.Is(err, member.ErrRemoved) {
+	} else if errors.Is(err, enroll.ErrRemoved) {
 		return reach, nil, exitError{exitRemoved, err}
 	} else if err != nil {
 		return reach, nil, err
@@ -83,13 +83,13 @@ func (i *agentIdentity) withSecret(cfg *agent.Config, secret string) (reach cont
 		}
 	}
 	cfg.Certificate = ownCertificate(secret, cfg.Node, cfg.Host, cfg.Logger)
-	keys := trust.KeyringOf(secret)
+	keys := pki.KeyringOf(secret)
 	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context) {}, nil
 }
 
 // hostToward returns the address of this machine at which those reach it that reach the coordinators.
 func hostToward(coordinators []string) (string, error) {
-	hosts, err := member.HostsToward(coordinators)
+	hosts, err := enroll.HostsToward(coordinators)
 	if err != nil {
 		return "", fmt.Errorf("%w; set the address with --host", err)
 	}
@@ -105,10 +105,10 @@ func ownCertificate(secret, node, host string, logger *slog.Logger) func() *tls.
 	return func() *tls.Certificate {
 		mu.Lock()
 		defer mu.Unlock()
-		if now := time.Now(); own == nil || now.Sub(made) > trust.RenewAfter {
-			authority, err := trust.NewAuthority(secret)
+		if now := time.Now(); own == nil || now.Sub(made) > pki.RenewAfter {
+			authority, err := pki.NewAuthority(secret)
 			if err == nil {
-				own, err = authority.Own(trust.Identity{Role: trust.Node, Name: node}, []string{host, node}, now)
+				own, err = authority.Own(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
 			}
 			if err != nil {
 				logger.Error("cannot issue the node's certificate", "error", err)
@@ -145,7 +145,7 @@ type refusable struct {
 func (r refusable) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
 	stream, err := r.Client.Node(ctx)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		r.removed(exitError{exitRemoved, member.ErrRemoved})
+		r.removed(exitError{exitRemoved, enroll.ErrRemoved})
 	}
 	return stream, err
 }

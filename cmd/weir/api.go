@@ -18,7 +18,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/httpapi"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 func newAPICommand() *cobra.Command {
@@ -80,7 +80,7 @@ trust the CA certificate that --certificate prints. See docs/guides/http-api.md.
 
 // writeAuthority prints the certificate of the cluster's authority, as the first coordinator that answers shows it.
 func (c clusterContext) writeAuthority(ctx context.Context, out io.Writer) error {
-	dialer := trust.Dialer{Keys: trust.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Everywhere: true}
+	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Everywhere: true}
 	err := errNoCluster(c)
 	for _, address := range c.Addresses {
 		var conn net.Conn
@@ -116,7 +116,7 @@ func bodyOf(cmd *cobra.Command, argument string) (string, error) {
 // askHTTP asks the first coordinator that answers; any of them finds the leader.
 func (c clusterContext) askHTTP(ctx context.Context, method, path, body string, out io.Writer) error {
 	path = "/" + strings.TrimPrefix(strings.TrimPrefix(path, httpapi.Prefix), "/")
-	dialer := trust.Dialer{Keys: trust.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", address)
 	}}
 	// The dialer encrypts, whatever the address begins with.
@@ -135,7 +135,7 @@ func (c clusterContext) askHTTP(ctx context.Context, method, path, body string, 
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if errors.Is(err, trust.ErrStranger) {
+			if errors.Is(err, pki.ErrStranger) {
 				return exitError{exitUnreachable, &control.AstrayError{Addresses: []string{address}}}
 			}
 			continue

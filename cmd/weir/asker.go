@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // asker sends requests to gateways and serving processes.
@@ -22,7 +22,7 @@ type asker struct {
 // newAsker returns one for the cluster of the context. In a closed one, other machines take requests by TLS and with a token alone.
 func newAsker(ctx context.Context, closed bool) *asker {
 	known, _ := ctx.Value(knownKey{}).(clusterContext) // Without one, all is on this machine.
-	dialer := trust.Dialer{Keys: trust.KeyringOf(known.Token), Roles: []trust.Role{trust.Node}, Older: func() bool { return !closed }}
+	dialer := pki.Dialer{Keys: pki.KeyringOf(known.Token), Roles: []pki.Role{pki.Node}, Older: func() bool { return !closed }}
 	a := &asker{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-ml/weir/bench"
+	"github.com/weir-ml/weir/internal/bench"
 )
 
 func newBenchCommand() *cobra.Command {

@@ -17,9 +17,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/checkpoint/saved"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 func newCheckpointCommand() *cobra.Command {
@@ -139,7 +139,7 @@ func verifySaved(ctx context.Context, client weirv1.ControlClient, w io.Writer, 
 		return err
 	}
 	defer os.RemoveAll(folder)
-	if _, _, err := saved.Fetch(ctx, store, []*weirv1.Checkpoint{c}, folder); err != nil {
+	if _, _, err := command.Fetch(ctx, store, []*weirv1.Checkpoint{c}, folder); err != nil {
 		return explainStoreAccess(err)
 	}
 	_, err = fmt.Fprintf(w, "checkpoint %s is intact: %s, sha256 %s\n", checkpointName(c), c.GetFile(), c.GetModelDigest())

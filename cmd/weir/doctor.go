@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // finding is what one check of 'weir doctor' came to.
@@ -160,7 +160,7 @@ func checkIsolation() finding {
 
 // checkSandbox reports whether an agent on this machine could give runs their own namespaces. Only root can find out.
 func checkSandbox() []finding {
-	if !account.Possible() {
+	if !uid.Possible() {
 		return nil
 	}
 	if err := sandbox.Probe(); err != nil {

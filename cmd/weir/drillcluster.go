@@ -14,7 +14,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/drill"
+	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/glob"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/cause"
+	"github.com/weir-ml/weir/internal/explain"
 )
 
 const (
@@ -81,7 +81,7 @@ func (l *eventLines) show(run *weirv1.Run, _ []*weirv1.Progress, leaderless stri
 func (l *eventLines) explainAll(run *weirv1.Run, leaderless string, now time.Time) {
 	for _, step := range run.GetSteps() {
 		l.explain(step.GetName(), waitsFor(step), now, reasonStands)
-		if leak := cause.Leak(run, step); leak != "" && !slices.Contains(l.leaks, step.GetName()) {
+		if leak := explain.Leak(run, step); leak != "" && !slices.Contains(l.leaks, step.GetName()) {
 			l.leaks = append(l.leaks, step.GetName())
 			fmt.Fprintf(l.out, "warning: %s: %s\n", step.GetName(), leak)
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/fault/harm"
+	"github.com/weir-ml/weir/internal/fault/inject"
 )
 
 // followFaults returns a plan for this process if somebody may plan faults for it: WEIR_FAULTS names a file that is read as soon as it is there,
@@ -17,7 +17,7 @@ func followFaults(ctx context.Context, logger *slog.Logger) *fault.Plan {
 	if path == "" {
 		return nil
 	}
-	plan := fault.New(harm.Process{Out: os.Stderr})
+	plan := fault.New(inject.Process{Out: os.Stderr})
 	go func() { // ends with ctx
 		const pause = 10 * time.Millisecond
 		for ; ctx.Err() == nil; time.Sleep(pause) {

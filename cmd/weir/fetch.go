@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -98,7 +98,7 @@ func keepFile(file *weirv1.ReadFileResponse, content io.Reader, path string) (er
 		if err := os.Mkdir(part, 0o755); err != nil {
 			return err
 		}
-		if err := object.Unpack(content, part); err != nil {
+		if err := cas.Unpack(content, part); err != nil {
 			return err
 		}
 		return os.Rename(part, path)

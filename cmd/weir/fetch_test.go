@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 func TestFetchKeepsWhatCameWhole(t *testing.T) {
@@ -32,7 +32,7 @@ func TestFetchKeepsWhatCameWhole(t *testing.T) {
 	}
 
 	var archive bytes.Buffer
-	if err := object.Archive(&archive, ".", []string{"predictions.csv"}); err != nil {
+	if err := cas.Archive(&archive, ".", []string{"predictions.csv"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := keepFile(&weirv1.ReadFileResponse{Name: "report", Folder: true}, &archive, "report"); err != nil {

@@ -15,10 +15,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/lasting"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // firstSteps tells whoever has founded a cluster how to use it and how machines join: once, on the terminal, and in a file.
@@ -42,7 +42,7 @@ func firstSteps(ctx context.Context, cfg coordinator.Config, out *os.File, logge
 		text, err := writeFirstSteps(ctx, client.Control(), cfg, record)
 		path, absoluteErr := filepath.Abs(filepath.Join(cfg.Directory, firstStepsFile))
 		if err == nil && absoluteErr == nil {
-			if err = errors.Join(lasting.Replace(path, []byte(text)), told(cfg.Directory)); err == nil {
+			if err = errors.Join(atomicfile.Replace(path, []byte(text)), told(cfg.Directory)); err == nil {
 				if term.IsTerminal(int(out.Fd())) {
 					_, _ = io.WriteString(out, "\n"+text+"\n") // it is in the file, too
 				}
@@ -74,7 +74,7 @@ func writeFirstSteps(ctx context.Context, client weirv1.ControlClient, cfg coord
 			note = "created after a restore without the cluster secret"
 		}
 		admin, err := client.CreateToken(ctx, &weirv1.CreateTokenRequest{
-			Person: firstAdmin, Right: weirv1.Right_RIGHT_ADMIN, Team: access.Cluster, Note: note,
+			Person: firstAdmin, Right: weirv1.Right_RIGHT_ADMIN, Team: rbac.Cluster, Note: note,
 		})
 		if err != nil {
 			return "", err

@@ -17,8 +17,8 @@ import (
 
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/lasting"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
 // What a coordinator keeps in its folder beside the log, if it has founded a cluster by itself or joined one by a token.
@@ -122,7 +122,7 @@ func (p place) found(ctx context.Context, cfg *coordinator.Config) (coordinatorR
 		return coordinatorRecord{}, usageError("--storage is not set; pass the URL of a blob store that all machines share for checkpoints and models, such as s3://bucket, or file:///srv/weir on a shared file system")
 	}
 	if host, err := net.Listen("tcp", net.JoinHostPort(p.host, "0")); err != nil {
-		return coordinatorRecord{}, member.ExplainListen(err, p.host)
+		return coordinatorRecord{}, enroll.ExplainListen(err, p.host)
 	} else if err := host.Close(); err != nil {
 		return coordinatorRecord{}, err
 	}
@@ -165,7 +165,7 @@ func told(folder string) error {
 
 // enter gets the secret of a cluster that is there.
 func (p place) enter(ctx context.Context, folder string) (coordinatorRecord, error) {
-	invitation, err := member.ParseInvitation(p.join)
+	invitation, err := enroll.ParseInvitation(p.join)
 	if err != nil {
 		return coordinatorRecord{}, usageError("--join: %w", err)
 	}
@@ -173,7 +173,7 @@ func (p place) enter(ctx context.Context, folder string) (coordinatorRecord, err
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return coordinatorRecord{}, err
 	}
-	answer, err := member.Coordinator(ctx, member.CoordinatorConfig{
+	answer, err := enroll.Coordinator(ctx, enroll.CoordinatorConfig{
 		Invitation: invitation, Host: p.host, Ports: [2]int{p.port, p.port + logPortAfter}, Format: state.Format,
 	})
 	if err != nil {
@@ -195,7 +195,7 @@ func writeSecret(folder, secret string) error {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}
-	return lasting.Replace(filepath.Join(folder, secretFile), []byte(secret+"\n"))
+	return atomicfile.Replace(filepath.Join(folder, secretFile), []byte(secret+"\n"))
 }
 
 func writeJSON(path string, value any) error {
@@ -203,7 +203,7 @@ func writeJSON(path string, value any) error {
 	if err != nil {
 		return err
 	}
-	return lasting.Replace(path, append(content, '\n'))
+	return atomicfile.Replace(path, append(content, '\n'))
 }
 
 // credentialVariables open blob stores. Machines that join get them. Those of roles are for one machine and a few hours, and stay where they are.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/serve/gateway"
-	"github.com/weir-ml/weir/serve/rendezvous"
 )
 
 func newGatewayCommand() *cobra.Command {
@@ -92,13 +92,13 @@ func answerPredictions(ctx context.Context, folder string, logger *slog.Logger) 
 	}
 	recording, stop := context.WithCancel(ctx)
 	var recorded sync.WaitGroup
-	recorded.Go(func() { telemetry.Record(recording, filepath.Join(folder, rendezvous.MetricsFile), registry, logger) })
+	recorded.Go(func() { telemetry.Record(recording, filepath.Join(folder, discovery.MetricsFile), registry, logger) })
 	defer recorded.Wait()
 	defer stop()
-	place := rendezvous.Place{Address: listener.Addr().String(), PID: pid, Version: version}
+	place := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: version}
 	return g.Run(ctx, listener, func() error {
 		defer ready.Close()
-		return rendezvous.Tell(folder, place)
+		return discovery.Tell(folder, place)
 	})
 }
 
@@ -109,7 +109,7 @@ func awaitSuccessor(ctx context.Context, folder string, pid int) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if place, err := rendezvous.Find(folder); err == nil && place.PID != pid {
+		if place, err := discovery.Find(folder); err == nil && place.PID != pid {
 			return
 		}
 		select {

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/serve/gateway"
-	"github.com/weir-ml/weir/serve/rendezvous"
 )
 
 // A gateway is two processes. This file is the one that keeps the listening socket: it does so little that it has no reason to die. When
@@ -122,7 +122,7 @@ func (g *gatewayParent) listen(ctx context.Context, folder, address string) (err
 // program returns the path of the one that shall answer: an agent of another release may be elsewhere than this process.
 func (g *gatewayParent) program() (string, error) {
 	own, err := os.Executable()
-	return rendezvous.Program(g.folder, own), err
+	return discovery.Program(g.folder, own), err
 }
 
 // start runs the program, and returns when it answers.

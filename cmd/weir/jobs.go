@@ -18,10 +18,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
-	"github.com/weir-ml/weir/slurm/launch"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
 // What sbatch, srun and salloc have in common.
@@ -34,13 +34,13 @@ func ownTicket() (launch.Ticket, bool) {
 
 // withTicket calls the coordinators from within a job, as its owner.
 func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: trust.NewKeyring(nil, nil), Older: func() bool { return ticket.Authority == "" }}
+	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), Older: func() bool { return ticket.Authority == "" }}
 	if ticket.Authority != "" {
-		pins, err := trust.ParsePins(ticket.Authority)
+		pins, err := pki.ParsePins(ticket.Authority)
 		if err != nil {
 			return fmt.Errorf("invalid job ticket: %w", err)
 		}
-		cfg.Keys = trust.NewKeyring(pins, nil)
+		cfg.Keys = pki.NewKeyring(pins, nil)
 	}
 	client, err := control.New(cfg)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // likeRun asks for a run like another one, with other values for some of its inputs.
@@ -75,7 +75,7 @@ func inTeamOf(ctx context.Context, cmd *cobra.Command, api weirv1.ControlClient,
 		return ctx, err
 	}
 	caller, err := api.GetCaller(ctx, &weirv1.GetCallerRequest{})
-	if err != nil || access.Right(max(caller.GetEverywhere(), caller.GetRights()[team])) < access.Submitter {
+	if err != nil || rbac.Right(max(caller.GetEverywhere(), caller.GetRights()[team])) < rbac.Submitter {
 		return ctx, err
 	}
 	return control.For(ctx, team), nil

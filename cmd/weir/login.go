@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/internal/member"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/shell"
-	"github.com/weir-ml/weir/internal/trust"
 )
 
 func newLoginCommand() *cobra.Command {
@@ -126,11 +126,11 @@ func contextFor(cmd *cobra.Command, target string) (clusterContext, error) {
 			return c, usageError("missing host; pass TOKEN@HOST as printed by 'weir token create'")
 		}
 		if _, _, err := net.SplitHostPort(host); err != nil {
-			host = net.JoinHostPort(strings.Trim(host, "[]"), member.Port)
+			host = net.JoinHostPort(strings.Trim(host, "[]"), enroll.Port)
 		}
 		c.Addresses = append(c.Addresses, host)
 	}
-	if authority, err := trust.ParseDigest(before); err == nil && given {
+	if authority, err := pki.ParseDigest(before); err == nil && given {
 		c.Token, err = signIn(cmd, c.Addresses[0], authority)
 		return c, err
 	}
@@ -164,7 +164,7 @@ machines unless you pass --revoke.`,
 			} else if err != nil {
 				return err
 			}
-			if token, err := trust.ParseToken(c.Token); err == nil && end {
+			if token, err := pki.ParseToken(c.Token); err == nil && end {
 				if err := c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 					_, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: token.ID})
 					return err
@@ -222,7 +222,7 @@ func newWhoamiCommand() *cobra.Command {
 
 func tellCaller(w io.Writer, c clusterContext, caller *weirv1.GetCallerResponse) error {
 	rows := [][]string{{"user", orDash(caller.GetUser())}, {"cluster", c.label() + " at " + strings.Join(c.Addresses, ", ")}}
-	if token, err := trust.ParseToken(c.Token); err == nil {
+	if token, err := pki.ParseToken(c.Token); err == nil {
 		rows = append(rows, []string{"cluster key", string(token.Authority)})
 	}
 	if caller.GetToken() == "" {
@@ -231,10 +231,10 @@ func tellCaller(w io.Writer, c clusterContext, caller *weirv1.GetCallerResponse)
 		rows = append(rows, []string{"token", caller.Token + ", valid " + formatExpiry(caller.GetExpiresAt())})
 	}
 	if caller.GetEverywhere() > 0 {
-		rows = append(rows, []string{access.Cluster, access.Right(caller.Everywhere).String()})
+		rows = append(rows, []string{rbac.Cluster, rbac.Right(caller.Everywhere).String()})
 	}
 	for _, team := range slices.Sorted(maps.Keys(caller.GetRights())) {
-		rows = append(rows, []string{"team " + team, access.Right(caller.Rights[team]).String()})
+		rows = append(rows, []string{"team " + team, rbac.Right(caller.Rights[team]).String()})
 	}
 	if caller.GetEverywhere() == 0 && len(caller.GetRights()) == 0 {
 		rows = append(rows, []string{"teams", "none; ask an admin to run 'weir team add TEAM " + caller.GetUser() + "'"})

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -93,7 +93,7 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		return err
 	}
 	description, unknown := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: asked})
-	described := plain.Value(version).(map[string]any)
+	described := apijson.Value(version).(map[string]any)
 	if unknown != nil {
 		described["signature_error"] = rpcError(unknown).Error()
 	} else {

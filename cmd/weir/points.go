@@ -21,7 +21,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 )
 
 // pointsPause is the time between two looks for new points.
@@ -141,8 +141,8 @@ func (v *pointsView) choose(list []*weirv1.Point) []*weirv1.Point {
 }
 
 // plainPoint is a point as it is printed and stored.
-func plainPoint(p *weirv1.Point) *points.Point {
-	plain := &points.Point{Step: p.GetStep(), Values: p.GetValues()}
+func plainPoint(p *weirv1.Point) *series.Point {
+	plain := &series.Point{Step: p.GetStep(), Values: p.GetValues()}
 	if p.GetTime() != nil {
 		plain.Time = p.GetTime().AsTime()
 	}
@@ -172,7 +172,7 @@ func (v *pointsView) printLines(out io.Writer, list []*weirv1.Point) error {
 func (v *pointsView) printAll(out io.Writer, step string, all []*weirv1.Point) error {
 	switch {
 	case v.format == "json":
-		list := make([]*points.Point, len(all))
+		list := make([]*series.Point, len(all))
 		for i, p := range all {
 			list[i] = plainPoint(p)
 		}

@@ -6,12 +6,12 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/weir-ml/weir/coordinator/signin"
+	"github.com/weir-ml/weir/internal/security/oidc"
 )
 
 // signInFlags name the provider of identities that coordinators ask.
 type signInFlags struct {
-	signin.Config
+	oidc.Config
 	secretFile string
 }
 
@@ -24,7 +24,7 @@ func (f *signInFlags) add(flags *pflag.FlagSet) {
 }
 
 // provider returns nil if nobody is named.
-func (f *signInFlags) provider() (*signin.Provider, error) {
+func (f *signInFlags) provider() (*oidc.Provider, error) {
 	if f.Issuer == "" {
 		return nil, nil
 	}
@@ -36,7 +36,7 @@ func (f *signInFlags) provider() (*signin.Provider, error) {
 		}
 		f.Secret = strings.TrimSpace(string(content))
 	}
-	provider, err := signin.New(f.Config)
+	provider, err := oidc.New(f.Config)
 	if err != nil {
 		return nil, usageError("%w", err)
 	}

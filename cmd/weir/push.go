@@ -10,9 +10,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/runtime"
 )
 
 func newModelPushCommand() *cobra.Command {

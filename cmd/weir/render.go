@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/progress"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 )
 
 // outputFormat is the value of -o.
@@ -41,9 +41,9 @@ func (f outputFormat) write(w io.Writer, value any, text func(io.Writer) error) 
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
-		return encoder.Encode(plain.Value(value))
+		return encoder.Encode(apijson.Value(value))
 	case "yaml":
-		content, err := yaml.MarshalWithOptions(plain.Value(value), yaml.UseJSONMarshaler())
+		content, err := yaml.MarshalWithOptions(apijson.Value(value), yaml.UseJSONMarshaler())
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func messages[M proto.Message](list []M) []any {
 }
 
 // word is plain.Enum for a value in hand.
-func word(value protoreflect.Enum) string { return plain.Enum(value.Descriptor(), value.Number()) }
+func word(value protoreflect.Enum) string { return apijson.Enum(value.Descriptor(), value.Number()) }
 
 // table prints rows in aligned columns; the first row is the head.
 func table(w io.Writer, rows [][]string) error {

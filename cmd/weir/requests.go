@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 func newDeploymentRequestsCommand() *cobra.Command {
@@ -85,7 +85,7 @@ func addFiles(folder *weirv1.ReadFileResponse, content io.Reader, path string) (
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
-	if err := object.Unpack(content, staging); err != nil {
+	if err := cas.Unpack(content, staging); err != nil {
 		return 0, err
 	}
 	files, err := os.ReadDir(staging)

@@ -19,9 +19,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/progress"
-	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -166,7 +166,7 @@ func printRecord(w io.Writer, run *weirv1.Run, verbose bool) {
 func printWarnings(w io.Writer, run *weirv1.Run) {
 	var text strings.Builder
 	for _, step := range run.GetSteps() {
-		for _, warning := range []string{cause.Degraded(step), cause.Leak(run, step), softwareWarning(step)} {
+		for _, warning := range []string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step)} {
 			if warning != "" {
 				fmt.Fprintf(&text, "warning   %s: %s\n", step.GetName(), oneLine(warning))
 			}
@@ -179,7 +179,7 @@ func printWarnings(w io.Writer, run *weirv1.Run) {
 
 // fileOutput describes an output that is a file or folder; it is empty for others.
 func fileOutput(value string) string {
-	var file object.File
+	var file cas.File
 	if json.Unmarshal([]byte(value), &file) != nil || file.Name == "" {
 		return ""
 	}

@@ -14,7 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 )
 
 func newRunListCommand() *cobra.Command {
@@ -213,9 +213,9 @@ func stepsOf(run *weirv1.RunSummary) string {
 func runValues(list runList) []any {
 	values := make([]any, len(list.whole))
 	for i, run := range list.whole {
-		value := plain.Value(run).(map[string]any)
+		value := apijson.Value(run).(map[string]any)
 		if i < len(list.runs) {
-			found := plain.Value(list.runs[i]).(map[string]any)
+			found := apijson.Value(list.runs[i]).(map[string]any)
 			value["params"], value["metrics"] = found["params"], found["metrics"]
 		}
 		values[i] = value

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/software"
+	"github.com/weir-ml/weir/internal/host/software"
 )
 
 // fewPackages are listed without --packages.

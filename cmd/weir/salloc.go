@@ -20,8 +20,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/slurm/batch"
-	"github.com/weir-ml/weir/slurm/launch"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
 func sallocCommand() slurmCommand {

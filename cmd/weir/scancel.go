@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/format"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/format"
 )
 
 func scancelCommand() slurmCommand {

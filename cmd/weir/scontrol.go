@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/format"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/format"
 )
 
 func scontrolCommand() slurmCommand {

@@ -18,14 +18,14 @@ import (
 	"golang.org/x/term"
 
 	"github.com/weir-ml/weir/coordinator/console"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // takePause is the time between two questions whether the browser has let this terminal in.
 const takePause = time.Second
 
 // signIn gets a token by a browser, which may be on another machine. authority is that of the cluster, if it is known.
-func signIn(cmd *cobra.Command, address string, authority trust.Digest) (token string, err error) {
+func signIn(cmd *cobra.Command, address string, authority pki.Digest) (token string, err error) {
 	ctx, out := cmd.Context(), cmd.ErrOrStderr()
 	ask, err := stranger(cmd, address, authority)
 	if err != nil {
@@ -60,21 +60,21 @@ func signIn(cmd *cobra.Command, address string, authority trust.Digest) (token s
 type asking func(ctx context.Context, path string, question, answer any) error
 
 // stranger returns how to ask a coordinator without a token. It makes sure that it is the right one.
-func stranger(cmd *cobra.Command, address string, authority trust.Digest) (asking, error) {
+func stranger(cmd *cobra.Command, address string, authority pki.Digest) (asking, error) {
 	transport, scheme := &http.Transport{}, "https"
 	defer transport.CloseIdleConnections()
 	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(cmd.Context(), "tcp", address)
 	if err != nil {
 		return nil, exitError{exitUnreachable, fmt.Errorf("cannot reach a coordinator at %s", address)}
 	}
-	near := trust.ThisMachine(conn)
+	near := pki.ThisMachine(conn)
 	conn.Close() // It has told what it shall.
 	if near {
 		scheme = "http"
 	} else {
 		known := false
 		if authority == "" {
-			if authority, known, err = trust.Meet(cmd.Context(), address); err != nil {
+			if authority, known, err = pki.Meet(cmd.Context(), address); err != nil {
 				return nil, err
 			}
 			if !known {
@@ -85,7 +85,7 @@ func stranger(cmd *cobra.Command, address string, authority trust.Digest) (askin
 		}
 		if !known {
 			transport.DialTLSContext = func(ctx context.Context, _, address string) (net.Conn, error) {
-				return trust.Dialer{Keys: trust.NewKeyring(trust.Pins{authority}, nil), Protocols: []string{"http/1.1"}}.Connect(ctx, address)
+				return pki.Dialer{Keys: pki.NewKeyring(pki.Pins{authority}, nil), Protocols: []string{"http/1.1"}}.Connect(ctx, address)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func stranger(cmd *cobra.Command, address string, authority trust.Digest) (askin
 }
 
 // compare lets a person say whether this is the right cluster: nobody else can know it at the first time.
-func compare(cmd *cobra.Command, address string, authority trust.Digest) error {
+func compare(cmd *cobra.Command, address string, authority pki.Digest) error {
 	if !isTerminal(cmd.InOrStdin()) {
 		return usageError("cannot verify the cluster at %s; if its key is %s, run 'weir login %[2]s@%[1]s'", address, authority)
 	}

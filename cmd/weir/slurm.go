@@ -15,7 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/internal/slurm"
 )
 
 // slurmCommands are called as 'weir squeue', or as 'squeue' through a link. They read options, complain and exit as Slurm's do, so neither

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/slurm/format"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/slurm/format"
 )
 
 func squeueCommand() slurmCommand {
@@ -118,7 +118,7 @@ func ownTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error
 	if caller.GetEverywhere() >= weirv1.Right_RIGHT_SUBMITTER {
 		all, _ := client.ListTeams(ctx, &weirv1.ListTeamsRequest{}) // A job may not ask, and has its own team alone.
 		for _, team := range all.GetTeams() {
-			if team.GetName() != access.Cluster {
+			if team.GetName() != rbac.Cluster {
 				teams = append(teams, team.GetName())
 			}
 		}

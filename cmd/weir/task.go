@@ -23,12 +23,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/fault/harm"
+	"github.com/weir-ml/weir/internal/fault/inject"
+	"github.com/weir-ml/weir/internal/host/portrange"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/internal/portrange"
-	"github.com/weir-ml/weir/internal/scope"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/worker"
@@ -86,7 +86,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	if err := chooseKernels(); err != nil {
 		return err
 	}
-	faults := fault.New(harm.Process{Out: os.Stderr})
+	faults := fault.New(inject.Process{Out: os.Stderr})
 	if err := faults.Add(os.Getenv("WEIR_FAULT")); err != nil {
 		return usageError("WEIR_FAULT: %w", err)
 	}
@@ -100,7 +100,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		return fmt.Errorf("WEIR_STORAGE: %w", err)
 	}
 	defer opened.Close()
-	store := &blob.Watched{Store: harm.Store{Store: opened, Faults: faults}, URL: os.Getenv("WEIR_STORAGE")}
+	store := &blob.Watched{Store: inject.Store{Store: opened, Faults: faults}, URL: os.Getenv("WEIR_STORAGE")}
 	hello := &weirv1.TaskHello{TaskId: id, Pid: uint32(os.Getpid()), CpuClass: kernel.Class(), Numerics: kernel.Numerics}
 	hello.Frames, hello.Copies = role == "serve", role != "serve"
 	var listener net.Listener
@@ -110,9 +110,9 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			return fmt.Errorf("listen for other tasks: %w", err)
 		}
 		hello.Address = listener.Addr().String()
-		if l, ok := listener.(*link.Listener); ok {
+		if l, ok := listener.(*transport.Listener); ok {
 			hello.Certificate = l.Certificate()
-		} else if certificate, digest, err := trust.NewBare(); err != nil {
+		} else if certificate, digest, err := pki.NewBare(); err != nil {
 			return err
 		} else {
 			hello.Certificate, toGateways = digest, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
@@ -169,13 +169,13 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 func coordinatorsOfTask() (*control.Client, error) {
 	cfg := control.Config{Addresses: strings.Split(os.Getenv("WEIR_COORDINATORS"), ","), Token: os.Getenv("WEIR_TASK_TOKEN")}
 	if authority := os.Getenv("WEIR_AUTHORITY"); authority != "" {
-		pins, err := trust.ParsePins(authority)
+		pins, err := pki.ParsePins(authority)
 		if err != nil {
 			return nil, usageError("WEIR_AUTHORITY: %w", err)
 		}
-		cfg.Keys = trust.NewKeyring(pins, nil)
+		cfg.Keys = pki.NewKeyring(pins, nil)
 	} else { // The agent is of a release without TLS, and its coordinators take calls in clear.
-		cfg.Keys, cfg.Older = trust.NewKeyring(nil, nil), func() bool { return true }
+		cfg.Keys, cfg.Older = pki.NewKeyring(nil, nil), func() bool { return true }
 	}
 	return control.New(cfg)
 }
@@ -188,7 +188,7 @@ func listen(role string) (net.Listener, error) {
 	}
 	return within.Listen(cmp.Or(os.Getenv("WEIR_HOST"), "127.0.0.1"), func(address string) (net.Listener, error) {
 		if role == "ps" { // Workers on its machine have a shorter way to it.
-			return link.Listen(address)
+			return transport.Listen(address)
 		}
 		return net.Listen("tcp", address)
 	})

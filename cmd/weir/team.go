@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func newTeamCommand() *cobra.Command {
@@ -24,7 +24,7 @@ func newTeamCommand() *cobra.Command {
 
 Every run, model, dataset, deployment, schedule and secret belongs to a team and is hidden
 from other teams. Resources that were created before teams were introduced belong to the
-team named "` + access.DefaultTeam + `".
+team named "` + rbac.DefaultTeam + `".
 
 Each member has one role in a team. Each role includes the ones listed before it:
   viewer       read everything except secrets
@@ -32,7 +32,7 @@ Each member has one role in a team. Each role includes the ones listed before it
   operator     modify other members' work, and deploy models
   admin        manage the team's members and secrets
 
-To grant a cluster-wide (global) role, use the reserved team name "` + access.Cluster + `".
+To grant a cluster-wide (global) role, use the reserved team name "` + rbac.Cluster + `".
 A cluster-wide role covers all teams, nodes, users and storage.
 
 With single sign-on, you can also grant membership by OpenID Connect claim. For example, add
@@ -46,7 +46,7 @@ func listTeams(response *weirv1.ListTeamsResponse) listing {
 	for _, team := range response.GetTeams() {
 		for _, member := range slices.Sorted(maps.Keys(team.GetMembers())) {
 			in[member] = true
-			l.rows = append(l.rows, []string{team.GetName(), member, access.Right(team.Members[member]).String()})
+			l.rows = append(l.rows, []string{team.GetName(), member, rbac.Right(team.Members[member]).String()})
 		}
 		if len(team.GetMembers()) == 0 {
 			l.rows = append(l.rows, []string{team.GetName(), "-", "-"})
@@ -61,7 +61,7 @@ func listTeams(response *weirv1.ListTeamsResponse) listing {
 }
 
 // changeMembers gives people a right in a team, and says so.
-func changeMembers(cmd *cobra.Command, team string, members []string, right access.Right) error {
+func changeMembers(cmd *cobra.Command, team string, members []string, right rbac.Right) error {
 	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		for _, member := range members {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(right)})
@@ -93,7 +93,7 @@ func newTeamAddCommand() *cobra.Command {
   weir team add vision groups=vision-leads --role admin`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			parsed, err := access.ParseRight(right)
+			parsed, err := rbac.ParseRight(right)
 			if err != nil {
 				return usageError("--role: %w", err)
 			}
@@ -109,7 +109,7 @@ func newTeamAddCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&right, "role", access.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
+	cmd.Flags().StringVar(&right, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
 	aliasFlag(cmd.Flags(), "role", "right")
 	return cmd
 }
@@ -118,10 +118,10 @@ func newTeamSetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "set TEAM MEMBER ROLE",
 		Short:   "Change a member's role",
-		Example: "  weir team set vision anna operator\n  weir team set " + access.Cluster + " anna admin",
+		Example: "  weir team set vision anna operator\n  weir team set " + rbac.Cluster + " anna admin",
 		Args:    cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			right, err := access.ParseRight(args[2])
+			right, err := rbac.ParseRight(args[2])
 			if err != nil {
 				return usageError("%w", err)
 			}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func newTokenCommand() *cobra.Command {
@@ -95,7 +95,7 @@ scope. Cluster admins can create tokens for anyone. Team admins can create token
 members of their team.
 
 The roles are viewer (read), submitter (run workflows), operator (deploy, and modify other
-users' runs) and admin. '--team ` + access.Cluster + `' grants the role cluster-wide, including node
+users' runs) and admin. '--team ` + rbac.Cluster + `' grants the role cluster-wide, including node
 and user management.`,
 		Example: `  # Add a user to a team
   weir token create --user anna --team vision
@@ -104,7 +104,7 @@ and user management.`,
   weir token create --user nightly --role submitter --ttl never --note "nightly build"
 
   # Add a cluster admin
-  weir token create --user eve --team ` + access.Cluster + ` --role admin
+  weir token create --user eve --team ` + rbac.Cluster + ` --role admin
 
   # Create a read-only token for yourself
   weir token create --role viewer --note dashboard`,
@@ -114,7 +114,7 @@ and user management.`,
 				return err
 			}
 			if right != "" {
-				parsed, err := access.ParseRight(right)
+				parsed, err := rbac.ParseRight(right)
 				if err != nil {
 					return usageError("--role: %w", err)
 				}
@@ -199,7 +199,7 @@ func listTokens(tokens []*weirv1.PersonToken, now time.Time) listing {
 			good = formatDuration(token.ExpiresAt.AsTime().Sub(now))
 		}
 		if token.GetAtMost() > 0 {
-			most = access.Right(token.GetAtMost()).String()
+			most = rbac.Right(token.GetAtMost()).String()
 		}
 		if token.GetTeam() != "" {
 			most += " in " + token.GetTeam()

@@ -18,8 +18,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/progress"
-	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -246,7 +246,7 @@ func drawRun(run *weirv1.Run, reports []*weirv1.Progress, m meters, width int, n
 		const indent = "      "
 		lines = append(lines, stepLine(run, step, describeStep(step, reports, m, "", now)))
 		addNotices(indent, notices[step.GetName()])
-		if leak := cause.Leak(run, step); leak != "" {
+		if leak := explain.Leak(run, step); leak != "" {
 			lines = append(lines, progress.Wrap(indent+"! ", leak, width)...)
 		}
 		repeats := func(n progress.Notice) bool { return n.Text == step.GetReason() }
@@ -341,7 +341,7 @@ func lastLoss(run *weirv1.Run, step *weirv1.Step) string {
 	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
 		return ""
 	}
-	if cause.Leak(run, step) != "" {
+	if explain.Leak(run, step) != "" {
 		return "memory grows with each step; see 'weir run show'"
 	}
 	for _, event := range slices.Backward(run.GetEvents()) {

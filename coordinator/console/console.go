@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/coordinator/httpapi"
-	"github.com/weir-ml/weir/coordinator/signin"
+	"github.com/weir-ml/weir/internal/security/oidc"
 	"google.golang.org/grpc"
 )
 
@@ -31,7 +31,7 @@ type Config struct {
 	// Secure reports whether a request has come by TLS.
 	Secure func(*http.Request) bool
 	// SignIn is the provider of identities; nil without one.
-	SignIn *signin.Provider
+	SignIn *oidc.Provider
 	// Programs are paths that belong to the interface although they do not begin with /api/.
 	Programs []string
 }

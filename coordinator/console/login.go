@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -99,7 +99,7 @@ func (d *door) admit(r *http.Request, code string) (session, error) {
 	if subtle.ConstantTimeCompare([]byte(code), []byte(d.Token)) == 1 {
 		return session{user: strings.TrimSpace(r.Form.Get("user")), until: until}, nil
 	}
-	if own, err := trust.ParseToken(code); err == nil {
+	if own, err := pki.ParseToken(code); err == nil {
 		ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, "Bearer "+code)
 		caller, err := weirv1.NewControlClient(d.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{})
 		return session{caller.GetUser(), earlier(until, caller.GetExpiresAt()), own.ID}, said(err)

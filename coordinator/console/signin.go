@@ -8,7 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/signin"
+	"github.com/weir-ml/weir/internal/security/oidc"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // onTheWay is what a browser keeps while it is at the provider.
 type onTheWay struct {
-	signin.Attempt
+	oidc.Attempt
 	To    string
 	Until time.Time
 }

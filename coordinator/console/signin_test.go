@@ -15,8 +15,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/httpapi"
-	"github.com/weir-ml/weir/coordinator/signin"
-	"github.com/weir-ml/weir/coordinator/signin/signintest"
+	"github.com/weir-ml/weir/internal/security/oidc"
+	"github.com/weir-ml/weir/internal/security/oidc/oidctest"
 )
 
 // welcoming is a leader that lets everybody in who has signed in.
@@ -33,8 +33,8 @@ func (w *welcoming) Invoke(_ context.Context, _ string, request, reply any, _ ..
 }
 
 func TestABrowserSignsIn(t *testing.T) {
-	issuer := signintest.New(t)
-	provider, err := signin.New(signin.Config{Issuer: issuer.URL, ClientID: "weir"})
+	issuer := oidctest.New(t)
+	provider, err := oidc.New(oidc.Config{Issuer: issuer.URL, ClientID: "weir"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestABrowserSignsIn(t *testing.T) {
 			t.Errorf("somebody on the way to the provider calls with %q", text)
 		}
 	}
-	back := "/login/provider/return?" + url.Values{"state": {asked.Query().Get("state")}, "code": {signintest.Code}}.Encode()
+	back := "/login/provider/return?" + url.Values{"state": {asked.Query().Get("state")}, "code": {oidctest.Code}}.Encode()
 	if other := send(h, "GET", back, ""); other.StatusCode != http.StatusForbidden || leader.who != nil {
 		t.Errorf("another browser with the same answer: %s", other.Status)
 	}

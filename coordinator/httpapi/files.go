@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
-	objects "github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
+	objects "github.com/weir-ml/weir/internal/blob/cas"
 	"google.golang.org/grpc"
 )
 
@@ -26,7 +26,7 @@ func storeFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	}
 	file := &weirv1.InputFile{Path: "/stored/" + ref.Digest + "/" + name, Sha256: ref.Digest, Bytes: uint64(ref.Bytes), Stored: true}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(plain.Value(file)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(file)) // whoever has gone needs no answer
 }
 
 // addData takes the content of a file as a new version of a data set. One that breaks off makes none.
@@ -49,7 +49,7 @@ func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Reque
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(plain.Value(response)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // whoever has gone needs no answer
 }
 
 // storeBody stores the body of a request. If that fails it has answered.

@@ -20,8 +20,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/plain"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -90,7 +90,7 @@ func (c call) serve(conn grpc.ClientConnInterface, w http.ResponseWriter, r *htt
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(plain.Value(response)) // whoever has gone needs no answer
+	_ = json.NewEncoder(w).Encode(apijson.Value(response)) // whoever has gone needs no answer
 }
 
 // asCaller returns the context of a request for calls in the name of whoever sent it.
@@ -116,27 +116,27 @@ func (c call) read(w http.ResponseWriter, r *http.Request) (proto.Message, error
 		if err != nil {
 			return nil, err
 		}
-		if err := plain.Read(body, request); err != nil {
+		if err := apijson.Read(body, request); err != nil {
 			return nil, err
 		}
 		defaultOwnFolders(request, body)
 	}
 	for name, values := range r.URL.Query() {
 		for _, value := range values {
-			if err := plain.ReadText(value, request, name); err != nil {
+			if err := apijson.ReadText(value, request, name); err != nil {
 				return nil, err
 			}
 		}
 	}
 	for _, name := range c.inPath() {
-		if err := plain.ReadText(r.PathValue(name), request, name); err != nil {
+		if err := apijson.ReadText(r.PathValue(name), request, name); err != nil {
 			return nil, err
 		}
 	}
 	// The call below may be repeated after a change of the leader, and shall have one effect.
 	m := request.ProtoReflect()
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil && m.Get(id).String() == "" {
-		return request, plain.ReadText(requestID(r), request, "request_id")
+		return request, apijson.ReadText(requestID(r), request, "request_id")
 	}
 	return request, nil
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -159,7 +159,7 @@ func (d *describer) reference(m protoreflect.MessageDescriptor) object {
 		d.schemas[name] = schema
 		for i := range m.Fields().Len() {
 			field := m.Fields().Get(i)
-			if !plain.IsReadable(field) {
+			if !apijson.IsReadable(field) {
 				continue // nor is it ever written
 			}
 			schema := d.field(field)
@@ -175,11 +175,11 @@ func (d *describer) reference(m protoreflect.MessageDescriptor) object {
 func (d *describer) field(field protoreflect.FieldDescriptor) object {
 	switch {
 	case field.IsMap():
-		return object{"type": "object", "additionalProperties": d.single(field.MapValue(), plain.HoldsJSON(field))}
+		return object{"type": "object", "additionalProperties": d.single(field.MapValue(), apijson.HoldsJSON(field))}
 	case field.IsList():
-		return object{"type": "array", "items": d.single(field, plain.HoldsJSON(field))}
+		return object{"type": "array", "items": d.single(field, apijson.HoldsJSON(field))}
 	}
-	return d.single(field, plain.HoldsJSON(field))
+	return d.single(field, apijson.HoldsJSON(field))
 }
 
 func (d *describer) single(field protoreflect.FieldDescriptor, holdsJSON bool) object {
@@ -189,7 +189,7 @@ func (d *describer) single(field protoreflect.FieldDescriptor, holdsJSON bool) o
 	case protoreflect.EnumKind:
 		var words []string
 		for i := range field.Enum().Values().Len() {
-			words = append(words, plain.Enum(field.Enum(), field.Enum().Values().Get(i).Number()))
+			words = append(words, apijson.Enum(field.Enum(), field.Enum().Values().Get(i).Number()))
 		}
 		return object{"type": "string", "enum": words}
 	case protoreflect.BoolKind:

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -63,7 +63,7 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 	for {
 		select {
 		case message := <-messages:
-			out.send("", plain.Value(message))
+			out.send("", apijson.Value(message))
 		case <-beat.C:
 			out.beat()
 		case err := <-ended:

@@ -13,7 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // Files of runs and models are objects. The blob store also has a key for each, which says what the file is called and which object it is, so
@@ -34,7 +34,7 @@ const (
 // File is one of a run or a model.
 type File struct {
 	Path string
-	object.Ref
+	cas.Ref
 }
 
 // filesOfRun returns the address of the files of a run.
@@ -107,7 +107,7 @@ func readLeaf(folder, key string) (File, bool) {
 	path, name, ok := cutLast(strings.TrimPrefix(key, folder), leaf)
 	digest, size, _ := strings.Cut(name, "-")
 	bytes, err := strconv.ParseInt(size, 10, 64)
-	return File{unescape(strings.TrimSuffix(path, "/")), object.Ref{Digest: digest, Bytes: bytes}}, ok && err == nil
+	return File{unescape(strings.TrimSuffix(path, "/")), cas.Ref{Digest: digest, Bytes: bytes}}, ok && err == nil
 }
 
 func cutLast(s, separator string) (before, after string, found bool) {
@@ -155,7 +155,7 @@ func Find(ctx context.Context, store blob.Store, owner, path string) (File, erro
 }
 
 // keep gives an object a path among the files of somebody.
-func keep(ctx context.Context, store blob.Store, owner, path string, ref object.Ref) error {
+func keep(ctx context.Context, store blob.Store, owner, path string, ref cas.Ref) error {
 	folder, err := keyOf(owner, path)
 	if err != nil {
 		return err
@@ -190,8 +190,8 @@ func (s *Service) keepFile(_ http.ResponseWriter, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	ref := object.Ref{Digest: r.Header.Get(digestHeader)}
-	if ref.Bytes, err = strconv.ParseInt(r.Header.Get(bytesHeader), 10, 64); err != nil || object.CheckDigest(ref.Digest) != nil {
+	ref := cas.Ref{Digest: r.Header.Get(digestHeader)}
+	if ref.Bytes, err = strconv.ParseInt(r.Header.Get(bytesHeader), 10, 64); err != nil || cas.CheckDigest(ref.Digest) != nil {
 		return nil, failf(invalidValue, "the content of %q was not stored", path)
 	}
 	return nothing{}, keep(r.Context(), s.store, owner, path, ref)

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/history"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
 )
 
 // What a client may log at once.
@@ -191,7 +191,7 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 		return first, end
 	}
 	if !run.GetLogged().GetAlone() {
-		err := s.cluster.ReadSteps(ctx, run, func(step string, told *points.Series) {
+		err := s.cluster.ReadSteps(ctx, run, func(step string, told *series.Series) {
 			name, ofStep := strings.CutPrefix(metric, step+".")
 			if !ofStep {
 				return

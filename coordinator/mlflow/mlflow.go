@@ -26,12 +26,12 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/history"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -55,7 +55,7 @@ type Cluster interface {
 	// ReadHistory calls f with all values of a run.
 	ReadHistory(ctx context.Context, run string, f func(*history.History) error) error
 	// ReadSteps calls f with what each step of a workflow has told.
-	ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *points.Series)) error
+	ReadSteps(ctx context.Context, run *weirv1.Run, f func(step string, told *series.Series)) error
 	Registry
 }
 
@@ -84,7 +84,7 @@ type Service struct {
 // New returns the service of a leader for a team. Each has its own experiments, logged models and traces.
 func New(cluster Cluster, store blob.Store, team string) *Service {
 	folder := "mlflow/"
-	if team != access.DefaultTeam {
+	if team != rbac.DefaultTeam {
 		folder += "teams/" + team + "/"
 	}
 	s := &Service{

@@ -4,21 +4,21 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // Need is what an endpoint takes.
 type Need struct {
-	Right access.Right
+	Right rbac.Right
 	// Makes is set where something new comes of it, which belongs to the team for which the caller works.
 	Makes bool
 }
 
 var (
-	looks   = Need{Right: access.Viewer}
-	makes   = Need{Right: access.Submitter, Makes: true}
-	changes = Need{Right: access.Submitter}
-	decides = Need{Right: access.Operator} // which model others use
+	looks   = Need{Right: rbac.Viewer}
+	makes   = Need{Right: rbac.Submitter, Makes: true}
+	changes = Need{Right: rbac.Submitter}
+	decides = Need{Right: rbac.Operator} // which model others use
 )
 
 // needs has every endpoint. What is not here is denied.

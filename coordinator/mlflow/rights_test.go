@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func TestEveryEndpointSaysWhatItTakes(t *testing.T) {
-	s := New(nil, blob.Store(nil), access.DefaultTeam)
+	s := New(nil, blob.Store(nil), rbac.DefaultTeam)
 	for pattern := range s.endpoints() {
 		need, known := needs[pattern]
-		if !known || need.Right < access.Viewer {
+		if !known || need.Right < rbac.Viewer {
 			t.Errorf("%s is in no line of the table: nobody may call it", pattern)
 		}
 		method, path, _ := strings.Cut(pattern, " ")
@@ -31,7 +31,7 @@ func TestEveryEndpointSaysWhatItTakes(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"2.0/mlflow/users/create", "", "%zz"} {
-		if _, need := s.Needs(http.MethodPost, path); need.Right != access.None {
+		if _, need := s.Needs(http.MethodPost, path); need.Right != rbac.None {
 			t.Errorf("%q takes %+v", path, need)
 		}
 	}

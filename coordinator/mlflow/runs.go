@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/points"
+	"github.com/weir-ml/weir/internal/series"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -268,7 +268,7 @@ func (s *Service) getRun(ctx context.Context, q *byRun) (any, error) {
 	}
 	w := writeRun(run, all)
 	if !run.GetLogged().GetAlone() {
-		err = s.cluster.ReadSteps(ctx, run, func(step string, told *points.Series) {
+		err = s.cluster.ReadSteps(ctx, run, func(step string, told *series.Series) {
 			for _, metric := range told.Metrics() {
 				c := told.Column(metric)
 				last := len(c.Steps) - 1

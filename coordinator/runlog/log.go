@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-ml/weir/coordinator/cause"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/explain"
 )
 
 const (
@@ -245,7 +245,7 @@ func (l *log) size() int {
 // scan returns the times of the lines of a chunk, and the first line that looks like an error.
 func scan(content []byte) (times []int64, alarm uint32) {
 	times, alarm = make([]int64, 0, bytes.Count(content, newline)+1), noAlarm
-	suspicious := cause.MayAlarm(content)
+	suspicious := explain.MayAlarm(content)
 	var c clock
 	for raw := range bytes.Lines(content) {
 		at, ok := c.read(raw)
@@ -253,7 +253,7 @@ func scan(content []byte) (times []int64, alarm uint32) {
 			at = decodeLine(raw, time.Unix(0, c.last)).Time.UnixNano()
 		}
 		c.last = at
-		if suspicious && alarm == noAlarm && cause.MayAlarm(raw) && cause.Alarms(decodeLine(raw, time.Time{}).Text) {
+		if suspicious && alarm == noAlarm && explain.MayAlarm(raw) && explain.Alarms(decodeLine(raw, time.Time{}).Text) {
 			alarm = uint32(len(times))
 		}
 		times = append(times, at)

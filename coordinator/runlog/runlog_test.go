@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/allocs"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 var begin = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)

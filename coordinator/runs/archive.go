@@ -24,19 +24,19 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"modernc.org/sqlite"
 )
 
 // Archive is that of one cluster, as one coordinator sees it, with the runs of some teams or of all.
 type Archive struct {
 	*archive
-	teams access.Teams
+	teams rbac.Teams
 }
 
 // For returns the archive as those see it who may know what some teams have. Others have no runs there.
-func (a *Archive) For(teams access.Teams) *Archive { return &Archive{a.archive, teams} }
+func (a *Archive) For(teams rbac.Teams) *Archive { return &Archive{a.archive, teams} }
 
 // archive is what all who read it share.
 type archive struct {

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -460,7 +460,7 @@ func BenchmarkIndex(b *testing.B) {
 			}
 		})
 		measure("of a team: "+text, func(b *testing.B) {
-			if _, err := a.For(access.Teams{access.DefaultTeam}).List(b.Context(), Query{Filter: f, Limit: 100, Bytes: 1 << 20}); err != nil {
+			if _, err := a.For(rbac.Teams{rbac.DefaultTeam}).List(b.Context(), Query{Filter: f, Limit: 100, Bytes: 1 << 20}); err != nil {
 				b.Fatal(err)
 			}
 		})
@@ -472,7 +472,7 @@ func BenchmarkIndex(b *testing.B) {
 			}
 		})
 		measure("for a team propose after "+text, func(b *testing.B) {
-			if _, err := a.For(access.Teams{access.DefaultTeam}).Propose(b.Context(), filter.ReadDraft(text), time.Now(), 8); err != nil {
+			if _, err := a.For(rbac.Teams{rbac.DefaultTeam}).Propose(b.Context(), filter.ReadDraft(text), time.Now(), 8); err != nil {
 				b.Fatal(err)
 			}
 		})

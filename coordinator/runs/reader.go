@@ -5,7 +5,7 @@ import (
 	"database/sql"
 	"strings"
 
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // reader asks the index in the name of somebody who sees the runs of some teams. The table run then has these alone, and the table name what
@@ -15,7 +15,7 @@ type reader struct {
 		QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 		QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 	}
-	teams access.Teams
+	teams rbac.Teams
 }
 
 func (a *Archive) reader() reader { return reader{a.database(), a.teams} }

@@ -9,7 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/internal/slurm"
 )
 
 // Labels that every node has, whatever its agent says.

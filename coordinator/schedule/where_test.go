@@ -6,7 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/internal/slurm"
 )
 
 func TestNodeForServingAlone(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // maxBucketGrants bounds the allow-list, which is sent to every worker.
@@ -41,7 +41,7 @@ func (c change) changeBuckets(request *weirv1.ChangeBucketAccessRequest) error {
 		next.Grants = slices.Delete(next.Grants, i, i+1)
 	}
 	for _, grant := range request.GetAdd() {
-		if team := grant.GetTeam(); team != "" && (team == access.Cluster || !c.HasTeam(team)) {
+		if team := grant.GetTeam(); team != "" && (team == rbac.Cluster || !c.HasTeam(team)) {
 			return c.noTeam(team)
 		}
 		if i, found := slices.BinarySearchFunc(next.Grants, grant, compare); !found {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/planted"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -74,7 +74,7 @@ func (c change) meet(person *weirv1.Person, team string, right weirv1.Right) err
 	if person.Name == "" || len(person.Name) > maxPersonName || IsClaim(person.Name) {
 		return fmt.Errorf("%w: %q is not a valid user name", ErrInvalid, person.Name)
 	}
-	if team != "" && team != access.Cluster && !c.HasTeam(team) {
+	if team != "" && team != rbac.Cluster && !c.HasTeam(team) {
 		return c.noTeam(team)
 	}
 	if right < 0 || right > weirv1.Right_RIGHT_ADMIN {
@@ -124,7 +124,7 @@ func (c change) changeTeam(wanted *weirv1.ChangeTeamRequest) error {
 	switch {
 	case member != "":
 		return c.changeMember(wanted)
-	case name == access.Cluster || name == access.DefaultTeam:
+	case name == rbac.Cluster || name == rbac.DefaultTeam:
 		return fmt.Errorf("%w: team %s is built in and cannot be removed", ErrInvalid, name)
 	case wanted.Removed && !found:
 		return fmt.Errorf("%w: team %s", ErrNotFound, name)
@@ -150,7 +150,7 @@ func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
 	if !known && !IsClaim(member) && !wanted.Removed {
 		return fmt.Errorf("%w: user %q does not exist; add the user with 'weir token create --user %s --team %s'", ErrNotFound, member, member, name)
 	}
-	if name == access.Cluster && known && !IsClaim(member) {
+	if name == rbac.Cluster && known && !IsClaim(member) {
 		if right < weirv1.Right_RIGHT_ADMIN && c.isLastAdmin(member) {
 			return c.lastAdmin(member)
 		}
@@ -159,7 +159,7 @@ func (c change) changeMember(wanted *weirv1.ChangeTeamRequest) error {
 	}
 	i, found := findTeam(c.access().Teams, name)
 	if !found {
-		if name != access.DefaultTeam && name != access.Cluster {
+		if name != rbac.DefaultTeam && name != rbac.Cluster {
 			return c.noTeam(name)
 		}
 		c.access().Teams = slices.Insert(c.access().Teams, i, &weirv1.Team{Name: name, CreatedAt: c.timestamp()})
@@ -188,7 +188,7 @@ func (c change) isLastAdmin(name string) bool {
 }
 
 func (c change) lastAdmin(name string) error {
-	return fmt.Errorf("%w: %s is the last admin; first add another one with 'weir team set %s NAME admin'", ErrInvalid, name, access.Cluster)
+	return fmt.Errorf("%w: %s is the last admin; first add another one with 'weir team set %s NAME admin'", ErrInvalid, name, rbac.Cluster)
 }
 
 // removePerson forgets somebody. What they have made stays with its team.

@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, teamChanged(access.DefaultTeam, "lea", access.Admin))
+	l.must(t, teamChanged(rbac.DefaultTeam, "lea", rbac.Admin))
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "ci", Hash: []byte("ci"), Person: "lea", Team: "vision"}))
-	if caller, ok := l.calls("ci"); !ok || caller.In("vision") != access.Operator || caller.Sees(access.DefaultTeam) {
+	if caller, ok := l.calls("ci"); !ok || caller.In("vision") != rbac.Operator || caller.Sees(rbac.DefaultTeam) {
 		t.Errorf("the token acts as %+v, %v", caller, ok)
 	}
 	l.must(t, memberRemoved("vision", ""))
@@ -64,7 +64,7 @@ func TestEndingAShareHidesTheName(t *testing.T) {
 		entry := forTeam("vision", shareName("data", "clicks", "speech"))
 		entry.GetShareName().Ended = ended
 		l.must(t, entry)
-		if sees := l.For(access.Teams{"speech"}).Sees("data", "clicks"); sees == ended {
+		if sees := l.For(rbac.Teams{"speech"}).Sees("data", "clicks"); sees == ended {
 			t.Errorf("share ended: %v, visible: %v", ended, sees)
 		}
 	}
@@ -90,8 +90,8 @@ func TestModelFromBeforeTeamsBelongsToTheDefaultTeam(t *testing.T) {
 	l.export(t, "A")
 	l.format = state.Format
 	l.must(t, teamChanged("vision", "", 0))
-	for team, want := range map[string]int{access.DefaultTeam: 1, "vision": 0} {
-		if got := l.For(access.Teams{team}).Models("m"); len(got) != want {
+	for team, want := range map[string]int{rbac.DefaultTeam: 1, "vision": 0} {
+		if got := l.For(rbac.Teams{team}).Models("m"); len(got) != want {
 			t.Errorf("team %s sees %v", team, got)
 		}
 	}
@@ -99,7 +99,7 @@ func TestModelFromBeforeTeamsBelongsToTheDefaultTeam(t *testing.T) {
 
 func TestStepCacheIsPerTeam(t *testing.T) {
 	l := newLog()
-	for id, team := range map[string]string{"old": "", "default": access.DefaultTeam, "vision": "vision", "vision-2": "vision", "speech": "speech"} {
+	for id, team := range map[string]string{"old": "", "default": rbac.DefaultTeam, "vision": "vision", "vision-2": "vision", "speech": "speech"} {
 		l.must(t, forTeam(team, reusable(id)))
 	}
 	keys, distinct := make(map[string]string), make(map[string]bool)

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -254,16 +254,16 @@ func endingOf(o owned) weirv1.JobState {
 }
 
 // JobCaller returns as whom the process of a job calls while it lives: as its owner, who is at most a submitter in the team of the job.
-func (m *Machine) JobCaller(taskID string) (caller access.Caller, vouched, ok bool) {
+func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool) {
 	o, err := m.find(taskID)
 	if err != nil || o.step.GetJob() == nil || !live(o.task) {
 		return caller, false, false
 	}
 	team := teamName(o.run.Team)
 	if caller = m.Person(o.run.User); o.step.Job.Vouched {
-		caller.Rights[team] = access.Submitter
+		caller.Rights[team] = rbac.Submitter
 	}
-	caller = caller.Limited(access.Submitter, team)
+	caller = caller.Limited(rbac.Submitter, team)
 	return caller, o.step.Job.Vouched, caller.Sees(team)
 }
 

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/slurm"
-	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/linkfail"
-	"github.com/weir-ml/weir/internal/planted"
 	"github.com/weir-ml/weir/training"
 )
 

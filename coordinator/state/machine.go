@@ -27,7 +27,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -89,7 +89,7 @@ type Machine struct {
 	// news are those of the entry that is being applied.
 	news []News
 	// teams are those whose things it shows, see For. Where entries are applied it shows all.
-	teams access.Teams
+	teams rbac.Teams
 }
 
 // New returns the state of a cluster without history.

@@ -11,7 +11,7 @@ import (
 	"unicode"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -33,11 +33,11 @@ func findTeam(list []*weirv1.Team, name string) (int, bool) {
 }
 
 // Caller returns who may call with the token that has this id and hash. There is none if it was removed or its time is over.
-func (m *Machine) Caller(id string, hash []byte, now time.Time) (caller access.Caller, ok bool) {
+func (m *Machine) Caller(id string, hash []byte, now time.Time) (caller rbac.Caller, ok bool) {
 	token := m.Token(id, now)
 	// The hash of a secret that nobody can guess: how long it takes to compare tells nothing.
 	if token == nil || len(hash) == 0 || !bytes.Equal(token.Hash, hash) {
-		return access.Caller{}, false
+		return rbac.Caller{}, false
 	}
 	return m.Bearer(token), true
 }
@@ -56,27 +56,27 @@ func isOver(token *weirv1.PersonToken, now time.Time) bool {
 }
 
 // Bearer returns what a token lets its person do.
-func (m *Machine) Bearer(token *weirv1.PersonToken) access.Caller {
-	return m.Person(token.GetPerson()).Limited(access.Right(token.GetAtMost()), token.GetTeam())
+func (m *Machine) Bearer(token *weirv1.PersonToken) rbac.Caller {
+	return m.Person(token.GetPerson()).Limited(rbac.Right(token.GetAtMost()), token.GetTeam())
 }
 
 // Person returns somebody with all their rights; one who is not known has none.
-func (m *Machine) Person(name string) access.Caller {
-	caller := access.Caller{Name: name, Rights: make(map[string]access.Right)}
+func (m *Machine) Person(name string) rbac.Caller {
+	caller := rbac.Caller{Name: name, Rights: make(map[string]rbac.Right)}
 	var claims []string
 	if i, found := findPerson(m.state.GetAccess().GetPeople(), name); found {
 		person := m.state.Access.People[i]
-		caller.Everywhere, claims = access.Right(person.Everywhere), person.Claims
+		caller.Everywhere, claims = rbac.Right(person.Everywhere), person.Claims
 	}
 	for _, team := range m.state.GetAccess().GetTeams() {
 		right := team.Members[name]
 		for _, claim := range claims {
 			right = max(right, team.Members[claim])
 		}
-		if team.Name == access.Cluster {
-			caller.Everywhere = max(caller.Everywhere, access.Right(right))
+		if team.Name == rbac.Cluster {
+			caller.Everywhere = max(caller.Everywhere, rbac.Right(right))
 		} else if right > 0 {
-			caller.Rights[team.Name] = access.Right(right)
+			caller.Rights[team.Name] = rbac.Right(right)
 		}
 	}
 	return caller
@@ -85,14 +85,14 @@ func (m *Machine) Person(name string) access.Caller {
 // AdminCanEnter reports whether an admin of the cluster gets in without its secret: somebody has a token for that, or can sign in to get one.
 func (m *Machine) AdminCanEnter(now time.Time) bool {
 	known := m.state.GetAccess()
-	if i, found := findTeam(known.GetTeams(), access.Cluster); found {
+	if i, found := findTeam(known.GetTeams(), rbac.Cluster); found {
 		for member, right := range known.Teams[i].Members {
 			if IsClaim(member) && right == weirv1.Right_RIGHT_ADMIN {
 				return true
 			}
 		}
 	}
-	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isOver(t, now) && m.Bearer(t).Governs(access.Admin) })
+	return slices.ContainsFunc(known.GetTokens(), func(t *weirv1.PersonToken) bool { return !isOver(t, now) && m.Bearer(t).Governs(rbac.Admin) })
 }
 
 // KnowsPerson reports whether somebody has this name.
@@ -104,12 +104,12 @@ func (m *Machine) KnowsPerson(name string) bool {
 // HasTeam reports whether there is a team; DefaultTeam always is.
 func (m *Machine) HasTeam(name string) bool {
 	_, found := findTeam(m.state.GetAccess().GetTeams(), name)
-	return found && name != access.Cluster || name == access.DefaultTeam
+	return found && name != rbac.Cluster || name == rbac.DefaultTeam
 }
 
 // SeveralTeams reports whether anything has to be kept apart: DefaultTeam always is there, and access.Cluster is no team of its own.
 func SeveralTeams(known *weirv1.Access) bool {
-	return slices.ContainsFunc(known.GetTeams(), func(t *weirv1.Team) bool { return t.Name != access.DefaultTeam && t.Name != access.Cluster })
+	return slices.ContainsFunc(known.GetTeams(), func(t *weirv1.Team) bool { return t.Name != rbac.DefaultTeam && t.Name != rbac.Cluster })
 }
 
 // People returns everybody, by name.
@@ -137,10 +137,10 @@ func (m *Machine) Teams() []*weirv1.Team {
 		}
 		return teams[i]
 	}
-	put(access.DefaultTeam)
+	put(rbac.DefaultTeam)
 	for _, person := range m.state.GetAccess().GetPeople() {
 		if person.Everywhere > 0 {
-			put(access.Cluster).Members[person.Name] = person.Everywhere
+			put(rbac.Cluster).Members[person.Name] = person.Everywhere
 		}
 	}
 	return teams

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
@@ -18,7 +18,7 @@ func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
 }
 
 // welcome lets somebody new in, with a right in a team and a token whose secret is its id.
-func welcome(name, team string, right access.Right) *weirv1.Entry {
+func welcome(name, team string, right rbac.Right) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 		Token:  &weirv1.PersonToken{Id: name + "1", Hash: []byte(name + "1"), Person: name},
 		Person: &weirv1.Person{Name: name}, Team: team, Right: weirv1.Right(right),
@@ -29,7 +29,7 @@ func tokenFor(token *weirv1.PersonToken) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{Token: token}}})
 }
 
-func teamChanged(team, member string, right access.Right) *weirv1.Entry {
+func teamChanged(team, member string, right rbac.Right) *weirv1.Entry {
 	return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: team, Member: member, Right: weirv1.Right(right)}}})
 }
 
@@ -48,13 +48,13 @@ func refused(t *testing.T, l *log, entry *weirv1.Entry, reason error, words stri
 	}
 }
 
-func (l *log) calls(id string) (access.Caller, bool) { return l.Caller(id, []byte(id), l.now) }
+func (l *log) calls(id string) (rbac.Caller, bool) { return l.Caller(id, []byte(id), l.now) }
 
 func TestPeopleComeInByTokens(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, welcome("anna", "vision", access.Operator))
-	if anna, ok := l.calls("anna1"); !ok || anna.In("vision") != access.Operator || anna.Sees(access.DefaultTeam) || anna.Everywhere != access.None {
+	l.must(t, welcome("anna", "vision", rbac.Operator))
+	if anna, ok := l.calls("anna1"); !ok || anna.In("vision") != rbac.Operator || anna.Sees(rbac.DefaultTeam) || anna.Everywhere != rbac.None {
 		t.Errorf("anna calls as %+v, %v", anna, ok)
 	}
 	if _, ok := l.Caller("anna1", []byte("another"), l.now); ok {
@@ -63,13 +63,13 @@ func TestPeopleComeInByTokens(t *testing.T) {
 	if _, ok := l.Caller("anna1", nil, l.now); ok {
 		t.Error("no secret opens the cluster")
 	}
-	refused(t, l, welcome("anna", "vision", access.Admin), state.ErrInvalid, "unique id")
-	refused(t, l, welcome("bob", "speech", access.Viewer), state.ErrNotFound, "weir team add speech")
+	refused(t, l, welcome("anna", "vision", rbac.Admin), state.ErrInvalid, "unique id")
+	refused(t, l, welcome("bob", "speech", rbac.Viewer), state.ErrNotFound, "weir team add speech")
 	if l.KnowsPerson("bob") {
 		t.Error("an entry that was refused has let somebody in")
 	}
 	l.must(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
-	if small, ok := l.calls("small"); !ok || small.In("vision") != access.Viewer {
+	if small, ok := l.calls("small"); !ok || small.In("vision") != rbac.Viewer {
 		t.Errorf("a token for looking gives %+v, %v", small, ok)
 	}
 	l.now = l.now.Add(time.Hour)
@@ -85,13 +85,13 @@ func TestPeopleComeInByTokens(t *testing.T) {
 
 func TestTheLastAdminStays(t *testing.T) {
 	l := newLog()
-	l.must(t, welcome("anna", access.Cluster, access.Admin))
+	l.must(t, welcome("anna", rbac.Cluster, rbac.Admin))
 	refused(t, l, personRemoved("anna"), state.ErrInvalid, "last admin")
-	refused(t, l, teamChanged(access.Cluster, "anna", access.Viewer), state.ErrInvalid, "last admin")
-	refused(t, l, memberRemoved(access.Cluster, "anna"), state.ErrInvalid, "last admin")
+	refused(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), state.ErrInvalid, "last admin")
+	refused(t, l, memberRemoved(rbac.Cluster, "anna"), state.ErrInvalid, "last admin")
 	l.must(t, welcome("bob", "", 0))
-	l.must(t, teamChanged(access.Cluster, "bob", access.Admin))
-	l.must(t, teamChanged(access.DefaultTeam, "anna", access.Viewer))
+	l.must(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
+	l.must(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
 	l.must(t, personRemoved("anna"))
 	if _, ok := l.calls("anna1"); ok || l.KnowsPerson("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
 		t.Errorf("after her removal anna is still in %v", l.Teams())
@@ -101,8 +101,8 @@ func TestTheLastAdminStays(t *testing.T) {
 func TestAClaimStandsForPeople(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, teamChanged("vision", "groups=ml", access.Submitter))
-	l.must(t, teamChanged(access.Cluster, "groups=it", access.Operator))
+	l.must(t, teamChanged("vision", "groups=ml", rbac.Submitter))
+	l.must(t, teamChanged(rbac.Cluster, "groups=it", rbac.Operator))
 	signIn := func(id, subject string, claims ...string) *weirv1.Entry {
 		return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 			Token:  &weirv1.PersonToken{Id: id, Person: "anna@example.com"},
@@ -110,14 +110,14 @@ func TestAClaimStandsForPeople(t *testing.T) {
 		}}})
 	}
 	l.must(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
-	if anna := l.Person("anna@example.com"); anna.In("vision") != access.Operator || anna.Rights["vision"] != access.Submitter || !anna.Governs(access.Operator) {
+	if anna := l.Person("anna@example.com"); anna.In("vision") != rbac.Operator || anna.Rights["vision"] != rbac.Submitter || !anna.Governs(rbac.Operator) {
 		t.Errorf("with both groups she may %+v", anna)
 	}
 	if _, ok := l.Caller("first", nil, l.now); ok {
 		t.Error("a token without a secret opens the cluster without a browser")
 	}
 	l.must(t, signIn("second", "7", "groups=ml"))
-	if anna := l.Person("anna@example.com"); anna.Governs(access.Viewer) || !anna.May(access.Submitter, "vision") {
+	if anna := l.Person("anna@example.com"); anna.Governs(rbac.Viewer) || !anna.May(rbac.Submitter, "vision") {
 		t.Errorf("without the group she may %+v", anna)
 	}
 	refused(t, l, signIn("third", "8"), state.ErrInvalid, "different identity")
@@ -139,7 +139,7 @@ func TestNamesOfPeopleAndTeams(t *testing.T) {
 	for _, team := range []string{"", "a b", "../x"} {
 		refused(t, l, teamChanged(team, "", 0), state.ErrInvalid, "team")
 	}
-	refused(t, l, teamChanged(access.Cluster, "", 0), state.ErrInvalid, "built in")
-	refused(t, l, memberRemoved(access.DefaultTeam, ""), state.ErrInvalid, "built in")
-	refused(t, l, teamChanged(access.DefaultTeam, "eve", 0), state.ErrNotFound, "weir token create --user eve")
+	refused(t, l, teamChanged(rbac.Cluster, "", 0), state.ErrInvalid, "built in")
+	refused(t, l, memberRemoved(rbac.DefaultTeam, ""), state.ErrInvalid, "built in")
+	refused(t, l, teamChanged(rbac.DefaultTeam, "eve", 0), state.ErrNotFound, "weir token create --user eve")
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -87,7 +87,7 @@ func (m *Machine) step(run, name string) *weirv1.Step {
 func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
 	run := m.lookup.runs[id].run
 	if key := workflow.ResultKey(run, step); key != "" {
-		if run.Team != "" && run.Team != access.DefaultTeam { // Equal work of another team is not known to this one.
+		if run.Team != "" && run.Team != rbac.DefaultTeam { // Equal work of another team is not known to this one.
 			sum := sha256.Sum256([]byte(run.Team + "/" + key))
 			key = hex.EncodeToString(sum[:])
 		}

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // A schedule submits runs as its owner, with the secrets of its team. The entry that takes the required role from the owner
@@ -17,14 +17,14 @@ import (
 func stopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
 
 // MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
-func (m *Machine) MissingRole(user, team string, role access.Right) string {
+func (m *Machine) MissingRole(user, team string, role rbac.Right) string {
 	team = teamName(team)
 	switch has := m.Person(user).In(team); {
 	case has >= role:
 		return ""
 	case !m.KnowsPerson(user):
 		return fmt.Sprintf("its owner %s was removed from the cluster", user)
-	case has == access.None:
+	case has == rbac.None:
 		return fmt.Sprintf("its owner %s is no longer in team %s", user, team)
 	default:
 		return fmt.Sprintf("it needs the role %s in team %s, and its owner %s has %s", role, team, user, has)
@@ -51,7 +51,7 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 	if !c.Has(RuleScheduleOwners) || s.Suspended != "" || s.Authority == nil || s.Authority.ClusterSecret {
 		return
 	}
-	if s.Suspended = c.MissingRole(s.User, s.Team, access.Right(s.Authority.Role)); s.Suspended != "" {
+	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)); s.Suspended != "" {
 		c.drop(s, len(s.Waiting))
 		c.lookup.fired = true
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // ownedSchedule adds the schedule nightly to team vision. It starts by the clock and on new versions of clicks.
@@ -18,11 +18,11 @@ func ownedSchedule(user string, authority *weirv1.ScheduleAuthority) *weirv1.Ent
 	return entry
 }
 
-func needsRole(role access.Right) *weirv1.ScheduleAuthority {
+func needsRole(role rbac.Right) *weirv1.ScheduleAuthority {
 	return &weirv1.ScheduleAuthority{Role: weirv1.Right(role)}
 }
 
-func (l *log) ownerChange(user string, role access.Right) *weirv1.Entry {
+func (l *log) ownerChange(user string, role rbac.Right) *weirv1.Entry {
 	owner := &weirv1.ScheduleOwner{Schedule: "nightly", CreatedAt: l.Schedule("nightly").CreatedAt, User: user, Authority: needsRole(role)}
 	return &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}}
 }
@@ -40,8 +40,8 @@ func visionTeam(t *testing.T, format uint32) *log {
 	l := newLog()
 	l.format = format
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, welcome("lea", "vision", access.Operator))
-	l.must(t, welcome("max", "vision", access.Operator))
+	l.must(t, welcome("lea", "vision", rbac.Operator))
+	l.must(t, welcome("max", "vision", rbac.Operator))
 	return l
 }
 
@@ -51,13 +51,13 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 		change    *weirv1.Entry
 		reason    string
 	}{
-		"removed from the cluster":    {needsRole(access.Submitter), personRemoved("lea"), "its owner lea was removed from the cluster"},
-		"removed from the team":       {needsRole(access.Submitter), memberRemoved("vision", "lea"), "its owner lea is no longer in team vision"},
-		"team removed":                {needsRole(access.Submitter), memberRemoved("vision", ""), "its owner lea is no longer in team vision"},
-		"demoted to viewer":           {needsRole(access.Submitter), teamChanged("vision", "lea", access.Viewer), "it needs the role submitter in team vision, and its owner lea has viewer"},
-		"may no longer deploy":        {needsRole(access.Operator), teamChanged("vision", "lea", access.Submitter), "it needs the role operator in team vision, and its owner lea has submitter"},
-		"demoted, but may submit":     {needsRole(access.Submitter), teamChanged("vision", "lea", access.Submitter), ""},
-		"another user removed":        {needsRole(access.Submitter), personRemoved("max"), ""},
+		"removed from the cluster":    {needsRole(rbac.Submitter), personRemoved("lea"), "its owner lea was removed from the cluster"},
+		"removed from the team":       {needsRole(rbac.Submitter), memberRemoved("vision", "lea"), "its owner lea is no longer in team vision"},
+		"team removed":                {needsRole(rbac.Submitter), memberRemoved("vision", ""), "its owner lea is no longer in team vision"},
+		"demoted to viewer":           {needsRole(rbac.Submitter), teamChanged("vision", "lea", rbac.Viewer), "it needs the role submitter in team vision, and its owner lea has viewer"},
+		"may no longer deploy":        {needsRole(rbac.Operator), teamChanged("vision", "lea", rbac.Submitter), "it needs the role operator in team vision, and its owner lea has submitter"},
+		"demoted, but may submit":     {needsRole(rbac.Submitter), teamChanged("vision", "lea", rbac.Submitter), ""},
+		"another user removed":        {needsRole(rbac.Submitter), personRemoved("max"), ""},
 		"added by the cluster secret": {&weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: true}, personRemoved("lea"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -77,9 +77,9 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 
 func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, ownedSchedule("lea", needsRole(access.Submitter)))
+	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	l.must(t, personRemoved("lea"))
-	l.must(t, welcome("lea", "vision", access.Operator)) // Possibly a different person.
+	l.must(t, welcome("lea", "vision", rbac.Operator)) // Possibly a different person.
 
 	missed := l.now
 	refused(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
@@ -90,11 +90,11 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	if len(l.Due())+len(l.Clocks()) > 0 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
 		t.Fatalf("due %v, clocks %v, suspended %v", l.Due(), l.Clocks(), l.SuspendedSchedules())
 	}
-	if seen := l.For(access.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {
+	if seen := l.For(rbac.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {
 		t.Errorf("another team sees %v", seen)
 	}
 
-	l.must(t, l.ownerChange("max", access.Submitter))
+	l.must(t, l.ownerChange("max", rbac.Submitter))
 	refused(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
 	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
 	if due := l.Due(); len(due) != 1 || due[0].User != "max" {
@@ -105,12 +105,12 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 	l := visionTeam(t, state.Format)
 	l.must(t, personRemoved("lea"))
-	l.must(t, ownedSchedule("lea", needsRole(access.Submitter)))
+	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	if l.Schedule("nightly").Suspended == "" {
 		t.Error("a schedule whose addition raced with the removal of its owner is active")
 	}
-	stale := l.ownerChange("max", access.Submitter)
-	l.must(t, ownedSchedule("max", needsRole(access.Operator)))
+	stale := l.ownerChange("max", rbac.Submitter)
+	l.must(t, ownedSchedule("max", needsRole(rbac.Operator)))
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Errorf("a replaced schedule is suspended: %s", reason)
 	}
@@ -120,9 +120,9 @@ func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
 	l := newLog()
 	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, teamChanged("vision", "groups=ml", access.Submitter))
+	l.must(t, teamChanged("vision", "groups=ml", rbac.Submitter))
 	l.must(t, oidcSignIn("first", "idp", "groups=ml"))
-	l.must(t, ownedSchedule("lea", needsRole(access.Submitter)))
+	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Fatal(reason)
 	}
@@ -137,7 +137,7 @@ func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	l.must(t, ownedSchedule("lea", nil))
 	l.must(t, personRemoved("lea"))
 	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
-	refused(t, l, l.ownerChange("max", access.Submitter), state.ErrInvalid, "unknown command")
+	refused(t, l, l.ownerChange("max", rbac.Submitter), state.ErrInvalid, "unknown command")
 	if due := l.Due(); len(due) != 1 || due[0].Unmigrated || len(l.UnmigratedSchedules()) > 0 {
 		t.Fatalf("format 5 behaves differently: %v", due)
 	}
@@ -147,12 +147,12 @@ func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	if due := l.Due(); !l.Changes().Schedules || !due[0].Unmigrated || len(l.UnmigratedSchedules()) != 1 {
 		t.Fatalf("after the upgrade: %v", due)
 	}
-	migration := l.ownerChange("lea", access.Submitter)
+	migration := l.ownerChange("lea", rbac.Submitter)
 	migration.GetScheduleOwner().Migration = true
 	l.must(t, migration)
 	if reason := l.Schedule("nightly").Suspended; !strings.Contains(reason, "lea was removed") || len(l.Due()) > 0 {
 		t.Fatalf("suspended because %q, due %v", reason, l.Due())
 	}
-	l.must(t, l.ownerChange("max", access.Submitter))
+	l.must(t, l.ownerChange("max", rbac.Submitter))
 	refused(t, l, migration, state.ErrStale, "changed concurrently")
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -18,7 +18,7 @@ var digestPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCom
 // The run need not be in the state. The caller adds key prefixes and buckets.
 func (m *Machine) Scope(run *weirv1.Run) *weirv1.TaskScope {
 	team := teamName(run.GetTeam())
-	scope := &weirv1.TaskScope{Team: team, OnlyTeam: team == access.DefaultTeam && !SeveralTeams(m.state.Access)}
+	scope := &weirv1.TaskScope{Team: team, OnlyTeam: team == rbac.DefaultTeam && !SeveralTeams(m.state.Access)}
 	if scope.OnlyTeam {
 		return scope
 	}
@@ -78,7 +78,7 @@ func (m *Machine) RunMayUseModel(runID, name string) bool {
 			return true
 		}
 	}
-	return m.mayUse(KindModel, name, access.Teams{teamName(o.run.Team)})
+	return m.mayUse(KindModel, name, rbac.Teams{teamName(o.run.Team)})
 }
 
 // CheckDeployedModel refuses a deployment of files that are not those of a model which the run may use; without a run, of

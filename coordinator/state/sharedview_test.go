@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 func TestSharedModelHidesItsOrigin(t *testing.T) {
@@ -13,8 +13,8 @@ func TestSharedModelHidesItsOrigin(t *testing.T) {
 	l.must(t, addVersion("data", "clicks", "monday"))
 	l.exportAs(t, "A", "", &weirv1.NameUse{Kind: "data", Name: "clicks", Version: 1})
 	l.must(t, shareName("model", "m", "speech"))
-	for _, team := range []string{"speech", access.DefaultTeam} {
-		view, owns := l.For(access.Teams{team}), team == access.DefaultTeam
+	for _, team := range []string{"speech", rbac.DefaultTeam} {
+		view, owns := l.For(rbac.Teams{team}), team == rbac.DefaultTeam
 		summaries, _ := view.SummarizeModels(&weirv1.ListModelsRequest{})
 		for _, version := range []*weirv1.ModelVersion{view.Models("m")[0], summaries[0].Newest} {
 			if (version.RunId != "") != owns || (len(version.Lineage.MadeFrom) > 0) != owns {
@@ -27,7 +27,7 @@ func TestSharedModelHidesItsOrigin(t *testing.T) {
 func TestHiddenDeploymentShadowsOnlyOtherModels(t *testing.T) {
 	l := shop(t)
 	l.must(t, deploys("", wishOf(1, `,"name":"till"`)))
-	speech := l.For(access.Teams{"speech"})
+	speech := l.For(rbac.Teams{"speech"})
 	if !speech.Shadowed("till@1") || speech.Shadowed("price@1") || speech.Shadowed("none@1") || l.Shadowed("till@1") {
 		t.Error("only till, a deployment of the model price, shadows a name, and only for another team")
 	}

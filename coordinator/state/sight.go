@@ -4,14 +4,14 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // Whoever asks in the name of a person gets the state by Machine.For. Then what other teams have does not exist, whatever is asked. All
 // methods that find or list something go by the functions of this file.
 
 // For returns the state as those see it who may know what some teams have. It is good for as long as m may be read, and is never changed.
-func (m *Machine) For(teams access.Teams) *Machine {
+func (m *Machine) For(teams rbac.Teams) *Machine {
 	seen := *m
 	seen.teams = teams
 	return &seen
@@ -43,7 +43,7 @@ func (m *Machine) Sees(kind, name string) bool {
 }
 
 // mayUse reports whether one of some teams has a name, or may use it.
-func (m *Machine) mayUse(kind, name string, teams access.Teams) bool {
+func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 	i, found := m.baseIndex(kind, name)
 	if !found {
 		return teams.Has("") // It is older than teams.

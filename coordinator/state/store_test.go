@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -37,7 +37,7 @@ func TestRunInUseIsNotRemoved(t *testing.T) {
 			if got := m.RemovalBlockers(runs)["A"]; !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
-			if got := m.For(access.Teams{"default"}).RemovalBlockers(runs)["A"]; !strings.HasSuffix(got, "another team uses it") {
+			if got := m.For(rbac.Teams{"default"}).RemovalBlockers(runs)["A"]; !strings.HasSuffix(got, "another team uses it") {
 				t.Errorf("the run's own team is told %q", got)
 			}
 			removal := &weirv1.RunRemoval{Batch: 1, Digest: "d", Runs: runs}

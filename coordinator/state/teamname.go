@@ -3,15 +3,15 @@ package state
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // NearestTeam returns the team that a mistyped name most likely means, among those that the caller may see, or "".
-func (m *Machine) NearestTeam(name string, caller access.Caller) string {
+func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 	var visible []string
 	for _, team := range m.Teams() {
-		if team.Name != access.Cluster && caller.Sees(team.Name) {
+		if team.Name != rbac.Cluster && caller.Sees(team.Name) {
 			visible = append(visible, team.Name)
 		}
 	}

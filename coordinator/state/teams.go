@@ -8,14 +8,14 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // Runs, deployments, schedules and names belong to teams. A name is that of the first team that uses it. An entry that is made for a team
 // changes nothing of another one: for it, what others have does not exist, and their names are taken.
 
 // teamName returns the name of a team as people see it: what is older than teams belongs to the first one.
-func teamName(team string) string { return cmp.Or(team, access.DefaultTeam) }
+func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 
 // Kinds of what belongs to a team, besides those of names.
 const (
@@ -208,7 +208,7 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 	if team == "" { // The coordinators change what there is, whoever has it.
 		return "", nil
 	}
-	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, access.Teams{team}) {
+	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, rbac.Teams{team}) {
 		// Gateways serve models and deployments under the same path, so the deployment would hide that team's model.
 		if err := c.belongs(Thing{Kind: KindModel, Name: name, Made: true}, team); err != nil {
 			return "", err
@@ -258,7 +258,7 @@ func (c change) teamOf(run *weirv1.Run) string {
 
 // reaches reports whether a schedule may know of an occurrence. cause is the run that brought it about, or nil.
 func (c change) reaches(o occurrence, cause *weirv1.Run, s *weirv1.Schedule) bool {
-	team := access.Teams{teamName(s.Team)}
+	team := rbac.Teams{teamName(s.Team)}
 	if o.kind == kindRun {
 		return team.Has(cause.GetTeam())
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -46,7 +46,7 @@ func TestEntriesChangeNothingOfOtherTeams(t *testing.T) {
 	if run := l.run(t, "A"); run.Team != "vision" || run.Cancelling || workflow.RunEnded(run.State) {
 		t.Errorf("run of %q: %v", run.Team, run.State)
 	}
-	speech := l.For(access.Teams{"speech"})
+	speech := l.For(rbac.Teams{"speech"})
 	if _, err := speech.FindRun("A"); !errors.Is(err, state.ErrNotFound) || len(speech.Runs(9))+len(speech.Versions("", ""))+len(speech.Schedules("")) > 0 {
 		t.Errorf("another team sees something: %v", err)
 	}

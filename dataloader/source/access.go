@@ -8,9 +8,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/security/scope"
 )
 
 // Access limits which local files and buckets are read on behalf of a user. The zero value sets no limit, which is right
@@ -41,7 +41,7 @@ const (
 // checkLocal refuses a path whether or not it exists.
 func (a Access) checkLocal(path string) error {
 	switch {
-	case a.StoredOnly, a.PublicOnly && !account.IsPublic(path):
+	case a.StoredOnly, a.PublicOnly && !uid.IsPublic(path):
 		return &fs.PathError{Op: "open", Path: path, Err: errNotStored}
 	case a.Private.Contains(path):
 		return &fs.PathError{Op: "open", Path: path, Err: errPrivate}
@@ -57,7 +57,7 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 	if err := a.checkLocal(path); err != nil {
 		return nil, err
 	}
-	file, err := account.Current().Open(path) // A run reads what its user may.
+	file, err := uid.Current().Open(path) // A run reads what its user may.
 	if err != nil {
 		return nil, err
 	}
@@ -92,5 +92,5 @@ func (a Access) InPlace(file *weirv1.InputFile) bool {
 	info, err := os.Stat(file.GetPath())
 	return err == nil && info.Mode().IsRegular() && info.Size() == int64(file.GetBytes()) &&
 		(file.GetModified() == 0 || info.ModTime().UnixNano() == file.GetModified()) &&
-		a.checkLocal(file.GetPath()) == nil && account.Current().CanRead(file.GetPath())
+		a.checkLocal(file.GetPath()) == nil && uid.Current().CanRead(file.GetPath())
 }

@@ -10,9 +10,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/internal/directory"
-	"github.com/weir-ml/weir/internal/account"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // Find returns the paths of List.
@@ -60,7 +60,7 @@ func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing,
 		return &localTree{access: a, root: root, listed: make(map[string]*localEntries)}, nil
 	}}
 	var files, dirs []string
-	err := account.Current().Do(func() error { // A run lists what its user may.
+	err := uid.Current().Do(func() error { // A run lists what its user may.
 		matches := []string{name}
 		if _, err := os.Stat(name); err != nil {
 			matches = glob.Find(filepath.Clean(name))
@@ -100,7 +100,7 @@ func (t *localTree) List(dir string) (files, dirs []string, err error) {
 	if err := t.access.checkLocal(path); err != nil {
 		return nil, nil, err
 	}
-	err = account.Current().Do(func() error {
+	err = uid.Current().Do(func() error {
 		entries, err := os.ReadDir(path)
 		for _, entry := range entries {
 			child, isDir := filepath.Join(path, entry.Name()), entry.IsDir()

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // Open opens a file by its own name: "s3://bucket/file", or the path of one on this machine.
@@ -40,7 +40,7 @@ func (f inputFile) Size() int64 { return f.size }
 const storedScheme = "stored:"
 
 // PathOf returns the path of a file that a step made. That of a folder ends in a slash.
-func PathOf(f object.File) string {
+func PathOf(f cas.File) string {
 	name := storedScheme + f.Digest + "/" + f.Name
 	if f.Folder {
 		name += "/"
@@ -49,7 +49,7 @@ func PathOf(f object.File) string {
 }
 
 // StoredFile returns the file that PathOf has made a path of. It does not know its size.
-func StoredFile(path string) (f object.File, ok bool) {
+func StoredFile(path string) (f cas.File, ok bool) {
 	name, ok := strings.CutPrefix(path, storedScheme)
 	if !ok {
 		return f, false
@@ -124,7 +124,7 @@ func (f *Files) open(ctx context.Context, file *weirv1.InputFile) (dataloader.In
 	if f.store == nil || file.GetSha256() == "" {
 		return f.access.Open(ctx, file.GetPath())
 	}
-	stored, err := object.In(f.store).Open(ctx, file.GetSha256())
+	stored, err := cas.In(f.store).Open(ctx, file.GetSha256())
 	if errors.Is(err, blob.ErrNotFound) {
 		return f.access.Open(ctx, file.GetPath()) // Whoever reads it compares the digests.
 	}
@@ -137,7 +137,7 @@ func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }
 // openStored opens "DIGEST/NAME" or "DIGEST/FOLDER/NAME".
 func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, error) {
 	digest, name, _ := strings.Cut(name, "/")
-	reader, err := object.In(f.store).Open(ctx, digest)
+	reader, err := cas.In(f.store).Open(ctx, digest)
 	if err != nil {
 		return nil, fmt.Errorf("read step output %s: %w", name, err)
 	}
@@ -168,7 +168,7 @@ func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
 	if members, ok := f.folders[digest]; ok {
 		return members, nil
 	}
-	reader, err := object.In(f.store).Open(ctx, digest)
+	reader, err := cas.In(f.store).Open(ctx, digest)
 	if err != nil {
 		return nil, err
 	}

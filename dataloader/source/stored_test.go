@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // What a text says behind a folder that a step has made is looked for in it, as on a disk.
@@ -27,14 +27,14 @@ func TestPartsOfStoredFolders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	handed, err := object.In(store).PutFile(t.Context(), made)
+	handed, err := cas.In(store).PutFile(t.Context(), made)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := New(store, nil)
 	folder := PathOf(handed)
 	for _, name := range []string{".", ".."} { // Members must never become local paths.
-		if found, err := files.Find(t.Context(), PathOf(object.File{Name: name, Digest: handed.Digest, Folder: true})); err == nil {
+		if found, err := files.Find(t.Context(), PathOf(cas.File{Name: name, Digest: handed.Digest, Folder: true})); err == nil {
 			t.Errorf("a directory named %q lists %q", name, found)
 		}
 	}

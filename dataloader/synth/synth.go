@@ -11,7 +11,7 @@ import (
 	"sort"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 )
 

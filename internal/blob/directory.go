@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-ml/weir/internal/lasting"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
 // scratch is the folder of files that are being written. No key can name it: '~' is not in the grammar.
@@ -63,7 +63,7 @@ func makeRoot(dir string) error {
 	if err != nil {
 		return err
 	}
-	return lasting.SyncFolder(path.Dir(dir))
+	return atomicfile.SyncFolder(path.Dir(dir))
 }
 
 func (d *directory) Put(ctx context.Context, key string, content []byte) error {
@@ -259,7 +259,7 @@ func (d *directory) write(ctx context.Context, content []byte, sync bool, publis
 		err = errors.Join(err, file.Close())
 	}()
 	if sync && len(content) >= allocateFrom {
-		err = lasting.Allocate(file, int64(len(content)))
+		err = atomicfile.Allocate(file, int64(len(content)))
 	}
 	if err == nil {
 		_, err = file.Write(content)

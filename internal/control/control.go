@@ -19,7 +19,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -89,7 +89,7 @@ type Config struct {
 	// User is the login name of whoever calls, if it is a person. Runs have it as a label.
 	User string
 	// Keys say how to know the coordinators, and who calls where there is no token. Default: what Token says of its cluster.
-	Keys *trust.Keyring
+	Keys *pki.Keyring
 	// Older reports whether coordinators may still be of a release without TLS; then these are reached in clear. Default: never.
 	Older func() bool
 	// Dial opens connections; nil means TCP.
@@ -124,7 +124,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, errors.New("control: no coordinator address specified")
 	}
 	if cfg.Keys == nil {
-		cfg.Keys = trust.KeyringOf(cfg.Token)
+		cfg.Keys = pki.KeyringOf(cfg.Token)
 	}
 	c := &Client{
 		cfg: cfg, conns: make(map[string]*grpc.ClientConn), leader: cfg.Addresses[0], known: cfg.Addresses,
@@ -175,7 +175,7 @@ func (c *Client) learn(header metadata.MD) {
 	defer c.mu.Unlock()
 	c.known, c.named = known, named
 	c.mark = strings.Join(header.Get(StoreMarkKey), "")
-	c.cfg.Keys.Hear(trust.Digest(strings.Join(header.Get(AuthorityKey), "")))
+	c.cfg.Keys.Hear(pki.Digest(strings.Join(header.Get(AuthorityKey), "")))
 }
 
 // StoreMark returns the key of an object that the last leader has written to the blob store, or "" if it has named none.
@@ -232,10 +232,10 @@ func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 
 // dial opens a connection to a coordinator, and to nobody else.
 func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := trust.Dialer{Keys: c.cfg.Keys, Protocols: []string{"h2"}, Older: c.cfg.Older, Dial: c.cfg.Dial}.Connect(ctx, address)
+	conn, err := pki.Dialer{Keys: c.cfg.Keys, Protocols: []string{"h2"}, Older: c.cfg.Older, Dial: c.cfg.Dial}.Connect(ctx, address)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if errors.Is(err, trust.ErrStranger) {
+	if errors.Is(err, pki.ErrStranger) {
 		c.strangers[address] = true
 	} else {
 		delete(c.strangers, address)

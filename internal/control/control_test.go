@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -127,15 +127,15 @@ func start(t *testing.T) (c *cluster, peers map[string]*peer, stop func(address 
 			t.Fatal(err)
 		}
 		p := &peer{address: address, cluster: c, joined: make(chan *weirv1.TaskReport, 100)}
-		authority, err := trust.NewAuthority("secret")
+		authority, err := pki.NewAuthority("secret")
 		if err != nil {
 			t.Fatal(err)
 		}
-		certificate, err := authority.Own(trust.Identity{Role: trust.Coordinator, Name: address}, nil, time.Now())
+		certificate, err := authority.Own(pki.Identity{Role: pki.Coordinator, Name: address}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
-		secured := trust.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, []string{"h2"})
+		secured := pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, []string{"h2"})
 		server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.Creds(credentials.NewTLS(secured)))
 		weirv1.RegisterControlServer(server, p)
 		weirv1.RegisterTaskServiceServer(server, p)

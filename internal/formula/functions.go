@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/moment"
 )
 
 // Kinds of arguments beside the usual ones.
@@ -47,7 +47,7 @@ func textual(form string, f func(text string) string) function {
 func timely(form string, f func(at time.Time) float64) function {
 	ofTime := func(at time.Time) Value { return number(f(at)) }
 	return function{form: form, least: 1, most: 1, takes: []Kind{Text}, result: Number, ofTime: ofTime, apply: func(a []Value) Value {
-		at, err := moment.Parse(a[0].Text, moment.Plain)
+		at, err := datetime.Parse(a[0].Text, datetime.Plain)
 		if err != nil {
 			return Value{}
 		}

@@ -9,12 +9,12 @@ import (
 
 	"github.com/expr-lang/expr/ast"
 
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
 )
 
 // Time converts a string to a time in UTC, for Compare. A date such as 01.03.2025 takes the order of its column. The
 // result is missing for a marker such as "?", and has an Err if the string is no time.
-func (v Value) Time() Value { return v.toTime(moment.Plain) }
+func (v Value) Time() Value { return v.toTime(datetime.Plain) }
 
 // ISOTime converts a string as Time does, and returns the time as a string in the form of ISO 8601.
 func (v Value) ISOTime() Value {
@@ -33,9 +33,9 @@ func isoTime(at time.Time) Value {
 func (v Value) clock() time.Time { return time.Unix(int64(v.Number), int64(v.rest)).UTC() }
 
 // toTime returns the seconds since 1970 as the number, and the nanoseconds as its rest.
-func (v Value) toTime(order moment.Order) Value {
+func (v Value) toTime(order datetime.Order) Value {
 	text := strings.TrimSpace(v.Text)
-	t, err := moment.Parse(text, order)
+	t, err := datetime.Parse(text, order)
 	if err != nil {
 		var status Value
 		if t, status = v.reparse(text, err); !status.Is {
@@ -47,22 +47,22 @@ func (v Value) toTime(order moment.Order) Value {
 }
 
 // reparse handles the error of a first attempt to read a time. The second result is there if it succeeds.
-func (v Value) reparse(text string, cause error) (moment.Time, Value) {
-	var ambiguous *moment.OrderError
+func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
+	var ambiguous *datetime.OrderError
 	if !errors.As(cause, &ambiguous) {
 		if v.origin.isColumn() {
 			if x, err := v.origin.Number(text); err == nil && !x.Is {
-				return moment.Time{}, Value{}
+				return datetime.Time{}, Value{}
 			}
 		}
 		if text == "" {
-			return moment.Time{}, Value{}
+			return datetime.Time{}, Value{}
 		}
-		return moment.Time{}, failure(v.origin, cause)
+		return datetime.Time{}, failure(v.origin, cause)
 	}
 	column, status := typeOf(v)
 	if !status.Is {
-		return moment.Time{}, status
+		return datetime.Time{}, status
 	}
 	if len(column.Orders) != 1 {
 		first, last := ambiguous.Orders[0], ambiguous.Orders[len(ambiguous.Orders)-1]
@@ -70,10 +70,10 @@ func (v Value) reparse(text string, cause error) (moment.Time, Value) {
 		if last != first {
 			casts += fmt.Sprintf(" or time(column, %s)", last)
 		}
-		return moment.Time{}, failure(v.origin, fmt.Errorf("%.40q: the order of day, month and year is ambiguous; "+
+		return datetime.Time{}, failure(v.origin, fmt.Errorf("%.40q: the order of day, month and year is ambiguous; "+
 			"use %s, or text(column) if it is not a date", text, casts))
 	}
-	t, err := moment.Parse(text, column.Orders[0])
+	t, err := datetime.Parse(text, column.Orders[0])
 	if err != nil {
 		return t, failure(v.origin, fmt.Errorf("%.40q is not a date in the column's date order (%s); "+
 			"correct the value", text, column.Orders[0]))
@@ -86,8 +86,8 @@ func (v Value) timeBeside(other Value) Value {
 	if v.origin != otherLiteral {
 		return v.Time()
 	}
-	_, err := moment.Parse(v.Text, moment.Plain)
-	var ambiguous *moment.OrderError
+	_, err := datetime.Parse(v.Text, datetime.Plain)
+	var ambiguous *datetime.OrderError
 	if err == nil {
 		return v.Time()
 	}
@@ -124,9 +124,9 @@ func nanoseconds(text string) int {
 }
 
 // orderOf reads the second argument of a function of time, as in month(date, DMY).
-func orderOf(node ast.Node) (moment.Order, error) {
-	order := moment.Order(strings.Trim(node.String(), `"`))
-	if !slices.Contains(moment.Orders, order) {
+func orderOf(node ast.Node) (datetime.Order, error) {
+	order := datetime.Order(strings.Trim(node.String(), `"`))
+	if !slices.Contains(datetime.Orders, order) {
 		return order, fmt.Errorf("invalid date order %s: expected DMY, MDY, YMD, YMDH or unix", node)
 	}
 	return order, nil
@@ -134,7 +134,7 @@ func orderOf(node ast.Node) (moment.Order, error) {
 
 // buildTime builds a call of a function of time.
 func (c *compiler) buildTime(f function, arguments []ast.Node) (evaluator, error) {
-	order := moment.Plain
+	order := datetime.Plain
 	if len(arguments) > 1 {
 		order, _ = orderOf(arguments[1]) // kindOfCall has checked it.
 	}
@@ -161,7 +161,7 @@ func (v Value) TimeKeys() (keys [2]string, ok bool) {
 	if at := v.ISOTime(); at.Is || isNumber {
 		return [2]string{at.Text, at.Text}, at.Is && (!isNumber || strings.ReplaceAll(at.Text, "-", "") == text)
 	}
-	for i, order := range [...]moment.Order{"DMY", "MDY"} {
+	for i, order := range [...]datetime.Order{"DMY", "MDY"} {
 		keys[i] = text
 		if at := v.toTime(order); at.Is {
 			keys[i] = isoTime(at.clock()).Text

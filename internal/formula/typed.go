@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/moment"
+	"github.com/weir-ml/weir/internal/datetime"
 )
 
 // Since edition.TypedFormulas a string remembers its origin. A field stays the string that the file has, so copying it
@@ -18,7 +18,7 @@ type Type struct {
 	// Numbers and Times report that most values are such. At most one of them is set.
 	Numbers, Times bool
 	// Orders are those of day, month and year that fit the dates which need one. Several are ambiguous.
-	Orders []moment.Order
+	Orders []datetime.Order
 }
 
 // Origin is the column, literal or cast that a string comes from.
@@ -61,7 +61,7 @@ func literal(text string) Value {
 	if !hasDigit(text) {
 		return Field(text, wordLiteral)
 	}
-	if _, err := moment.Parse(text, moment.Plain); err == nil && !isDigits(text) {
+	if _, err := datetime.Parse(text, datetime.Plain); err == nil && !isDigits(text) {
 		return Field(text, timeLiteral)
 	}
 	return Field(text, otherLiteral)
@@ -244,13 +244,13 @@ func equalStrings(a, b Value, isFree bool) Value {
 }
 
 func isPlainTime(text string) bool {
-	_, err := moment.Parse(strings.TrimSpace(text), moment.Plain)
+	_, err := datetime.Parse(strings.TrimSpace(text), datetime.Plain)
 	return err == nil
 }
 
 func needsOrder(text string) bool {
-	_, err := moment.Parse(strings.TrimSpace(text), moment.Plain)
-	var ambiguous *moment.OrderError
+	_, err := datetime.Parse(strings.TrimSpace(text), datetime.Plain)
+	var ambiguous *datetime.OrderError
 	return errors.As(err, &ambiguous)
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
 // forked is a process that a Parent has made. It dies with the connection.

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // Config says what is run.
@@ -34,7 +34,7 @@ type Config struct {
 	Parent string
 
 	// user is who the program is, see package account.
-	user *account.User
+	user *uid.User
 }
 
 // Process is a program that runs.
@@ -60,7 +60,7 @@ type body interface {
 
 // Start runs a program.
 func Start(cfg Config) (*Process, error) {
-	if cfg.user = account.Current(); cfg.user != nil {
+	if cfg.user = uid.Current(); cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
 		if cfg.Folder != "" && !cfg.user.Owns(cfg.Folder) {
 			if err := cfg.user.Own(cfg.Folder); err != nil {

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/cpu"
 
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/shm"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/python"
 )
 
@@ -49,7 +49,7 @@ var inherited = []string{
 // OfMachine returns the environment for a program that runs a model of somebody's. Where such programs have users of their own, it lacks what they
 // must not know, such as the keys of the store.
 func OfMachine(machine []string) []string {
-	if account.Current() == nil {
+	if uid.Current() == nil {
 		return machine
 	}
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/account"
-	"github.com/weir-ml/weir/internal/sandbox"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/python"
 )
 
@@ -30,11 +30,11 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(home)
-	user, source := &account.User{ID: 1_800_001_001, Home: home}, filepath.Join(home, "python")
+	user, source := &uid.User{ID: 1_800_001_001, Home: home}, filepath.Join(home, "python")
 	if err := errors.Join(os.CopyFS(source, python.Weir), user.Own(home)); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv(account.Variable, user.String())
+	t.Setenv(uid.Variable, user.String())
 	environment := Environment(nil, source, Capability())
 	parent, err := OpenParent(ParentConfig{
 		Folder: t.TempDir(), Command: []string{interpreter, "-m", "weir.training.parent"}, Environment: environment,

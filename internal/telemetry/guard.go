@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // Guard decides what callers from other machines see. They encrypt and have a token; callers on this machine need neither.
@@ -39,16 +39,16 @@ func (g *Guard) listen(listener net.Listener) net.Listener {
 	if g != nil {
 		certificate = g.Certificate
 	}
-	return &trust.Listener{
-		Listener: listener, TLS: trust.Server(certificate, []string{"http/1.1"}), Admit: func(*trust.Conn) error { return nil },
+	return &pki.Listener{
+		Listener: listener, TLS: pki.Server(certificate, []string{"http/1.1"}), Admit: func(*pki.Conn) error { return nil },
 	}
 }
 
 func (g *Guard) protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, known := r.Context().Value(connKey{}).(*trust.Conn)
+		conn, known := r.Context().Value(connKey{}).(*pki.Conn)
 		token, bears := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		local := known && trust.ThisMachine(conn)
+		local := known && pki.ThisMachine(conn)
 		switch {
 		case local && !fromRun(conn):
 			next.ServeHTTP(w, r)

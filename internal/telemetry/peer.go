@@ -11,13 +11,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // fromRun reports whether the other end of a local connection may be the program of a run. On a machine where runs have
 // their own user ids, it is true unless the kernel names another owner for the caller's socket.
 func fromRun(conn net.Conn) bool {
-	if !account.InUse() {
+	if !uid.InUse() {
 		return false
 	}
 	caller, callerErr := netip.ParseAddrPort(conn.RemoteAddr().String())
@@ -35,7 +35,7 @@ func fromRun(conn net.Conn) bool {
 			owner, found := socketOwner(table, caller, server)
 			_ = table.Close() // was only read
 			if found {
-				return account.IsRun(owner)
+				return uid.IsRun(owner)
 			}
 		}
 	}

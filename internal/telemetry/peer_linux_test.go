@@ -14,14 +14,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/weir-ml/weir/internal/account"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 func TestRunsCannotReadMetrics(t *testing.T) {
-	if !account.Possible() {
+	if !uid.Possible() {
 		t.Skip("only root can open a socket as another user")
 	}
-	if err := os.MkdirAll(account.LockDir, 0o711); err != nil { // as an agent does
+	if err := os.MkdirAll(uid.LockDir, 0o711); err != nil { // as an agent does
 		t.Skip(err)
 	}
 	registry := prometheus.NewRegistry()
@@ -37,9 +37,9 @@ func TestRunsCannotReadMetrics(t *testing.T) {
 			server := &httptest.Server{Listener: guard.listen(listener), Config: &http.Server{Handler: guard.protect(handler), ConnContext: withConn}}
 			server.Start()
 			defer server.Close()
-			run, prometheusUser := &account.User{ID: account.Usual.First}, &account.User{ID: 65534}
+			run, prometheusUser := &uid.User{ID: uid.Usual.First}, &uid.User{ID: 65534}
 			for _, test := range []struct {
-				user   *account.User
+				user   *uid.User
 				path   string
 				status int
 				named  bool

@@ -8,7 +8,7 @@ package wording
 type entry struct{ stored, shown string }
 
 // table is applied from top to bottom. Clients parse "ROLE INDEX on NODE" and "longer than its timeout" in messages
-// (see coordinator/cause), so no entry may change those.
+// (see internal/explain), so no entry may change those.
 var table = []entry{
 	// The prefix of state.ErrInvalid refers to the entry of the Raft log, which users never see.
 	{"invalid entry|: ", ""},

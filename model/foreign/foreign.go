@@ -18,7 +18,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -48,7 +48,7 @@ type Description struct {
 	// Runtime is one of the Runtimes.
 	Runtime string `json:"runtime"`
 	// Files has them by their paths in the folder of the model, with slashes.
-	Files map[string]object.File `json:"files"`
+	Files map[string]cas.File `json:"files"`
 	// Records is how many records the model takes at once; 0 stands for any number. For a model with a dynamic
 	// first axis, 1 means that its outputs depend on the other records of a batch.
 	Records int `json:"records,omitempty"`
@@ -103,7 +103,7 @@ func parse(content []byte) (*Description, error) {
 		if !fs.ValidPath(name) || name == "." || strings.Contains(name, `\`) || file.Folder {
 			return nil, fmt.Errorf("%q is not a valid model file name", name)
 		}
-		if err := object.CheckDigest(file.Digest); err != nil {
+		if err := cas.CheckDigest(file.Digest); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -140,7 +140,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	}
 	slices.Sort(needs)
 	needs = slices.Compact(needs)
-	objects := object.In(store)
+	objects := cas.In(store)
 	if missing, err := objects.Missing(ctx, needs); err != nil {
 		return model.Exported{}, err
 	} else if len(missing) > 0 {
@@ -182,7 +182,7 @@ func Read(ctx context.Context, store blob.Store, prefix string) (*Description, e
 
 // Fetch lays the files of a model into a folder that exists.
 func (d *Description) Fetch(ctx context.Context, store blob.Store, folder string) error {
-	objects := object.In(store)
+	objects := cas.In(store)
 	for name, file := range d.Files {
 		target := filepath.Join(folder, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {

@@ -10,7 +10,7 @@ import (
 	ir "github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/allocs"
+	"github.com/weir-ml/weir/internal/test/allocs"
 	"github.com/weir-ml/weir/model/onnx"
 )
 

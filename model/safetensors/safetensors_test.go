@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/allocs"
+	"github.com/weir-ml/weir/internal/test/allocs"
 	"github.com/weir-ml/weir/model/safetensors"
 )
 

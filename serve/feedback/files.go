@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/lasting"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
 const suffix = ".journal"
@@ -72,7 +72,7 @@ func (f *files) open() error {
 		err = os.Rename(name+".new", name+suffix)
 	}
 	if err == nil {
-		err = lasting.SyncFolder(f.folder)
+		err = atomicfile.SyncFolder(f.folder)
 	}
 	if err != nil {
 		return errors.Join(err, file.Close())

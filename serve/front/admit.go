@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -18,7 +18,7 @@ import (
 type callerKey struct{}
 
 // admit returns who asks, or the answer for those who may not.
-func (s *Server) admit(caller door.Caller, token, path string) (*door.Visitor, *link.Answer) {
+func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *mux.Answer) {
 	rules := s.cfg.Rules()
 	if rules == nil || caller.Encrypted && isHealth(path) {
 		return nil, nil
@@ -39,16 +39,16 @@ func isHealth(path string) bool {
 	return path == "/v2/health/live" || path == "/v2/health/ready" || strings.HasPrefix(path, healthService)
 }
 
-func (s *Server) admitRequest(r *http.Request) (*door.Visitor, *link.Answer) {
-	caller, _ := r.Context().Value(callerKey{}).(door.Caller)
-	return s.admit(caller, door.Bearer(r.Header.Get("Authorization")), r.URL.Path)
+func (s *Server) admitRequest(r *http.Request) (*auth.Visitor, *mux.Answer) {
+	caller, _ := r.Context().Value(callerKey{}).(auth.Caller)
+	return s.admit(caller, auth.Bearer(r.Header.Get("Authorization")), r.URL.Path)
 }
 
 // errEncrypted says that a connection begins with a handshake.
 var errEncrypted = errors.New("the connection is encrypted")
 
 // decrypt answers the requests within a connection by TLS.
-func (s *Server) decrypt(conn *passed, caller door.Caller) {
+func (s *Server) decrypt(conn *passed, caller auth.Caller) {
 	caller.Encrypted = true
 	encrypted := tls.Server(conn, s.cfg.TLS())
 	err := conn.SetDeadline(time.Now().Add(s.cfg.ReadTimeout))

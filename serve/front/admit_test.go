@@ -13,10 +13,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/serve/door"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/link"
 )
 
 // elsewhere makes all callers of a listener come from another machine.
@@ -36,14 +36,14 @@ type stranger struct{ *net.TCPConn }
 func (stranger) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 9, 8, 7), Port: 4711} }
 
 func TestCallersFromOtherMachines(t *testing.T) {
-	certificate, digest, err := trust.NewBare()
+	certificate, digest, err := pki.NewBare()
 	if err != nil {
 		t.Fatal(err)
 	}
-	rules := door.New(&weirv1.Doors{Closed: true, OneTeam: true, Secrets: []string{"gate"}})
+	rules := auth.New(&weirv1.Doors{Closed: true, OneTeam: true, Secrets: []string{"gate"}})
 	server := front.New(front.Config{
 		Handler: handler(echo), Logger: slog.New(slog.DiscardHandler), Frames: true,
-		Rules: func() *door.Rules { return rules },
+		Rules: func() *auth.Rules { return rules },
 		TLS: func() *tls.Config {
 			return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}, NextProtos: []string{"h2", "http/1.1"}}
 		},
@@ -68,7 +68,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 
 	large := strings.Repeat("x", 100_000)
 	for _, version := range []string{"http/1.1", "h2"} { // The first is read here, the second by package net/http.
-		transport := &http.Transport{TLSClientConfig: trust.Bare(digest, version), ForceAttemptHTTP2: version == "h2"}
+		transport := &http.Transport{TLSClientConfig: pki.Bare(digest, version), ForceAttemptHTTP2: version == "h2"}
 		client := http.Client{Transport: transport}
 		for _, test := range []struct {
 			scheme, token string
@@ -114,9 +114,9 @@ func TestCallersFromOtherMachines(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
 	for secret, ok := range map[string]bool{"gate": true, "": false} {
-		gateway := link.NewClient(link.ClientConfig{Address: address, Certificate: digest, Secret: func() string { return secret }, Dial: dial})
+		gateway := mux.NewClient(mux.ClientConfig{Address: address, Certificate: digest, Secret: func() string { return secret }, Dial: dial})
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		_, err := gateway.Answer(ctx, &link.Request{Deployment: "digits", Path: "infer"})
+		_, err := gateway.Answer(ctx, &mux.Request{Deployment: "digits", Path: "infer"})
 		cancel()
 		if (err == nil) != ok {
 			t.Errorf("a gateway with the secret %q: %v", secret, err)
@@ -127,13 +127,13 @@ func TestCallersFromOtherMachines(t *testing.T) {
 
 // A caller who leaves while the answer is computed ends the request, also where the connection is encrypted.
 func TestLeavingAnEncryptedConnection(t *testing.T) {
-	certificate, digest, err := trust.NewBare()
+	certificate, digest, err := pki.NewBare()
 	if err != nil {
 		t.Fatal(err)
 	}
 	asked, left := make(chan struct{}), make(chan struct{})
 	address, _ := start(t, front.Config{
-		Handler: handler(func(ctx context.Context, r *link.Request) *link.Answer {
+		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 			close(asked)
 			<-ctx.Done()
 			close(left)
@@ -143,7 +143,7 @@ func TestLeavingAnEncryptedConnection(t *testing.T) {
 			return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
 		},
 	})
-	conn, err := tls.Dial("tcp", address, trust.Bare(digest))
+	conn, err := tls.Dial("tcp", address, pki.Bare(digest))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,13 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // body is what has come of a request. The first bytes are not counted: their number follows from that of the connections.
 type body struct {
-	room  *link.Room
+	room  *mux.Room
 	taken int
 	bytes []byte
 }
@@ -23,11 +23,11 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 	if size > limit {
 		return tooLarge(limit)
 	}
-	first := int64(link.SmallBytes)
+	first := int64(mux.SmallBytes)
 	if size >= 0 {
 		first = min(size, first)
 	}
-	b.bytes = link.Borrow(int(first))[:0]
+	b.bytes = mux.Borrow(int(first))[:0]
 	for {
 		if int64(len(b.bytes)) == size {
 			return nil
@@ -35,7 +35,7 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 		if int64(len(b.bytes)) > limit {
 			return tooLarge(limit)
 		}
-		if len(b.bytes) >= link.SmallBytes && len(b.bytes) >= b.taken {
+		if len(b.bytes) >= mux.SmallBytes && len(b.bytes) >= b.taken {
 			next := int(size)
 			if size < 0 {
 				next = min(2*len(b.bytes), int(limit)+1)
@@ -44,8 +44,8 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 				return protocol.Refuse(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
 			}
 			b.taken = next
-			larger := append(link.Borrow(next)[:0], b.bytes...)
-			link.Return(b.bytes)
+			larger := append(mux.Borrow(next)[:0], b.bytes...)
+			mux.Return(b.bytes)
 			b.bytes = larger
 		}
 		end := cap(b.bytes)
@@ -75,7 +75,7 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 func (b *body) release(inUse bool) {
 	b.room.Give(b.taken)
 	if !inUse {
-		link.Return(b.bytes)
+		mux.Return(b.bytes)
 	}
 	b.bytes, b.taken = nil, 0
 }

@@ -16,23 +16,23 @@ import (
 	"sync/atomic"
 	"time"
 
-	transport "github.com/weir-ml/weir/internal/link"
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
+	transport "github.com/weir-ml/weir/internal/transport"
 )
 
 // Config says how requests are taken. Zero limits mean the defaults.
 type Config struct {
-	Handler link.Handler
+	Handler mux.Handler
 	Logger  *slog.Logger
 	// Frames lets gateways come, too: see package link.
 	Frames bool
 	// Room bounds the bytes of all requests together. Default 1 GiB.
-	Room *link.Room
+	Room *mux.Room
 	// MaxBodyBytes bounds one request, before and after decompression. Default 16 MiB.
 	MaxBodyBytes int64
 	// Rules say who may come in; nil, or a nil result, lets everybody in.
-	Rules func() *door.Rules
+	Rules func() *auth.Rules
 	// TLS returns how to answer callers who encrypt; nil, or a nil result, for not at all.
 	TLS func() *tls.Config
 	// ReadTimeout bounds reading a request, AnswerTimeout the time from then to its answer. Default 10 s and 30 s.
@@ -44,10 +44,10 @@ func (c Config) withDefaults() Config {
 	c.ReadTimeout = cmp.Or(c.ReadTimeout, 10*time.Second)
 	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, 30*time.Second)
 	if c.Room == nil {
-		c.Room = link.NewRoom(1 << 30)
+		c.Room = mux.NewRoom(1 << 30)
 	}
 	if c.Rules == nil {
-		c.Rules = func() *door.Rules { return nil }
+		c.Rules = func() *auth.Rules { return nil }
 	}
 	if c.TLS == nil {
 		c.TLS = func() *tls.Config { return nil }
@@ -58,7 +58,7 @@ func (c Config) withDefaults() Config {
 // Server takes requests from listeners.
 type Server struct {
 	cfg      Config
-	frames   *link.Server // nil if gateways do not come
+	frames   *mux.Server // nil if gateways do not come
 	draining atomic.Bool
 
 	// Plain requests are answered on talks, which watch looks after.
@@ -84,7 +84,7 @@ const idleTimeout = 2 * time.Minute
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg.withDefaults(), others: newPassing(), watch: watch{talks: make(map[*talk]*watched)}}
 	if cfg.Frames {
-		s.frames = link.NewServer(link.ServerConfig{
+		s.frames = mux.NewServer(mux.ServerConfig{
 			Handler: s.cfg.Handler, Room: s.cfg.Room, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
 		})
 	}
@@ -159,8 +159,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case isGRPC(r):
 		s.serveGRPC(w, r)
-	case s.frames != nil && r.URL.Path == link.Pattern:
-		if !s.cfg.Rules().Belongs(door.Bearer(r.Header.Get("Authorization"))) {
+	case s.frames != nil && r.URL.Path == mux.Pattern:
+		if !s.cfg.Rules().Belongs(auth.Bearer(r.Header.Get("Authorization"))) {
 			http.Error(w, "this endpoint is only for the cluster's gateways", http.StatusForbidden)
 			return
 		}

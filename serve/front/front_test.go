@@ -27,8 +27,8 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -37,9 +37,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // patience only ends tests that have failed.
 const patience = time.Minute
 
-type handler func(ctx context.Context, r *link.Request) *link.Answer
+type handler func(ctx context.Context, r *mux.Request) *mux.Answer
 
-func (h handler) Answer(ctx context.Context, r *link.Request) *link.Answer { return h(ctx, r) }
+func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
 
 // start returns the address of a server, and what ends it.
 func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
@@ -65,9 +65,9 @@ func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
 	return listener.Addr().String(), stop
 }
 
-func echo(_ context.Context, r *link.Request) *link.Answer {
-	return &link.Answer{
-		Code: 200, Header: link.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes},
+func echo(_ context.Context, r *mux.Request) *mux.Answer {
+	return &mux.Answer{
+		Code: 200, Header: mux.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes},
 		Body: fmt.Appendf(nil, "%s %s %s %s %s %s", r.Method, r.Deployment, r.Named, r.Path, r.Key, r.Body),
 	}
 }
@@ -116,8 +116,8 @@ func TestAllRequestsAreAnsweredAlike(t *testing.T) {
 }
 
 func TestBodiesOfAllSizes(t *testing.T) {
-	address, _ := start(t, front.Config{MaxBodyBytes: 1 << 20, Handler: handler(func(_ context.Context, r *link.Request) *link.Answer {
-		return &link.Answer{Code: 200, Header: link.Header{JSONBytes: -1}, Body: bytes.Clone(r.Body)}
+	address, _ := start(t, front.Config{MaxBodyBytes: 1 << 20, Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
+		return &mux.Answer{Code: 200, Header: mux.Header{JSONBytes: -1}, Body: bytes.Clone(r.Body)}
 	})})
 	client := http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -147,7 +147,7 @@ func TestBodiesOfAllSizes(t *testing.T) {
 
 // Many clients that send a byte now and then take nothing from others, whatever they promise.
 func TestSlowClientsLockNobodyOut(t *testing.T) {
-	address, _ := start(t, front.Config{Handler: handler(echo), Room: link.NewRoom(10 << 20), ReadTimeout: patience})
+	address, _ := start(t, front.Config{Handler: handler(echo), Room: mux.NewRoom(10 << 20), ReadTimeout: patience})
 	for i := range 300 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -181,7 +181,7 @@ func TestRequestsThatStopAreToldSo(t *testing.T) {
 // The context of a request ends when its caller has gone, or has waited long enough.
 func TestWorkEndsWithItsCaller(t *testing.T) {
 	begun, ended := make(chan struct{}), make(chan error)
-	hang := handler(func(ctx context.Context, r *link.Request) *link.Answer {
+	hang := handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		below, cancel := context.WithCancel(ctx) // as handlers do
 		defer cancel()
 		begun <- struct{}{}
@@ -212,12 +212,12 @@ func TestWorkEndsWithItsCaller(t *testing.T) {
 }
 
 // infers answers messages of gRPC.
-func infers(_ context.Context, r *link.Request) *link.Answer {
+func infers(_ context.Context, r *mux.Request) *mux.Answer {
 	if r.Path == "ready" && r.Deployment == "loading" {
 		return protocol.Refuse(503, "not yet").Answer()
 	}
-	if r.Protocol != link.GRPC {
-		return &link.Answer{Code: 200}
+	if r.Protocol != mux.GRPC {
+		return &mux.Answer{Code: 200}
 	}
 	q := new(inferencev2.ModelInferRequest)
 	if err := proto.Unmarshal(r.Body, q); err != nil || q.ModelName != r.Deployment || q.ModelVersion != r.Named || r.Path != "ModelInfer" {
@@ -231,7 +231,7 @@ func infers(_ context.Context, r *link.Request) *link.Answer {
 		return protocol.Refuse(500, "%v", err).Answer()
 	}
 	r.Version = &weirv1.ServedVersion{Version: 7}
-	return &link.Answer{Code: 200, Body: body}
+	return &mux.Answer{Code: 200, Body: body}
 }
 
 func dial(t *testing.T, address string) *grpc.ClientConn {

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -63,7 +63,7 @@ type grpcCall struct {
 	r      *http.Request
 	coding string // of the request's messages
 	// visitor is who asks, see protocol.Request.
-	visitor *door.Visitor
+	visitor *auth.Visitor
 }
 
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
@@ -74,7 +74,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	}
 	header.Set("Content-Type", "application/grpc")
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
-	var refusal *link.Answer
+	var refusal *mux.Answer
 	if c.visitor, refusal = s.admitRequest(r); refusal != nil {
 		c.end(codeOf(refusal), problemOf(refusal))
 		return
@@ -130,7 +130,7 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 	}
 }
 
-func codeOf(a *link.Answer) codes.Code {
+func codeOf(a *mux.Answer) codes.Code {
 	code, known := grpcCodes[a.Code]
 	if !known {
 		return codes.Internal
@@ -139,7 +139,7 @@ func codeOf(a *link.Answer) codes.Code {
 }
 
 // problemOf returns what an answer says is wrong.
-func problemOf(a *link.Answer) string {
+func problemOf(a *mux.Answer) string {
 	var content struct{ Error string }
 	if json.Unmarshal(a.Body, &content) != nil || content.Error == "" {
 		return http.StatusText(a.Code)
@@ -148,8 +148,8 @@ func problemOf(a *link.Answer) string {
 }
 
 // ask lets the handler answer a message.
-func (c *grpcCall) ask(ctx context.Context, method string, message []byte) (*link.Request, *link.Answer) {
-	r := &link.Request{Protocol: link.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.visitor}
+func (c *grpcCall) ask(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
+	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.visitor}
 	r.Header.JSONBytes = -1
 	if strings.HasPrefix(method, "Model") {
 		var err error

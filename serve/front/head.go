@@ -5,7 +5,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/weir-ml/weir/serve/door"
+	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
 // head is what a request of HTTP/1.1 says before its body.
@@ -95,7 +95,7 @@ func (h *head) parse(text []byte) bool {
 		case is(name, HeaderKey):
 			set(&h.key, value)
 		case is(name, "authorization"):
-			h.token = door.Bearer(string(value))
+			h.token = auth.Bearer(string(value))
 		}
 	}
 	h.length = max(h.length, 0)

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -54,12 +54,12 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // newRequest returns a request without its body, or an answer that refuses it.
-func newRequest(h *head) (*link.Request, *link.Answer) {
+func newRequest(h *head) (*mux.Request, *mux.Answer) {
 	deployment, version, path, ok := parsePath(h.path)
 	if !ok {
 		return nil, protocol.RefusePlace(h.path).Answer()
 	}
-	r := &link.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Header: link.Header{
+	r := &mux.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Header: mux.Header{
 		ContentType: h.contentType, ContentEncoding: h.contentEncoding, AcceptEncoding: h.acceptEncoding, JSONBytes: -1,
 	}}
 	if h.jsonLength != "" {
@@ -72,7 +72,7 @@ func newRequest(h *head) (*link.Request, *link.Answer) {
 }
 
 // refused returns the answer for a refusal; nil for none.
-func refused(r *protocol.Refusal) *link.Answer {
+func refused(r *protocol.Refusal) *mux.Answer {
 	if r == nil {
 		return nil
 	}
@@ -80,7 +80,7 @@ func refused(r *protocol.Refusal) *link.Answer {
 }
 
 // fields tells the headers of an answer. The request is nil if it could not be read.
-func fields(r *link.Request, a *link.Answer, set func(name, value string)) {
+func fields(r *mux.Request, a *mux.Answer, set func(name, value string)) {
 	for _, field := range [...]struct{ name, value string }{
 		{"Content-Type", a.Header.ContentType}, {"Content-Encoding", a.Header.ContentEncoding}, {"Allow", a.Allow},
 	} {
@@ -104,7 +104,7 @@ func fields(r *link.Request, a *link.Answer, set func(name, value string)) {
 }
 
 // tellVersion names who has answered.
-func tellVersion(set func(name, value string), r *link.Request) {
+func tellVersion(set func(name, value string), r *mux.Request) {
 	if r.Version.GetVersion() > 0 {
 		set(headerVersion, strconv.FormatUint(r.Version.GetVersion(), 10))
 		if digest := r.Version.GetDigest(); digest != "" {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // maxStreamed is how many requests of a stream are in progress at once.
@@ -21,7 +21,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 	c.open()
 	type exchange struct {
 		id      string
-		answer  *link.Answer
+		answer  *mux.Answer
 		done    chan struct{}
 		release func()
 	}
@@ -80,7 +80,7 @@ const (
 )
 
 // wrap makes a ModelStreamInferResponse of an answer.
-func wrap(id string, a *link.Answer) []byte {
+func wrap(id string, a *mux.Answer) []byte {
 	if a.Code < http.StatusBadRequest {
 		b := protowire.AppendTag(make([]byte, 0, len(a.Body)+8), fieldResponse, protowire.BytesType)
 		return protowire.AppendBytes(b, a.Body)
@@ -127,7 +127,7 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 		return
 	}
 	status := func() healthv1.HealthCheckResponse_ServingStatus {
-		r := &link.Request{Method: http.MethodGet, Path: "health/ready", Header: link.Header{JSONBytes: -1}}
+		r := &mux.Request{Method: http.MethodGet, Path: "health/ready", Header: mux.Header{JSONBytes: -1}}
 		if name := request.GetService(); name != "" && name != "inference.GRPCInferenceService" {
 			r.Deployment, r.Path = name, "ready"
 		}

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-ml/weir/internal/trust"
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // Plain requests of HTTP/1.1 are read and answered here. Package net/http takes several times as long for them as everything else on their
@@ -40,17 +40,17 @@ type talk struct {
 	server *Server
 	conn   net.Conn
 	r      *bufio.Reader
-	caller door.Caller // without a token
+	caller auth.Caller // without a token
 	// state is a number that grows with each change, times phases, plus the phase. The watch of the server knows by it how long that lasts.
 	state    atomic.Uint64
-	patience atomic.Pointer[link.Patience]
+	patience atomic.Pointer[mux.Patience]
 	out      []byte
 	// text is the last head, which is often that of the next request too: then so are head, request and refusal.
 	text    []byte
 	head    head
-	request *link.Request // without a body
-	refusal *link.Answer
-	current *link.Request // what the handler gets
+	request *mux.Request // without a body
+	refusal *mux.Answer
+	current *mux.Request // what the handler gets
 }
 
 func (t *talk) enter(next phase) {
@@ -59,9 +59,9 @@ func (t *talk) enter(next phase) {
 }
 
 // converse answers requests until the connection ends, or passes it on.
-func (s *Server) converse(conn net.Conn, caller door.Caller) {
-	t := &talk{server: s, conn: conn, r: bufio.NewReaderSize(conn, talkBufferBytes), caller: caller, current: new(link.Request)}
-	t.patience.Store(link.NewPatience())
+func (s *Server) converse(conn net.Conn, caller auth.Caller) {
+	t := &talk{server: s, conn: conn, r: bufio.NewReaderSize(conn, talkBufferBytes), caller: caller, current: new(mux.Request)}
+	t.patience.Store(mux.NewPatience())
 	s.watch.add(t)
 	defer s.watch.remove(t)
 	for {
@@ -95,7 +95,7 @@ func (t *talk) next() (plain bool, err error) {
 		return false, err
 	}
 	if first[0] < 'A' || first[0] > 'Z' {
-		if first[0] == trust.StartsTLS && !t.caller.Encrypted && t.server.cfg.TLS() != nil {
+		if first[0] == pki.StartsTLS && !t.caller.Encrypted && t.server.cfg.TLS() != nil {
 			return false, errEncrypted
 		}
 		return false, nil
@@ -145,8 +145,8 @@ func (t *talk) answer() bool {
 			t.enter(answering)
 			a = s.cfg.Handler.Answer(p, request)
 			if inUse = p.Err() != nil; inUse { // Somebody may still look at the request.
-				t.current = new(link.Request)
-				t.patience.Store(link.NewPatience())
+				t.current = new(mux.Request)
+				t.patience.Store(mux.NewPatience())
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func (t *talk) answer() bool {
 	}
 	o = append(o, headEnd...)
 	var err error
-	if len(a.Body) <= link.SmallBytes {
+	if len(a.Body) <= mux.SmallBytes {
 		o = append(o, a.Body...)
 		_, err = t.conn.Write(o)
 	} else {
@@ -191,7 +191,7 @@ const lingerTime = time.Second
 type passed struct {
 	net.Conn
 	r      *bufio.Reader
-	caller door.Caller // without a token
+	caller auth.Caller // without a token
 }
 
 // Read returns first what is already here.
@@ -245,7 +245,7 @@ func (s *Server) accept(listener net.Listener) error {
 		conn, err := listener.Accept()
 		if err == nil {
 			pause = 0
-			s.talking.Go(func() { s.converse(conn, door.Caller{Here: trust.ThisMachine(conn)}) })
+			s.talking.Go(func() { s.converse(conn, auth.Caller{Here: pki.ThisMachine(conn)}) })
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {

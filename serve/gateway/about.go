@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // about answers requests that are about no model. Without a table, a gateway lives, but it is not ready.
-func (g *Gateway) about(ctx context.Context, t *table, r *link.Request) *link.Answer {
+func (g *Gateway) about(ctx context.Context, t *table, r *mux.Request) *mux.Answer {
 	if t == nil && r.Path != "" && r.Path != "health/live" && !strings.HasPrefix(r.Path, "Server") {
 		return knowsNothing()
 	}
@@ -46,7 +46,7 @@ func (g *Gateway) about(ctx context.Context, t *table, r *link.Request) *link.An
 }
 
 // models lists the versions that deployments answer with, as far as a visitor sees them.
-func models(routes *weirv1.Routes, visitor *door.Visitor) (list []protocol.ModelState) {
+func models(routes *weirv1.Routes, visitor *auth.Visitor) (list []protocol.ModelState) {
 	for _, route := range routes.GetRoutes() {
 		if !visitor.Sees(route.GetTeam()) {
 			continue

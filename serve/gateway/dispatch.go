@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -24,7 +24,7 @@ const (
 // dispatch asks processes until one answers. A prediction has no effects, so it can be asked again wherever a process breaks. While there
 // is none, because the deployment had nothing to do or its processes are replaced, the request waits as long as its caller. It also waits,
 // for some seconds, while all are busy and the deployment may get more of them.
-func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *link.Request) *link.Answer {
+func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
 	entered := g.load.enter(d.Name)
 	defer entered.leave()
 	pause := firstPause
@@ -85,10 +85,10 @@ func (d *destination) grows() bool {
 }
 
 // ask asks one process after the other. It returns nil if none has answered.
-func (d *destination) ask(ctx context.Context, r *link.Request) *link.Answer {
+func (d *destination) ask(ctx context.Context, r *mux.Request) *mux.Answer {
 	var triedSpace [4]*process
 	tried := triedSpace[:0]
-	var refusal *link.Answer
+	var refusal *mux.Answer
 	refusals := 0
 	for ctx.Err() == nil && len(tried) < len(d.processes) {
 		p := d.choose(tried)

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // asker asks a serving process. Its error is link.ErrBroken, or that of ctx.
 type asker interface {
-	Answer(ctx context.Context, r *link.Request) (*link.Answer, error)
+	Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error)
 	Close()
 }
 
@@ -53,7 +53,7 @@ func (p *process) load() int32 {
 }
 
 // ask passes on a request.
-func (p *process) ask(ctx context.Context, r *link.Request) (*link.Answer, error) {
+func (p *process) ask(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	asking := p.asking.Add(1)
 	a, err := p.asker.Answer(ctx, r)
 	p.asking.Add(-1)
@@ -66,7 +66,7 @@ func (p *process) ask(ctx context.Context, r *link.Request) (*link.Answer, error
 		if p.broken.Load() != 0 {
 			p.broken.Store(0)
 		}
-	case errors.Is(err, link.ErrBroken):
+	case errors.Is(err, mux.ErrBroken):
 		p.broken.Store(time.Now().UnixNano())
 	}
 	return a, err
@@ -118,7 +118,7 @@ func (f *fleet) follow(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 
 func (f *fleet) newAsker(p *weirv1.ServingProcess) asker {
 	if p.GetFrames() {
-		return link.NewClient(link.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
+		return mux.NewClient(mux.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
 			secret, _ := f.secret.Load().(string)
 			return secret
 		}})

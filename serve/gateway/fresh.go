@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -20,7 +20,7 @@ const (
 
 // awaitPoint lets a request for a deployment that follows a training wait until it answers with the checkpoint that the request wants, or a
 // newer one.
-func (g *Gateway) awaitPoint(ctx context.Context, t *table, d *destination, r *link.Request) (*table, *destination, *link.Answer) {
+func (g *Gateway) awaitPoint(ctx context.Context, t *table, d *destination, r *mux.Request) (*table, *destination, *mux.Answer) {
 	if r.Header.ContentEncoding == "" && !bytes.Contains(r.Body, []byte(parameterLeast)) {
 		return t, d, nil
 	}

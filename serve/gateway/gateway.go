@@ -21,12 +21,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/serve/door"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/rendezvous"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -71,18 +71,18 @@ func New(cfg Config) (*Gateway, error) {
 	g.fleet = fleet{dial: cfg.Dial, processes: make(map[string]*process), leaving: make(map[*process]*time.Timer)}
 	g.load.begin(time.Now())
 	g.metrics = newMetrics(cfg.Registry, &g.load)
-	g.routes = follower{path: filepath.Join(cfg.Folder, rendezvous.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
+	g.routes = follower{path: filepath.Join(cfg.Folder, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
 	g.routes.look()
-	g.certificate.path = filepath.Join(cfg.Folder, rendezvous.CertificateFile)
+	g.certificate.path = filepath.Join(cfg.Folder, discovery.CertificateFile)
 	return g, nil
 }
 
 // rules say who may come in.
-func (g *Gateway) rules() *door.Rules {
+func (g *Gateway) rules() *auth.Rules {
 	if t := g.routes.table(); t != nil {
 		return t.rules
 	}
-	return door.Pending
+	return auth.Pending
 }
 
 // Run answers requests from a listener until ctx ends, and then what is in progress. It calls ready when the first ones are welcome.
@@ -123,19 +123,19 @@ func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() e
 }
 
 // Answer answers a request.
-func (g *Gateway) Answer(ctx context.Context, r *link.Request) *link.Answer {
+func (g *Gateway) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	began := time.Now()
 	a := g.answer(ctx, r)
 	g.metrics.note(r, a, time.Since(began))
 	return a
 }
 
-func (g *Gateway) answer(ctx context.Context, r *link.Request) *link.Answer {
+func (g *Gateway) answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	t := g.routes.table()
 	if r.Deployment == "" {
 		return g.about(ctx, t, r)
 	}
-	if r.Visitor == door.Unauthenticated { // Wait for the first table. If it requires tokens, the caller must retry.
+	if r.Visitor == auth.Unauthenticated { // Wait for the first table. If it requires tokens, the caller must retry.
 		if t, _, _ = g.routes.find(ctx, t, r); t == nil || t.rules != nil {
 			return knowsNothing()
 		}
@@ -154,7 +154,7 @@ func (g *Gateway) answer(ctx context.Context, r *link.Request) *link.Answer {
 	if refusal := r.CheckPlace(); refusal != nil {
 		return refusal
 	}
-	if r.Path == protocol.PathFeedback && r.Protocol == link.HTTP {
+	if r.Path == protocol.PathFeedback && r.Protocol == mux.HTTP {
 		return g.feedback(ctx, d, r)
 	}
 	trial := d.Route.GetTrial()
@@ -186,7 +186,7 @@ func (g *Gateway) answer(ctx context.Context, r *link.Request) *link.Answer {
 		r.Prediction = traffic.Sign(trial, *prediction)
 	}
 	if d.Version == nil && r.Version.GetPoint() != "" {
-		var refusal *link.Answer
+		var refusal *mux.Answer
 		if t, d, refusal = g.awaitPoint(ctx, t, d, r); refusal != nil {
 			return refusal
 		}
@@ -213,18 +213,18 @@ func (g *Gateway) answer(ctx context.Context, r *link.Request) *link.Answer {
 }
 
 // feedback keeps what became of predictions.
-func (g *Gateway) feedback(ctx context.Context, d *destination, r *link.Request) *link.Answer {
+func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
 	code, body := g.journal.Take(ctx, d.Route.GetTrial(), r.Body)
-	return &link.Answer{Code: code, Header: link.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
+	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 
 var errNoTable = errors.New("this gateway has not received a routing table from its agent yet")
 
 // knowsNothing refuses a request while there is no table.
-func knowsNothing() *link.Answer { return later("%v", errNoTable) }
+func knowsNothing() *mux.Answer { return later("%v", errNoTable) }
 
 // later refuses a request that may be answered in a moment.
-func later(format string, args ...any) *link.Answer {
+func later(format string, args ...any) *mux.Answer {
 	a := protocol.Refuse(http.StatusServiceUnavailable, format, args...).Answer()
 	a.RetryAfter = 1
 	return a

@@ -23,11 +23,11 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/gateway"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/rendezvous"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -46,9 +46,9 @@ type cluster struct {
 	stop    func()
 }
 
-type handler func(ctx context.Context, r *link.Request) *link.Answer
+type handler func(ctx context.Context, r *mux.Request) *mux.Answer
 
-func (h handler) Answer(ctx context.Context, r *link.Request) *link.Answer { return h(ctx, r) }
+func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
 
 func start(t *testing.T) *cluster {
 	t.Helper()
@@ -116,7 +116,7 @@ func (c *cluster) publish() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	path := filepath.Join(c.folder, rendezvous.RoutesFile)
+	path := filepath.Join(c.folder, discovery.RoutesFile)
 	if err := errors.Join(os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)); err != nil {
 		c.t.Fatal(err)
 	}
@@ -134,8 +134,8 @@ func served(name string, version uint64) *weirv1.ServedVersion {
 }
 
 // says answers with the version that is asked.
-func says(_ context.Context, r *link.Request) *link.Answer {
-	return &link.Answer{Code: 200, Header: link.Header{ContentType: "application/json", JSONBytes: -1}, Body: fmt.Appendf(nil, "%s %s %d %s", r.Deployment, r.Path, r.Version.GetVersion(), r.Body)}
+func says(_ context.Context, r *mux.Request) *mux.Answer {
+	return &mux.Answer{Code: 200, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: fmt.Appendf(nil, "%s %s %d %s", r.Deployment, r.Path, r.Version.GetVersion(), r.Body)}
 }
 
 // ask sends a request, again while there is no route yet, and returns the answer.
@@ -297,7 +297,7 @@ func (l load) waiting(name string) uint32 {
 func (c *cluster) load() load {
 	c.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(c.folder, rendezvous.SocketFile))
+		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(c.folder, discovery.SocketFile))
 	}}}
 	response, err := client.Get("http://gateway/load")
 	if err != nil {
@@ -318,7 +318,7 @@ func TestRefusalsReachTheCaller(t *testing.T) {
 	c.deploy("digits", 1, 1)
 	busy := protocol.Refuse(429, "busy").Answer()
 	busy.Untouched, busy.RetryAfter = true, 3
-	c.process(func(context.Context, *link.Request) *link.Answer { return busy })
+	c.process(func(context.Context, *mux.Request) *mux.Answer { return busy })
 	c.publish()
 	c.await("/v2/models/digits/infer", `{"error":"busy"}`)
 	if code, header, _ := c.ask("POST", "/v2/models/digits/infer", ""); code != 429 || header.Get("Retry-After") != "3" {
@@ -365,7 +365,7 @@ func TestTrialsDivideKeys(t *testing.T) {
 // What only the version on trial calls wrong is its own failure, and the caller gets an answer all the same.
 func TestTheVersionInPlaceAnswersWhatTheOneOnTrialRefuses(t *testing.T) {
 	c := start(t)
-	c.process(func(ctx context.Context, r *link.Request) *link.Answer {
+	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Version.GetVersion() == 2 || string(r.Body) == "wrong" {
 			return protocol.Refuse(400, "version %d does not know this", r.Version.GetVersion()).Answer()
 		}
@@ -398,7 +398,7 @@ func TestTheVersionInPlaceAnswersWhatTheOneOnTrialRefuses(t *testing.T) {
 func TestShadowsGetCopies(t *testing.T) {
 	c := start(t)
 	shadows := make(chan string, 100)
-	c.process(func(ctx context.Context, r *link.Request) *link.Answer {
+	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Shadow {
 			shadows <- fmt.Sprintf("%d %s", r.Version.GetVersion(), r.Body)
 			<-ctx.Done() // It hangs.
@@ -467,8 +467,8 @@ func TestTheEndResetsNoConnection(t *testing.T) {
 func TestFiguresAreAddedUp(t *testing.T) {
 	c := start(t)
 	for i := range 2 {
-		c.process(func(_ context.Context, r *link.Request) *link.Answer {
-			if r.Protocol == link.GRPC {
+		c.process(func(_ context.Context, r *mux.Request) *mux.Answer {
+			if r.Protocol == mux.GRPC {
 				body, err := proto.Marshal(&inferencev2.ModelStatisticsResponse{ModelStats: []*inferencev2.ModelStatistics{{
 					Name: "digits", Version: "1", LastInference: uint64(5 + i), InferenceCount: 10,
 					InferenceStats: &inferencev2.InferStatistics{Success: &inferencev2.StatisticDuration{Count: 3, Ns: 100}},
@@ -476,9 +476,9 @@ func TestFiguresAreAddedUp(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				return &link.Answer{Code: 200, Body: body}
+				return &mux.Answer{Code: 200, Body: body}
 			}
-			return &link.Answer{Code: 200, Body: fmt.Appendf(nil, `{"model_stats":[{"name":"digits","version":"1","last_inference":%d,"inference_count":9007199254740993,`+
+			return &mux.Answer{Code: 200, Body: fmt.Appendf(nil, `{"model_stats":[{"name":"digits","version":"1","last_inference":%d,"inference_count":9007199254740993,`+
 				`"batch_stats":[],"inference_stats":{"success":{"count":3,"ns":100}},"weir":{"requests_per_second":0.5,"scores":[{"up_to":0.5,"count":1},{"up_to":%d,"count":2}]}}]}`, 5+i, 2+i)}
 		})
 	}

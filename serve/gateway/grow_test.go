@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // TestRequestsWaitForReplicasThatBegin has a process that is full at first. Callers of a deployment that may grow do not hear of it, those of
@@ -14,9 +14,9 @@ import (
 func TestRequestsWaitForReplicasThatBegin(t *testing.T) {
 	c := start(t)
 	var refusals atomic.Int32
-	c.process(func(ctx context.Context, r *link.Request) *link.Answer {
+	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if string(r.Body) == "x" && refusals.Add(1) < 4 {
-			return &link.Answer{Code: http.StatusTooManyRequests, Untouched: true, Header: link.Header{JSONBytes: -1}, Body: []byte(`{"error":"full"}`)}
+			return &mux.Answer{Code: http.StatusTooManyRequests, Untouched: true, Header: mux.Header{JSONBytes: -1}, Body: []byte(`{"error":"full"}`)}
 		}
 		return says(ctx, r)
 	})

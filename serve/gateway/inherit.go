@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/serve/rendezvous"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
 // A gateway that starts takes over the socket of one whose parent has been killed. With a socket of its own beside that one, the system
@@ -54,7 +54,7 @@ func Inherit(folder, address string) (socket *os.File, err error) {
 	if err != nil {
 		return nil, err
 	}
-	path, release, err := rendezvous.Socket(folder, rendezvous.SocketFile)
+	path, release, err := discovery.Socket(folder, discovery.SocketFile)
 	if err != nil {
 		return nil, err
 	}

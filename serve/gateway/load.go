@@ -10,7 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -104,7 +104,7 @@ func (d *demand) computed(took time.Duration) {
 }
 
 // answered counts an answer.
-func (l *load) answered(name string, r *link.Request, a *link.Answer, took time.Duration) {
+func (l *load) answered(name string, r *mux.Request, a *mux.Answer, took time.Duration) {
 	message := ""
 	if blamesCaller(a) {
 		message = errorOf(a)
@@ -131,7 +131,7 @@ func (l *load) answered(name string, r *link.Request, a *link.Answer, took time.
 }
 
 // errorOf returns the error message of a response.
-func errorOf(a *link.Answer) string {
+func errorOf(a *mux.Answer) string {
 	var body struct{ Error string }
 	if json.Unmarshal(a.Body, &body) != nil || body.Error == "" {
 		return http.StatusText(a.Code)
@@ -140,13 +140,13 @@ func errorOf(a *link.Answer) string {
 }
 
 // dropped counts a copy that nobody had time for.
-func (l *load) dropped(name string, r *link.Request) {
+func (l *load) dropped(name string, r *mux.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.version(name, r).Refused++
 }
 
-func (l *load) version(name string, r *link.Request) *weirv1.VersionLoad {
+func (l *load) version(name string, r *mux.Request) *weirv1.VersionLoad {
 	d := l.demand(name)
 	key := counted{r.Version.GetVersion(), r.Version.GetDigest(), r.Shadow}
 	v := d.versions[key]

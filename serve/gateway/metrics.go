@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
 // metrics are what callers of a gateway see, whichever model they ask. Processes have the figures of each model.
@@ -37,7 +37,7 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 }
 
 // note counts an answer.
-func (m *metrics) note(r *link.Request, a *link.Answer, took time.Duration) {
+func (m *metrics) note(r *mux.Request, a *mux.Answer, took time.Duration) {
 	if a.Code != http.StatusOK {
 		m.answers.WithLabelValues(strconv.Itoa(a.Code)).Inc()
 		return

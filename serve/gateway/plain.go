@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -46,8 +46,8 @@ func (p *plain) Close() {
 	_ = p.conn.Close() // nothing is under way
 }
 
-func (p *plain) Answer(ctx context.Context, r *link.Request) (*link.Answer, error) {
-	if r.Protocol == link.GRPC {
+func (p *plain) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	if r.Protocol == mux.GRPC {
 		return p.answerGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
@@ -82,7 +82,7 @@ func (p *plain) Answer(ctx context.Context, r *link.Request) (*link.Answer, erro
 		return nil, broken(ctx, err)
 	}
 	defer response.Body.Close()
-	a := &link.Answer{Code: response.StatusCode, Allow: response.Header.Get("Allow"), Header: link.Header{
+	a := &mux.Answer{Code: response.StatusCode, Allow: response.Header.Get("Allow"), Header: mux.Header{
 		ContentType: response.Header.Get("Content-Type"), ContentEncoding: response.Header.Get("Content-Encoding"), JSONBytes: -1,
 	}}
 	if text := response.Header.Get(front.HeaderLength); text != "" {
@@ -101,14 +101,14 @@ func broken(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("%w: %w", link.ErrBroken, err)
+	return fmt.Errorf("%w: %w", mux.ErrBroken, err)
 }
 
-func (p *plain) answerGRPC(ctx context.Context, r *link.Request) (*link.Answer, error) {
+func (p *plain) answerGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	var answer []byte
 	err := p.conn.Invoke(ctx, "/inference.GRPCInferenceService/"+r.Path, r.Body, &answer)
 	if err == nil {
-		return &link.Answer{Code: http.StatusOK, Header: link.Header{JSONBytes: -1}, Body: answer}, nil
+		return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: answer}, nil
 	}
 	code, message := http.StatusInternalServerError, status.Convert(err).Message()
 	switch status.Code(err) {

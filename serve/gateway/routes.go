@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/door"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/route"
 )
 
@@ -94,7 +94,7 @@ func (f *follower) look() {
 
 // use puts a table in force.
 func (f *follower) use(routes *weirv1.Routes) {
-	f.current.Store(&table{routes: routes, rules: door.New(routes.GetDoors()), pools: f.fleet.follow(routes)})
+	f.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: f.fleet.follow(routes)})
 	f.mu.Lock()
 	close(f.changed)
 	f.changed = make(chan struct{})
@@ -105,7 +105,7 @@ func (f *follower) use(routes *weirv1.Routes) {
 const newsTime = time.Second
 
 // find looks for a name in a table, and then in those that come within newsTime. It returns the last one.
-func (f *follower) find(ctx context.Context, t *table, r *link.Request) (*table, *destination, error) {
+func (f *follower) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
 	if t != nil {
 		if d, err := t.find(r); err == nil {
 			return t, d, nil
@@ -136,7 +136,7 @@ func (f *follower) find(ctx context.Context, t *table, r *link.Request) (*table,
 // table is a table of routes with the processes that it names.
 type table struct {
 	routes *weirv1.Routes
-	rules  *door.Rules
+	rules  *auth.Rules
 	pools  map[*weirv1.ServingProcess]*process
 	// destinations are those that have been asked for, by name and version.
 	destinations sync.Map
@@ -165,7 +165,7 @@ type asked struct {
 }
 
 // find returns where a request goes. An error is a *route.NotFound.
-func (t *table) find(r *link.Request) (*destination, error) {
+func (t *table) find(r *mux.Request) (*destination, error) {
 	key, find := asked{name: r.Deployment, version: r.Named}, route.Find
 	if r.Named != "" && r.Visitor != nil {
 		if deployed := route.Route(t.routes, r.Deployment); deployed != nil && !r.Visitor.Sees(deployed.GetTeam()) {

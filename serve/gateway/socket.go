@@ -13,17 +13,17 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/rendezvous"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
 // listenBeside announces the socket. It takes the place of one that another gateway has left, or will leave.
 func listenBeside(folder string) (net.Listener, error) {
-	name := fmt.Sprintf("%s.%d", rendezvous.SocketFile, os.Getpid())
+	name := fmt.Sprintf("%s.%d", discovery.SocketFile, os.Getpid())
 	path := filepath.Join(folder, name)
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	near, release, err := rendezvous.Socket(folder, name)
+	near, release, err := discovery.Socket(folder, name)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func listenBeside(folder string) (net.Listener, error) {
 		return nil, err
 	}
 	listener.SetUnlinkOnClose(false) // By then it may be another one's.
-	if err := os.Rename(path, filepath.Join(folder, rendezvous.SocketFile)); err != nil {
+	if err := os.Rename(path, filepath.Join(folder, discovery.SocketFile)); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
 	return listener, nil

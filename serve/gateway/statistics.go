@@ -15,15 +15,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
-	"github.com/weir-ml/weir/serve/link"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // statistics asks processes for what they have counted since their starts, and adds it up.
-func (g *Gateway) statistics(ctx context.Context, processes []*process, r *link.Request) *link.Answer {
+func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.Request) *mux.Answer {
 	var mu sync.Mutex // guards answers and refusal
 	var answers [][]byte
-	var refusal *link.Answer
+	var refusal *mux.Answer
 	var asking sync.WaitGroup
 	places := make(chan struct{}, 32)
 	for _, p := range processes {
@@ -48,15 +48,15 @@ func (g *Gateway) statistics(ctx context.Context, processes []*process, r *link.
 		return refusal
 	}
 	sum := sumJSON
-	if r.Protocol == link.GRPC {
+	if r.Protocol == mux.GRPC {
 		sum = sumGRPC
 	}
 	content, err := sum(answers)
 	if err != nil {
 		return protocol.Refuse(http.StatusBadGateway, "read replica statistics: %v", err).Answer()
 	}
-	a := &link.Answer{Code: http.StatusOK, Header: link.Header{JSONBytes: -1}, Body: content}
-	if r.Protocol == link.HTTP {
+	a := &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: content}
+	if r.Protocol == mux.HTTP {
 		a.Header.ContentType = "application/json"
 	}
 	return a

@@ -8,14 +8,14 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/feedback"
-	"github.com/weir-ml/weir/serve/link"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
 // assign says which side of a trial answers a request.
-func assign(trial *weirv1.Trial, r *link.Request) *traffic.Prediction {
+func assign(trial *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 	name, found := r.Key, r.Key != ""
 	if !found && trial.GetBy() != "" {
 		name, found = protocol.Key(r, trial.GetBy())
@@ -28,13 +28,13 @@ func assign(trial *weirv1.Trial, r *link.Request) *traffic.Prediction {
 }
 
 // blamesCaller reports whether an answer says that the request is wrong.
-func blamesCaller(a *link.Answer) bool {
+func blamesCaller(a *mux.Answer) bool {
 	return a.Code >= http.StatusBadRequest && a.Code < http.StatusInternalServerError && a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
 }
 
 // doubt asks the version in place about a request that the one on trial calls wrong. If it answers, the caller is right: the new version has
 // failed, and the caller gets the answer of the old one. The key stays on its side, so that both have their shares.
-func (g *Gateway) doubt(ctx context.Context, t *table, d *destination, r *link.Request, p *traffic.Prediction, refusal *link.Answer) *link.Answer {
+func (g *Gateway) doubt(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, refusal *mux.Answer) *mux.Answer {
 	tried := *r
 	r.Version = d.Route.GetVersion()
 	a := g.dispatch(ctx, t, d, r)
@@ -42,7 +42,7 @@ func (g *Gateway) doubt(ctx context.Context, t *table, d *destination, r *link.R
 		r.Version = tried.Version
 		return refusal
 	}
-	g.load.answered(d.Name, &tried, &link.Answer{Code: http.StatusInternalServerError}, 0)
+	g.load.answered(d.Name, &tried, &mux.Answer{Code: http.StatusInternalServerError}, 0)
 	p.Version = r.Version.GetVersion()
 	r.Prediction = traffic.Sign(d.Route.GetTrial(), *p)
 	return a
@@ -60,14 +60,14 @@ const (
 type copied struct {
 	destination *destination
 	trial       *weirv1.Trial
-	request     link.Request
+	request     mux.Request
 	control     feedback.Reply
 }
 
 // cast sends a copy to the version in the shadow, if there is room.
-func (g *Gateway) cast(d *destination, trial *weirv1.Trial, r *link.Request, a *link.Answer, took time.Duration) {
+func (g *Gateway) cast(d *destination, trial *weirv1.Trial, r *mux.Request, a *mux.Answer, took time.Duration) {
 	if len(g.shadows) == cap(g.shadows) {
-		g.load.dropped(d.Name, &link.Request{Version: trial.GetVersion(), Shadow: true})
+		g.load.dropped(d.Name, &mux.Request{Version: trial.GetVersion(), Shadow: true})
 		return
 	}
 	c := copied{destination: d, trial: trial, request: *r, control: reply(r, a, took)}
@@ -100,9 +100,9 @@ func (g *Gateway) shadow(ctx context.Context) {
 	}
 }
 
-func reply(r *link.Request, a *link.Answer, took time.Duration) feedback.Reply {
+func reply(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Reply {
 	return feedback.Reply{
-		Code: a.Code, GRPC: r.Protocol == link.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
+		Code: a.Code, GRPC: r.Protocol == mux.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
 		Body: a.Body, Took: took,
 	}
 }

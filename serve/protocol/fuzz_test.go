@@ -9,7 +9,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/weir-ml/weir/internal/allocs"
+	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
 // FuzzDecode wants a refusal that helps, or records that mean the same in every form. No request may cost much more memory than it has bytes,

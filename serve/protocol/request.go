@@ -5,7 +5,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/door"
+	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
 // Transport says how a request came, and so what its body is.
@@ -42,7 +42,7 @@ type Request struct {
 	// Shadow marks a copy: nobody waits for its answer, and it is the first to be refused.
 	Shadow bool
 	// Visitor is who asks; nil for somebody who sees everything, as gateways do.
-	Visitor *door.Visitor
+	Visitor *auth.Visitor
 }
 
 // What follows the name and version of the model in the path of a request. That of /v1/models/NAME begins with a colon.

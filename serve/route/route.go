@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	models "github.com/weir-ml/weir/model"
 )
 
@@ -122,8 +122,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 
 // mayUse reports whether a model belongs to a team or is shared with it.
 func mayUse(model *weirv1.ServedModel, team string) bool {
-	team = cmp.Or(team, access.DefaultTeam)
-	return slices.Contains(model.GetTeams(), team) || len(model.GetTeams()) == 0 && team == access.DefaultTeam
+	team = cmp.Or(team, rbac.DefaultTeam)
+	return slices.Contains(model.GetTeams(), team) || len(model.GetTeams()) == 0 && team == rbac.DefaultTeam
 }
 
 // routed returns the version that a route knows by number or by what it holds, so that an answer's own words always find it again.

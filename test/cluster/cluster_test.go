@@ -23,8 +23,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -134,7 +134,7 @@ func (c *cluster) client(token string) *control.Client { return c.clientAt("", t
 // clientAt returns a client on the host with this name.
 func (c *cluster) clientAt(host, token string) *control.Client {
 	c.t.Helper()
-	client, err := control.New(control.Config{Addresses: c.addresses(), Token: token, Keys: trust.KeyringOf(secret), Dial: c.network.Host(host).Dial})
+	client, err := control.New(control.Config{Addresses: c.addresses(), Token: token, Keys: pki.KeyringOf(secret), Dial: c.network.Host(host).Dial})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -83,7 +83,7 @@ steps:
 		if _, err := client.Control().StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{[]byte("scripts")}}); err != nil {
 			t.Fatal(err)
 		}
-		digest := object.Digest([]byte("scripts"))
+		digest := cas.Digest([]byte("scripts"))
 		_, err = client.Control().AddVersion(ctx, &weirv1.AddVersionRequest{RequestId: rand.Text(), Version: &weirv1.NamedVersion{
 			Kind: "workflow", Name: "prep",
 			Value: `{"spec": "apiVersion: weir/v1\nkind: Workflow\nname: prep\nsteps: {a: {operator: command, with: {command: [a]}}}", ` +

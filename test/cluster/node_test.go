@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/memnet"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/worker"
@@ -229,7 +229,7 @@ func (l *launcher) work(ctx context.Context, p *process, launch agent.Launch) er
 		}
 		hello.Address = listener.Addr().String()
 	}
-	client, err := control.New(control.Config{Addresses: l.cluster.addresses(), Token: spec.Token, Keys: trust.KeyringOf(secret), Dial: p.host.Dial})
+	client, err := control.New(control.Config{Addresses: l.cluster.addresses(), Token: spec.Token, Keys: pki.KeyringOf(secret), Dial: p.host.Dial})
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // breakableStore refuses writes while it is down, and counts those below raft/.
@@ -232,13 +232,13 @@ func TestRestoreFromTheStore(t *testing.T) {
 
 // node joins with a new key, and returns a function that reports whether the cluster accepts its certificate.
 func (d *disaster) node(name string) (accepted func() bool) {
-	key := orFatal(trust.NewKey())(d.t)
+	key := orFatal(pki.NewKey())(d.t)
 	request := &weirv1.EnterRequest{
 		Role: "node", Name: name, PublicKey: orFatal(x509.MarshalPKIXPublicKey(key.Public()))(d.t), Hosts: []string{name}, Clock: timestamppb.Now(),
 	}
 	token := orFatal(d.admin.Control().CreateJoinToken(d.t.Context(), &weirv1.CreateJoinTokenRequest{}))(d.t).Token
 	joined := orFatal(weirv1.NewMachineServiceClient(d.client(token).Conn()).Enter(d.t.Context(), request))(d.t)
-	keys := trust.NewKeyring(trust.Pins{trust.Digest(joined.Authorities[0])}, &tls.Certificate{Certificate: joined.Certificates, PrivateKey: key})
+	keys := pki.NewKeyring(pki.Pins{pki.Digest(joined.Authorities[0])}, &tls.Certificate{Certificate: joined.Certificates, PrivateKey: key})
 	time.Sleep(2 * time.Second)
 	return func() bool {
 		client := orFatal(control.New(control.Config{Addresses: d.addresses(), Keys: keys, Dial: d.network.Host(name).Dial}))(d.t)

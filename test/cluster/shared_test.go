@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/object"
 )
 
 const splitting = `
@@ -56,7 +56,7 @@ func (s sharing) table(records int) string {
 	if _, err := s.vision.Control().StoreObjects(s.t.Context(), &weirv1.StoreObjectsRequest{Contents: [][]byte{content}}); err != nil {
 		s.t.Fatal(err)
 	}
-	return fmt.Sprintf(`{"object": %q, "$file": "table.csv", "bytes": %d}`, object.Digest(content), len(content))
+	return fmt.Sprintf(`{"object": %q, "$file": "table.csv", "bytes": %d}`, cas.Digest(content), len(content))
 }
 
 func (s sharing) add(kind, name, value string) {

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -68,9 +68,9 @@ func TestEveryModelVersionCanBeContinued(t *testing.T) {
 			return run, run.Steps[1].Outputs
 		}
 		first, _ := night("clicks@latest or none")
-		objects, err := c.blobs.List(t.Context(), object.Prefix)
+		objects, err := c.blobs.List(t.Context(), cas.Prefix)
 		if err != nil || !slices.ContainsFunc(objects, func(o blob.Object) bool {
-			content, _ := object.In(c.blobs).Get(t.Context(), strings.TrimPrefix(o.Key, object.Prefix), 1<<20)
+			content, _ := cas.In(c.blobs).Get(t.Context(), strings.TrimPrefix(o.Key, cas.Prefix), 1<<20)
 			var history model.History
 			return json.Unmarshal(content, &history) == nil && len(history.Data) == files
 		}) {

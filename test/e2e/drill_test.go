@@ -10,7 +10,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/weir-ml/weir/drill"
+	"github.com/weir-ml/weir/internal/drill"
 )
 
 // runDrill runs a drill of one of the trainings below testdata/drill, on a cluster of its own. plan says what happens.

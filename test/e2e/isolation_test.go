@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // confidential appears in all data of the team vision, and in nothing that the team speech supplies.
@@ -258,10 +258,10 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 		run     = fmt.Sprint(loans.Number)
 		point   = run + ".1." + versions.String()
 		gateway = regexp.MustCompile(`^\w+://[^/]+`).FindString(endpoint) + "/v2/models/"
-		digest  = object.Digest([]byte(payroll))
-		file    = asJSON(object.File{Name: "payroll.csv", Bytes: int64(len(payroll)), Digest: digest})
+		digest  = cas.Digest([]byte(payroll))
+		file    = asJSON(cas.File{Name: "payroll.csv", Bytes: int64(len(payroll)), Digest: digest})
 		long    = `"` + confidential + strings.Repeat("0", 5000) + `"`
-		packed  = fmt.Sprintf(`{"$object": %q, "bytes": %d}`, object.Digest([]byte(long)), len(long))
+		packed  = fmt.Sprintf(`{"$object": %q, "bytes": %d}`, cas.Digest([]byte(long)), len(long))
 		trained = output(loans, "train", "model")
 		model   = output(loans, "export", "model")
 		store   = filepath.Join(c.directory, "data", "storage")
@@ -426,7 +426,7 @@ func TestTeamsReachNothingOfEachOther(t *testing.T) {
 		{"step cache", func(t *testing.T, p person) outcome {
 			url := buckets.url("own/data/payroll.csv")
 			_, o := p.submit(t, map[string]any{
-				"spec": specOf(asJSON(url), copyStep(input)), "files": []any{map[string]any{"path": url, "sha256": object.Digest([]byte(bucketPayroll)), "bytes": len(bucketPayroll)}},
+				"spec": specOf(asJSON(url), copyStep(input)), "files": []any{map[string]any{"path": url, "sha256": cas.Digest([]byte(bucketPayroll)), "bytes": len(bucketPayroll)}},
 			})
 			return o
 		}, notAllowed, nil},

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -90,19 +90,19 @@ func TestProbe(t *testing.T) {
 	if addresses == "" {
 		t.Skip("runs within TestAStrangerGetsNothing")
 	}
-	theirs, err := trust.NewAuthority("another cluster")
+	theirs, err := pki.NewAuthority("another cluster")
 	if err != nil {
 		t.Fatal(err)
 	}
 	connections := map[string]*tls.Config{"in clear": nil, "without a certificate": {InsecureSkipVerify: true}}
-	for _, role := range []trust.Role{trust.Coordinator, trust.Node} {
-		own, err := theirs.Own(trust.Identity{Role: role, Name: "host1"}, nil, time.Now())
+	for _, role := range []pki.Role{pki.Coordinator, pki.Node} {
+		own, err := theirs.Own(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
 		connections["as a "+string(role)+" of another cluster"] = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*own}}
 	}
-	tokens := []string{"", "guess", "run/step/1/worker/0/1.0123", trust.NewToken(theirs.Digest()).String()}
+	tokens := []string{"", "guess", "run/step/1/worker/0/1.0123", pki.NewToken(theirs.Digest()).String()}
 	answered := 0 // connections on which somebody spoke gRPC
 	for address := range strings.SplitSeq(addresses, ",") {
 		for name, secured := range connections {

@@ -4,19 +4,19 @@ package mutation
 var mutants = map[string][]mutant{
 	"permissions": {
 		{
-			"a viewer token keeps a cluster-wide role", "coordinator/access/access.go",
+			"a viewer token keeps a cluster-wide role", "internal/security/rbac/access.go",
 			"limited.Everywhere = min(atMost, c.Everywhere)",
 			"limited.Everywhere = c.Everywhere",
 			"TestTokenLimitAppliesToAClusterWideRole",
 		},
 		{
-			"a viewer token keeps a team role", "coordinator/access/access.go",
+			"a viewer token keeps a team role", "internal/security/rbac/access.go",
 			"limited.Rights[team] = min(atMost, right)",
 			"limited.Rights[team] = right",
 			"TestATokenGivesNoMoreThanItsPerson",
 		},
 		{
-			"a viewer token for one team keeps the role there", "coordinator/access/access.go",
+			"a viewer token for one team keeps the role there", "internal/security/rbac/access.go",
 			"min(atMost, c.In(team))",
 			"c.In(team)",
 			"TestATokenGivesNoMoreThanItsPerson",
@@ -34,25 +34,25 @@ var mutants = map[string][]mutant{
 			"TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt",
 		},
 		{
-			"a demoted user changes their own runs", "coordinator/access/access.go",
+			"a demoted user changes their own runs", "internal/security/rbac/access.go",
 			"c.Name == person && c.May(Submitter, team)",
 			"c.Name == person",
 			"TestViewerMayNotChangeTheirOwnEarlierRuns",
 		},
 		{
-			"a limited token creates an unlimited one", "coordinator/access/token.go",
+			"a limited token creates an unlimited one", "internal/security/rbac/token.go",
 			"(wanted.AtMost == None || wanted.AtMost > held.AtMost)",
 			"wanted.AtMost > held.AtMost",
 			"TestNobodyGainsByMakingTokens",
 		},
 		{
-			"an operator creates tokens for others", "coordinator/access/token.go",
+			"an operator creates tokens for others", "internal/security/rbac/token.go",
 			"!c.May(Admin, wanted.Team)",
 			"!c.May(Operator, wanted.Team)",
 			"TestNobodyGainsByMakingTokens",
 		},
 		{
-			"an admin of the default team revokes unscoped tokens", "coordinator/access/token.go",
+			"an admin of the default team revokes unscoped tokens", "internal/security/rbac/token.go",
 			`bounds.Team != "" && c.May(Admin, bounds.Team)`,
 			"c.May(Admin, bounds.Team)",
 			"TestTeamAdminRevokesOnlyTokensScopedToTheTeam",
@@ -114,7 +114,7 @@ var mutants = map[string][]mutant{
 	},
 	"teams": {
 		{
-			"naming a team does not narrow the view", "coordinator/access/access.go",
+			"naming a team does not narrow the view", "internal/security/rbac/access.go",
 			`c.Team, c.Named = team, team != ""`,
 			"c.Team, c.Named = team, false",
 			"TestWorkForATeam",

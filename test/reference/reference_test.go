@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 )

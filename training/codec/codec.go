@@ -11,7 +11,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/sparse"
 )
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/raw"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 )
 
 // Control accompanies a gradient and determines how it is applied (rule P6). Tensors are numbered by their position in

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weir-ml/weir/internal/planted"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"

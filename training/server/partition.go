@@ -14,9 +14,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-ml/weir/internal/planted"
+	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weir-ml/weir/internal/raw"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/planted"
 	"github.com/weir-ml/weir/training/optim"
 )
 

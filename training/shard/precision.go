@@ -5,7 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // precision is how the values of a row lie in memory. They are rounded whenever they are written, and exact in all that is

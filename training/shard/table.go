@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/planted"
-	"github.com/weir-ml/weir/internal/random"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/linkfail"
-	"github.com/weir-ml/weir/internal/wire"
+	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"google.golang.org/protobuf/types/known/timestamppb"

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/planted"
+	"github.com/weir-ml/weir/internal/fault/planted"
 )
 
 // mostSeeds is far more than the rarest bug needs, which about one seed in 500 finds. Any change of the scheduler gives each seed another schedule.

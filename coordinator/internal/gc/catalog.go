@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // releasedFor is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers
@@ -56,7 +56,7 @@ const (
 	purged
 )
 
-func teamName(team string) string { return cmp.Or(team, access.DefaultTeam) }
+func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 
 // readCatalog also adds the references of everything retained to g.
 func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g *graph, now time.Time) (*catalog, error) {

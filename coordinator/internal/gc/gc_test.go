@@ -18,7 +18,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 const (
@@ -101,7 +101,7 @@ func (w *world) put(seed byte, size int, needs ...string) string {
 }
 
 func (w *world) putContent(content []byte, needs ...string) string {
-	ref, err := object.In(w.store).Put(w.t.Context(), content, needs...)
+	ref, err := cas.In(w.store).Put(w.t.Context(), content, needs...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -126,9 +126,9 @@ func (w *world) has(key string) bool {
 func (w *world) want(kept bool, digests map[string]string) {
 	w.t.Helper()
 	for name, digest := range digests {
-		if err := object.In(w.store).Verify(w.t.Context(), digest); kept && err != nil {
+		if err := cas.In(w.store).Verify(w.t.Context(), digest); kept && err != nil {
 			w.t.Errorf("%s: %v", name, err)
-		} else if !kept && w.has(object.Prefix+digest) {
+		} else if !kept && w.has(cas.Prefix+digest) {
 			w.t.Errorf("%s was not deleted", name)
 		}
 	}
@@ -196,7 +196,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 
 func TestObjectsStayWhileReferenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const small, large, chunked = 100, smallBytes + 1, object.ChunkBytes + 100
+		const small, large, chunked = 100, smallBytes + 1, cas.ChunkBytes + 100
 		w := newWorld(t, "mem://")
 		kept := map[string]string{
 			"state": w.put(1, chunked), "archived run": w.put(2, large), "record of an expired run": w.put(3, small),
@@ -223,7 +223,7 @@ func TestObjectsStayWhileReferenced(t *testing.T) {
 		time.Sleep(keep + day)
 		w.state.Archive = &weirv1.RunArchive{SweptUntil: timestamppb.New(time.Now().Add(-keep)), Spared: []string{runID(3)}}
 		w.archive(runOf(4, "b", kept["archived run"]))
-		if _, err := object.In(w.store).Missing(t.Context(), []string{kept["uploaded again"]}); err != nil {
+		if _, err := cas.In(w.store).Missing(t.Context(), []string{kept["uploaded again"]}); err != nil {
 			t.Fatal(err)
 		}
 		w.run(Measure) // The later passes use what the earlier ones have read.
@@ -239,7 +239,7 @@ func TestObjectsStayWhileReferenced(t *testing.T) {
 func TestFilesOfARemovedRunGoSooner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "mem://")
-		own, logged, upload := w.put(1, object.ChunkBytes+1), w.put(2, 10), w.put(3, 10)
+		own, logged, upload := w.put(1, cas.ChunkBytes+1), w.put(2, 10), w.put(3, 10)
 		run := runOf(2, "", own)
 		run.Logged = new(weirv1.Logged)
 		w.write("artifacts/"+run.Id+"/f/=="+logged+"-10", "")
@@ -253,7 +253,7 @@ func TestFilesOfARemovedRunGoSooner(t *testing.T) {
 		}
 		time.Sleep(MinAge + time.Minute)
 		w.run(Prune)
-		if left, _ := w.store.List(t.Context(), object.Prefix); len(left) != 1 || left[0].Key != object.Prefix+upload {
+		if left, _ := w.store.List(t.Context(), cas.Prefix); len(left) != 1 || left[0].Key != cas.Prefix+upload {
 			t.Errorf("left: %v, want only the unrelated upload", left)
 		}
 	})
@@ -285,7 +285,7 @@ func TestRandomGraphs(t *testing.T) {
 				for _, needed := range needs[digest] {
 					reachable[needed] = reachable[needed] || reachable[digest]
 				}
-				if w.has(object.Prefix+digest) != reachable[digest] {
+				if w.has(cas.Prefix+digest) != reachable[digest] {
 					t.Fatalf("seed %d: object %s: reachable %v", seed, digest, reachable[digest])
 				}
 			}
@@ -319,10 +319,10 @@ func (h hooked) Get(ctx context.Context, key string, limit int64) ([]byte, error
 func TestUploadDuringAPassIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "mem://")
-		files := map[string]string{"chunked": w.put(1, object.ChunkBytes+1), "small": w.put(2, 10)}
+		files := map[string]string{"chunked": w.put(1, cas.ChunkBytes+1), "small": w.put(2, 10)}
 		time.Sleep(keep + day)
 		w.Collector.store = hooked{Store: w.store, stat: func(key string) {
-			if key == object.Prefix+files["chunked"] || key == object.Prefix+files["small"] {
+			if key == cas.Prefix+files["chunked"] || key == cas.Prefix+files["small"] {
 				_, _ = w.store.Touch(t.Context(), key) // A client asks for it just after it was listed.
 			}
 		}}
@@ -367,7 +367,7 @@ func TestQuotaCountsWhatATeamRetains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "mem://")
 		shared := w.put(1, 1000)
-		stored, _ := blob.Stat(t.Context(), w.store, object.Prefix+shared)
+		stored, _ := blob.Stat(t.Context(), w.store, cas.Prefix+shared)
 		first := runOf(2, "a", shared)
 		w.archive(first)
 		w.archive(runOf(3, "b", shared))

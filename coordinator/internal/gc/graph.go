@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // strength is what a reference means for the object that it names.
@@ -64,7 +64,7 @@ type node struct {
 // Roots are found by searching for digests, so many of them name no object. They are therefore only labelled when they
 // are added, and expanded when a walk finds that they exist.
 type graph struct {
-	objects object.Store
+	objects cas.Store
 	nodes   map[id]node
 	links   map[id][]string
 	// previous is the graph of the last pass, which saves reading objects again.
@@ -83,7 +83,7 @@ type union struct {
 
 func newGraph(store blob.Store, previous *graph, mode Mode) *graph {
 	return &graph{
-		objects: object.In(store), nodes: make(map[id]node), links: make(map[id][]string), previous: previous, mode: mode,
+		objects: cas.In(store), nodes: make(map[id]node), links: make(map[id][]string), previous: previous, mode: mode,
 		sets: [][]label{nil}, unions: make(map[union]uint32),
 	}
 }
@@ -94,7 +94,7 @@ func (g *graph) addMessage(message proto.Message, l label) error {
 	return err
 }
 
-func (g *graph) addText(text []byte, l label) { g.addRoots(object.Mentions(text), l) }
+func (g *graph) addText(text []byte, l label) { g.addRoots(cas.Mentions(text), l) }
 
 func (g *graph) addRoots(digests []string, l label) {
 	for _, digest := range digests {
@@ -174,7 +174,7 @@ func (g *graph) read(ctx context.Context, digest string) ([]string, error) {
 		parts, others, err := g.objects.Links(ctx, digest)
 		links, chunks = slices.Concat(parts, others), len(parts)
 		switch {
-		case errors.Is(err, blob.ErrNotFound), errors.Is(err, object.ErrDamaged), object.CheckDigest(digest) != nil:
+		case errors.Is(err, blob.ErrNotFound), errors.Is(err, cas.ErrDamaged), cas.CheckDigest(digest) != nil:
 			found = missing
 		case err != nil:
 			return nil, err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // smallBytes is the stored size up to which an object is kept as long as the record of a run references it.
@@ -57,8 +57,8 @@ func (p *pass) collectObjects(ctx context.Context) error {
 }
 
 func (p *pass) walkObjects(ctx context.Context, visit func(digest string, o blob.Object) error) error {
-	return blob.Walk(ctx, p.store, object.Prefix, func(o blob.Object) error {
-		if digest := strings.TrimPrefix(o.Key, object.Prefix); object.CheckDigest(digest) == nil {
+	return blob.Walk(ctx, p.store, cas.Prefix, func(o blob.Object) error {
+		if digest := strings.TrimPrefix(o.Key, cas.Prefix); cas.CheckDigest(digest) == nil {
 			return visit(digest, o)
 		}
 		return nil
@@ -119,7 +119,7 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 		}
 		chunks, _, err := p.graph.objects.Needs(ctx, digest)
 		if len(chunks) == 0 {
-			if errors.Is(err, blob.ErrNotFound) || errors.Is(err, object.ErrDamaged) {
+			if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
 				return nil
 			}
 			return err

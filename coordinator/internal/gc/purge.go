@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -30,10 +30,10 @@ func Tombstone(ctx context.Context, store blob.Store, run *weirv1.Run) (*weirv1.
 	if err != nil {
 		return nil, err
 	}
-	digests := object.Mentions(text)
+	digests := cas.Mentions(text)
 	if run.Logged != nil {
 		err = blob.Walk(ctx, store, "artifacts/"+run.Id+"/", func(o blob.Object) error {
-			digests = append(digests, object.Mentions([]byte(path.Base(o.Key)))...)
+			digests = append(digests, cas.Mentions([]byte(path.Base(o.Key)))...)
 			return nil
 		})
 	}

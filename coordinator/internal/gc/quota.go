@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/plain"
+	"github.com/weir-ml/weir/internal/apijson"
 )
 
 // remeasureWithin bounds how long a submission waits for a measurement.
@@ -45,7 +45,7 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 		largest = " (" + strings.Join(runs, ", ") + ")"
 	}
 	if since := time.Since(last.Started); since > measureEvery {
-		age = fmt.Sprintf(", measured %s ago", plain.Duration(since))
+		age = fmt.Sprintf(", measured %s ago", apijson.Duration(since))
 	}
 	return fmt.Errorf("team %s: store quota exceeded, %s used of %s%s; free space with 'weir run rm'%s, 'weir model rm' or "+
 		"'weir data rm', or ask an admin to raise the quota with 'weir store quota %[1]s SIZE'",

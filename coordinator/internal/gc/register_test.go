@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
@@ -13,9 +13,9 @@ import (
 func TestModelThatIsRegisteredAgainIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "mem://")
-		file := object.File{Name: "weights", Bytes: 10, Digest: w.put(1, 10)}
+		file := cas.File{Name: "weights", Bytes: 10, Digest: w.put(1, 10)}
 		register := func(name string) string {
-			description := &foreign.Description{Runtime: foreign.Kept, Files: map[string]object.File{"weights": file}}
+			description := &foreign.Description{Runtime: foreign.Kept, Files: map[string]cas.File{"weights": file}}
 			exported, err := foreign.Register(t.Context(), w.store, name, description)
 			if err != nil {
 				t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // DeletedSince describes what a state that was current at stateTime still has, although its files have been deleted.
@@ -33,9 +33,9 @@ func DeletedSince(ctx context.Context, store blob.Store, m *state.Machine, state
 			"remove them with 'weir run rm %s'", strings.Trim(fmt.Sprint(numbers), "[]")))
 	}
 	for _, version := range m.Versions("", "") {
-		digests, _ := object.References(version.Value) // A value that is not JSON references nothing.
+		digests, _ := cas.References(version.Value) // A value that is not JSON references nothing.
 		for _, digest := range digests {
-			_, err := blob.Stat(ctx, store, object.Prefix+digest)
+			_, err := blob.Stat(ctx, store, cas.Prefix+digest)
 			if errors.Is(err, blob.ErrNotFound) {
 				problems = append(problems, fmt.Sprintf("%s %s@%d: its files are no longer in the store; add it again", version.Kind, version.Name, version.Version))
 				break

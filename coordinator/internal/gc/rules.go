@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -146,7 +146,7 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 	kind, _, _ := strings.Cut(o.Key, "/")
 	switch name := path.Base(o.Key); {
 	case kind == "artifacts": // The key has the digest.
-		p.graph.addRoots(object.Mentions([]byte(name)), label{u.team, live})
+		p.graph.addRoots(cas.Mentions([]byte(name)), label{u.team, live})
 		p.catalog.sizes.add(u.run, label{u.team, live}, []byte(name))
 	case p.mode == Measure:
 	case (kind == "trainings" || kind == "models") && name == model.DescriptionFile,

@@ -1,6 +1,6 @@
 package gc
 
-import "github.com/weir-ml/weir/internal/object"
+import "github.com/weir-ml/weir/internal/blob/cas"
 
 // runSizes attributes objects to the runs that reference them. It is separate from the graph's labels, which stay small
 // only because they do not distinguish runs.
@@ -26,7 +26,7 @@ func (s *runSizes) add(run uint64, l label, text []byte) {
 	if !known {
 		roots.label = l
 	}
-	if roots.ids = appendIDs(roots.ids, object.Mentions(text)); run != 0 && len(roots.ids) > 0 {
+	if roots.ids = appendIDs(roots.ids, cas.Mentions(text)); run != 0 && len(roots.ids) > 0 {
 		s.runs[run] = roots
 	}
 }

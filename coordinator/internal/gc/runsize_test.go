@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 func TestRunSizeIncludesReferencedObjects(t *testing.T) {
 	w := newWorld(t, "mem://")
 	size := func(digest string) uint64 {
-		o, err := blob.Stat(t.Context(), w.store, object.Prefix+digest)
+		o, err := blob.Stat(t.Context(), w.store, cas.Prefix+digest)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 // TestMemoryDoesNotGrowWithTheStore measures a directory with N and 10 N keys: half are logs of a retained run, and half
@@ -30,7 +30,7 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 		old := time.Now().Add(-2 * keep)
 		w.state.Runs[0].SubmittedAt = timestamppb.New(old.Add(-day))
 		for i := range keys / 2 {
-			for _, key := range []string{object.Prefix + object.Digest(fmt.Append(nil, i)), fmt.Sprintf("logs/%s/%d/%d", runID(1), i/1000, i)} {
+			for _, key := range []string{cas.Prefix + cas.Digest(fmt.Append(nil, i)), fmt.Sprintf("logs/%s/%d/%d", runID(1), i/1000, i)} {
 				name := filepath.Join(dir, key)
 				if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 					t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -69,8 +69,8 @@ var checkpointFolder = regexp.MustCompile(`checkpoints/([A-Za-z0-9]+)/`)
 // CheckpointOwners returns the ids of the runs whose checkpoints a stored value names. It skips a large value: the large
 // members of a model are objects of their own.
 func CheckpointOwners(ctx context.Context, store blob.Store, digest string) (ids []string, err error) {
-	content, err := object.In(store).Get(ctx, digest, smallBytes)
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, object.ErrDamaged) {
+	content, err := cas.In(store).Get(ctx, digest, smallBytes)
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
 		return nil, nil
 	}
 	for _, match := range checkpointFolder.FindAllSubmatch(content, -1) {

@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/trust"
+	"github.com/weir-ml/weir/internal/security/pki"
 )
 
 // An object is one byte with its format, followed by zstd-compressed content sealed with AES-256-GCM under a random
@@ -38,11 +38,11 @@ type Key struct {
 }
 
 // KeyName returns the name of the key of the cluster with this authority. It is public.
-func KeyName(authority trust.Digest) string { return string(authority[:min(len(authority), 12)]) }
+func KeyName(authority pki.Digest) string { return string(authority[:min(len(authority), 12)]) }
 
 // NewKey derives the key from a cluster secret.
 func NewKey(secret string) (*Key, error) {
-	authority, err := trust.NewAuthority(secret)
+	authority, err := pki.NewAuthority(secret)
 	if err != nil {
 		return nil, err
 	}

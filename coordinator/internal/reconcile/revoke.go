@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // IsRevocation reports whether an API method can take access away.
@@ -41,7 +41,7 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 		case "RemoveNode":
 			r.node(name)
 		case "RemoveSecret":
-			r.secret(cmp.Or(record.Team, access.DefaultTeam), name)
+			r.secret(cmp.Or(record.Team, rbac.DefaultTeam), name)
 		case "RequireTLS":
 			if !m.OnlyTLS() {
 				r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}, "unencrypted calls")
@@ -60,7 +60,7 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 // parseTeamChange reads "team T[, member M][, removed][, right R]".
 func parseTeamChange(subject string) *weirv1.ChangeTeamRequest {
 	change := &weirv1.ChangeTeamRequest{Right: weirv1.Right_RIGHT_SUBMITTER}
-	for right := access.Viewer; right <= access.Admin; right++ {
+	for right := rbac.Viewer; right <= rbac.Admin; right++ {
 		if rest, ok := strings.CutSuffix(subject, ", right "+right.String()); ok {
 			subject, change.Right = rest, weirv1.Right(right)
 			break
@@ -140,7 +140,7 @@ func (r *revoker) role(change *weirv1.ChangeTeamRequest) {
 	if held == 0 || !change.Removed && change.Right >= held || r.userIsNewer(change.Member) {
 		return
 	}
-	description := fmt.Sprintf("role %s of %s in team %s", access.Right(held), change.Member, change.Team)
+	description := fmt.Sprintf("role %s of %s in team %s", rbac.Right(held), change.Member, change.Team)
 	if !r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, description) {
 		r.tokensOf(change.Member)
 	}

@@ -14,9 +14,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/object"
-	"github.com/weir-ml/weir/internal/points"
-	"github.com/weir-ml/weir/internal/scope"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -46,7 +46,7 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 		return nil, nil
 	}
 	run, _, _ := strings.Cut(task.Spec.GetTaskId(), "/")
-	limits.Writable = []string{checkpoints + run + "/", points.Folder(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
+	limits.Writable = []string{checkpoints + run + "/", series.Folder(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
 	if limits.OnlyTeam {
@@ -101,8 +101,8 @@ type reference struct {
 func (g grants) model(ctx context.Context, value json.RawMessage) error {
 	var ref reference
 	_ = json.Unmarshal(value, &ref) // A value that is not a model gets nothing.
-	if object.CheckDigest(ref.Object) == nil {
-		content, err := object.In(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
+	if cas.CheckDigest(ref.Object) == nil {
+		content, err := cas.In(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {
 			return temporary(err)
 		}
@@ -146,7 +146,7 @@ func (g grants) checkpoint(ctx context.Context, manifest string, teams ...string
 
 // temporary drops the errors that the task will meet and report itself.
 func temporary(err error) error {
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, object.ErrDamaged) {
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
 		return nil
 	}
 	return err

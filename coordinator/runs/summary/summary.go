@@ -11,8 +11,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -34,7 +34,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 		User: run.GetUser(), Tags: run.GetTags(), Note: run.GetNote(), Parent: run.GetParent(), SpecSha256: run.GetSpecSha256(),
 		Params: make(map[string]string), Metrics: make(map[string]float64),
 	}
-	s.Team = cmp.Or(run.GetTeam(), access.DefaultTeam)
+	s.Team = cmp.Or(run.GetTeam(), rbac.DefaultTeam)
 	if failure := run.GetFailure(); failure != nil {
 		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exited.ReplaceAllString(failure.Message, "")
 	}

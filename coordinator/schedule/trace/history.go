@@ -6,9 +6,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/access"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -50,7 +50,7 @@ func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Dura
 	}
 	before := milliseconds(step.WorkedMs)
 	job = replay.Job{
-		Team: cmp.Or(run.Team, access.DefaultTeam), Person: cmp.Or(run.User, anonymous), Priority: run.Priority,
+		Team: cmp.Or(run.Team, rbac.DefaultTeam), Person: cmp.Or(run.User, anonymous), Priority: run.Priority,
 		Submitted: queued.Sub(time.Unix(0, 0)) - before, Runs: before + max(gone.Sub(placed), 0),
 		PerNode: int(step.PerNode), WholeNodes: step.WholeNodes,
 		Preemptible: !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND }),

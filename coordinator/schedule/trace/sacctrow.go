@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/internal/slurm"
 )
 
 // row is a line of sacct. Its methods read values in the notations of old and new releases. A column that is not there is like an empty one.

@@ -1,0 +1,186 @@
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A file has entries one behind the other, and the last one zeros behind them. Numbers are little-endian.
+//
+//	offset  bytes
+//	0       4      n, the number of bytes behind the checksum
+//	4       4      CRC-32C of these
+//	8       8      index
+//	16      8      index of the last entry that the disk had when this one was written
+//	24      8      term
+//	32      8      time at which the leader had it, in nanoseconds since 1970; 0 if that is not known
+//	40      1      type, as raft numbers them
+//	41      4      e, the number of bytes of raft's extensions
+//	45      e      extensions
+//	45+e    n−37−e content
+const (
+	checkedOffset = 8
+	fixedBytes    = 45
+)
+
+// suffix ends the names of files. They begin with the index of the first entry, so that their order is that of the entries.
+const suffix = ".log"
+
+func nameOf(index uint64) string { return fmt.Sprintf("%020d%s", index, suffix) }
+
+// segmentNames returns the paths of the segments in a directory, oldest first.
+func segmentNames(directory string) ([]string, error) {
+	entries, err := os.ReadDir(directory)
+	var names []string
+	for _, entry := range entries {
+		if strings.HasSuffix(entry.Name(), suffix) {
+			names = append(names, filepath.Join(directory, entry.Name()))
+		}
+	}
+	return names, err
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// frame is an entry as a file has it.
+type frame struct {
+	entry raft.Log
+	// durable is the index of the last entry that the disk had when this one was written.
+	durable uint64
+	bytes   int
+}
+
+// encode appends an entry to content.
+func encode(content []byte, entry *raft.Log, durable uint64) ([]byte, error) {
+	begin := len(content)
+	checked := fixedBytes - checkedOffset + len(entry.Extensions) + len(entry.Data)
+	if uint64(checked) > math.MaxUint32 {
+		return nil, fmt.Errorf("entry %d is too large for the Raft log: %d bytes", entry.Index, len(entry.Data))
+	}
+	content = binary.LittleEndian.AppendUint32(content, uint32(checked))
+	content = append(content, 0, 0, 0, 0)
+	content = binary.LittleEndian.AppendUint64(content, entry.Index)
+	content = binary.LittleEndian.AppendUint64(content, durable)
+	content = binary.LittleEndian.AppendUint64(content, entry.Term)
+	at := int64(0)
+	if !entry.AppendedAt.IsZero() {
+		at = entry.AppendedAt.UnixNano()
+	}
+	content = binary.LittleEndian.AppendUint64(content, uint64(at))
+	content = append(content, byte(entry.Type))
+	content = binary.LittleEndian.AppendUint32(content, uint32(len(entry.Extensions)))
+	content = append(append(content, entry.Extensions...), entry.Data...)
+	binary.LittleEndian.PutUint32(content[begin+4:], crc32.Checksum(content[begin+checkedOffset:], castagnoli))
+	return content, nil
+}
+
+// decode reads the entry with which content begins, and keeps parts of it. It returns false if there is none that is whole.
+func decode(content []byte) (frame, bool) {
+	size, ok := length(content)
+	if !ok {
+		return frame{}, false
+	}
+	content = content[:size]
+	if binary.LittleEndian.Uint32(content[4:]) != crc32.Checksum(content[checkedOffset:], castagnoli) {
+		return frame{}, false
+	}
+	extensions := int64(binary.LittleEndian.Uint32(content[41:]))
+	if fixedBytes+extensions > int64(size) {
+		return frame{}, false
+	}
+	f := frame{
+		entry: raft.Log{
+			Index: binary.LittleEndian.Uint64(content[8:]), Term: binary.LittleEndian.Uint64(content[24:]),
+			Type: raft.LogType(content[40]), Data: content[fixedBytes+extensions:],
+		},
+		durable: binary.LittleEndian.Uint64(content[16:]), bytes: size,
+	}
+	if at := int64(binary.LittleEndian.Uint64(content[32:])); at != 0 {
+		f.entry.AppendedAt = time.Unix(0, at)
+	}
+	if extensions > 0 {
+		f.entry.Extensions = content[fixedBytes : fixedBytes+extensions]
+	}
+	return f, true
+}
+
+// length returns how many bytes the first entry of content has, as it says itself, and false if they are not there.
+func length(content []byte) (int, bool) {
+	if len(content) < fixedBytes {
+		return 0, false
+	}
+	size := int64(binary.LittleEndian.Uint32(content)) + checkedOffset
+	return int(size), size >= fixedBytes && size <= int64(len(content))
+}
+
+// openSegment reads a file. The last one may end with a write that was cut off, which goes. It returns nil for a file without entries.
+func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
+	base, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), suffix), 10, 64)
+	if err != nil || base == 0 {
+		return nil, fmt.Errorf("%w: invalid segment file name %s", ErrDamaged, name)
+	}
+	content, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	ends := scan(content, base)
+	end := int64(0)
+	if len(ends) > 0 {
+		end = ends[len(ends)-1]
+	}
+	next := base + uint64(len(ends))
+	if end < int64(len(content)) && (!isLast || wasDurable(content[end:], next)) {
+		return nil, fmt.Errorf("%w: entry %d in %s", ErrDamaged, next, name)
+	}
+	if len(ends) == 0 {
+		return nil, nil
+	}
+	f, err := l.openFile(name, os.O_RDWR)
+	if err != nil {
+		return nil, err
+	}
+	if end < int64(len(content)) {
+		err = errors.Join(f.Truncate(end), f.Sync())
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("truncate %s: %w", name, err), f.Close())
+	}
+	return &segment{file: f, name: name, base: base, ends: ends}, nil
+}
+
+// scan returns the ends of the entries with which content begins; the first one has the index given.
+func scan(content []byte, index uint64) (ends []int64) {
+	for at := 0; ; index++ {
+		f, ok := decode(content[at:])
+		if !ok || f.entry.Index != index {
+			return ends
+		}
+		at += f.bytes
+		ends = append(ends, int64(at))
+	}
+}
+
+// wasDurable reports whether the entry with which rest should begin was on the disk once: then a later write says so. Nothing is known of
+// where that lies.
+func wasDurable(rest []byte, index uint64) bool {
+	most := index + uint64(len(rest)/fixedBytes)
+	for at := 0; at+fixedBytes <= len(rest); at++ {
+		if later := binary.LittleEndian.Uint64(rest[at+checkedOffset:]); later <= index || later > most {
+			continue // which saves the sum
+		}
+		if f, ok := decode(rest[at:]); ok && f.durable >= index {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,260 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// disk makes files that have no room left after some operations.
+type disk struct{ left int } // negative: there is always room
+
+func (d *disk) use() error {
+	if d.left == 0 {
+		return syscall.ENOSPC
+	}
+	d.left--
+	return nil
+}
+
+func (d *disk) create(name string, flag int) (file, error) {
+	if err := d.use(); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(name, flag, 0o600)
+	return fullFile{osFile{f}, d}, err
+}
+
+type fullFile struct {
+	osFile
+	disk *disk
+}
+
+// WriteAt writes a part of what it has no room for, as disks do.
+func (f fullFile) WriteAt(p []byte, offset int64) (int, error) {
+	if err := f.disk.use(); err != nil {
+		n, _ := f.File.WriteAt(p[:len(p)*2/3], offset)
+		return n, err
+	}
+	return f.File.WriteAt(p, offset)
+}
+
+// Sync may fail after everything was written. No machine fails here, so it has nothing to do.
+func (f fullFile) Sync() error { return f.disk.use() }
+
+func contents(t *testing.T, log raft.LogStore) (entries []string) {
+	t.Helper()
+	first, err := log.FirstIndex()
+	last, lastErr := log.LastIndex()
+	if err := errors.Join(err, lastErr); err != nil {
+		t.Fatal(err)
+	}
+	for index := first; index <= last && last > 0; index++ {
+		entry := new(raft.Log)
+		if err := log.GetLog(index, entry); err != nil {
+			t.Fatalf("entry %d of %d to %d: %v", index, first, last, err)
+		}
+		entries = append(entries, fmt.Sprint(entry.Index, entry.Term, entry.Type, entry.AppendedAt.UnixNano(), string(entry.Extensions), string(entry.Data)))
+	}
+	return entries
+}
+
+// A log has what it accepted, and nothing of what it refused, however often the disk is full and the process dies.
+func TestLogKeepsWhatItAccepted(t *testing.T) {
+	const fileBytes = 8 << 10
+	refused := 0
+	for seed := range uint64(15) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		d := &disk{left: -1}
+		directory := t.TempDir()
+		log, err := open(directory, fileBytes, d.create)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := raft.NewInmemStore()
+		for step := range uint64(300) {
+			first, _ := want.FirstIndex() // in memory
+			last, _ := want.LastIndex()
+			var change func(store raft.LogStore) error
+			d.left = -1
+			switch kind := r.IntN(10); {
+			case kind == 0 && last > first:
+				cut := first + r.Uint64N(last-first)
+				change = func(store raft.LogStore) error { return store.DeleteRange(first, cut) }
+			case kind == 1 && last > first:
+				cut := last - r.Uint64N(last-first)
+				change = func(store raft.LogStore) error { return store.DeleteRange(cut, last) }
+			case kind == 2: // the process dies
+				old := log
+				if log, err = open(directory, fileBytes, d.create); err != nil {
+					t.Fatalf("seed %d, step %d: %v", seed, step, err)
+				}
+				if err := old.Close(); err != nil {
+					t.Fatal(err)
+				}
+				// Raft takes older and newer entries for its own. The old ones are part of a snapshot, the new ones nobody has counted on.
+				begin, end := log.first, log.last()
+				if begin > first && first != 0 || end < last {
+					t.Fatalf("seed %d, step %d: the log has %d to %d of %d to %d", seed, step, begin, end, first, last)
+				}
+				if first > 0 && begin < first {
+					err = log.DeleteRange(begin, first-1)
+				}
+				if err := errors.Join(err, log.DeleteRange(last+1, max(last+1, end))); err != nil {
+					t.Fatal(err)
+				}
+				change = func(raft.LogStore) error { return nil }
+			default:
+				index := last + 1
+				if r.IntN(20) == 0 {
+					index += 100 // after a snapshot
+				}
+				batch := make([]*raft.Log, 1+r.IntN(5))
+				for i := range batch {
+					batch[i] = &raft.Log{
+						Index: index + uint64(i), Term: step, Type: raft.LogType(r.IntN(6)), AppendedAt: time.Unix(1, int64(step)),
+						Extensions: make([]byte, r.IntN(3)), Data: make([]byte, r.IntN(1500)),
+					}
+				}
+				if r.IntN(3) == 0 {
+					d.left = r.IntN(4)
+				}
+				change = func(store raft.LogStore) error {
+					if index > last+1 && store == raft.LogStore(want) && last > 0 {
+						if err := store.DeleteRange(first, last); err != nil {
+							return err
+						}
+					}
+					return store.StoreLogs(batch)
+				}
+				if index > last+1 {
+					d.left = -1
+				}
+			}
+			if err := change(log); err != nil {
+				refused++
+			} else if err := change(want); err != nil {
+				t.Fatal(err)
+			}
+			if got, want := contents(t, log), contents(t, want); !slices.Equal(got, want) {
+				t.Fatalf("seed %d, step %d: the log has %d entries, want %d\n%.200q\n%.200q", seed, step, len(got), len(want), got, want)
+			}
+		}
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if refused < 50 {
+		t.Errorf("the disk was full only %d times", refused)
+	}
+}
+
+// A write that was cut off goes; what the disk once had and has no more is told.
+func TestDamageIsNoCrash(t *testing.T) {
+	write := func(t *testing.T) (directory, name string, log *Log) {
+		directory = t.TempDir()
+		log, err := Open(directory)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for index := range uint64(3) {
+			batch := []*raft.Log{{Index: 2*index + 1, Data: make([]byte, 50)}, {Index: 2*index + 2, Data: make([]byte, 50)}}
+			if err := log.StoreLogs(batch); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return directory, filepath.Join(directory, nameOf(1)), log
+	}
+	const size = fixedBytes + 50
+	for _, test := range []struct {
+		at   int64 // where a byte is wrong
+		want uint64
+	}{
+		{0, 0},
+		{size - 1, 0},
+		{3*size + 60, 0},
+		{4*size + 60, 4}, // of the last write, of which the second entry is whole
+		{5*size + 60, 5},
+	} {
+		directory, name, log := write(t)
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+		content, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content[test.at]++
+		if err := os.WriteFile(name, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		log, err = Open(directory)
+		if test.want == 0 {
+			if !errors.Is(err, ErrDamaged) {
+				t.Errorf("byte %d is wrong: %v", test.at, err)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if last, err := log.LastIndex(); last != test.want || err != nil {
+			t.Errorf("byte %d is wrong: the log ends with entry %d, want %d", test.at, last, test.want)
+		}
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	content, err := encode(nil, &raft.Log{Index: 3, Term: 2, Extensions: []byte("e"), Data: []byte("data")}, 2)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(content)
+	f.Fuzz(func(t *testing.T, content []byte) {
+		scan(content, 3)
+		wasDurable(content, 3)
+		read, ok := decode(content)
+		if !ok {
+			return
+		}
+		again, err := encode(nil, &read.entry, read.durable)
+		if err != nil || string(again) != string(content[:read.bytes]) {
+			t.Errorf("%q becomes %q, %v", content, again, err)
+		}
+	})
+}
+
+func BenchmarkStoreLogs(b *testing.B) {
+	for _, entries := range []int{1, 16} {
+		b.Run(fmt.Sprintf("entries=%d", entries), func(b *testing.B) {
+			log, err := Open(b.TempDir())
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer log.Close()
+			batch := make([]*raft.Log, entries)
+			data := make([]byte, 3000)
+			index := uint64(0)
+			for b.Loop() {
+				for i := range batch {
+					index++
+					batch[i] = &raft.Log{Index: index, Data: data}
+				}
+				if err := log.StoreLogs(batch); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,176 @@
+package bench
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/model"
+)
+
+// manyRuns is how many runs end in the cluster, each tenth of them with the schema of a table with 784 columns.
+const manyRuns = 100_000
+
+// TestManyRunsLeaveTheClusterAsItWas submits a hundred thousand runs and lets them end. Coordinators, log, store and index are real, the
+// nodes start no processes. Lists stay quick, and coordinators and their snapshots as small as after a hundred.
+func TestManyRunsLeaveTheClusterAsItWas(t *testing.T) {
+	if os.Getenv("WEIR_SOAK") == "" {
+		t.Skip("SKIPPED: takes some minutes; WEIR_SOAK=1 runs it")
+	}
+	folder := t.TempDir()
+	program := filepath.Join(folder, "weir")
+	if out, err := exec.Command("go", "build", "-o", program, "../../cmd/weir").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	cluster := filepath.Join(folder, "cluster")
+	p := &plane{contextPath: filepath.Join(folder, "context.json")}
+	dev := exec.CommandContext(t.Context(), program, "dev", "--port", "0", "--serve-port", "0", "--dir", cluster)
+	dev.Env = append(os.Environ(), "WEIR_CONTEXT="+p.contextPath)
+	stop, err := startCluster(dev)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	schema := ""
+	p.outputs = func(task *weirv1.TaskSpec) map[string]string {
+		if slices.Contains(task.GetCommand(), "wide") {
+			return map[string]string{"auc": "0.75", "schema": schema}
+		}
+		return map[string]string{"auc": "0.5"}
+	}
+	if err := p.open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer p.close()
+	schema = p.storeSchema(t, 784)
+
+	p.end(t, 100)
+	memory := coordinatorMemory(t, dev.Process.Pid)
+	p.end(t, manyRuns)
+	var took []float64
+	for range 9 {
+		began := time.Now()
+		if found := p.count(t, "metrics.auc > 0.7"); found != manyRuns/10+10 {
+			t.Fatalf("%d runs have such a score, want %d", found, manyRuns/10+10)
+		}
+		took = append(took, milliseconds(time.Since(began)))
+	}
+	busy := coordinatorMemory(t, dev.Process.Pid)
+	// Go gives memory back some minutes after it was needed.
+	grown := busy
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for end := time.Now().Add(5 * time.Minute); grown > memory*5/4 && time.Now().Before(end); <-ticker.C {
+		grown = coordinatorMemory(t, dev.Process.Pid)
+	}
+	snapshots, err := filepath.Glob(filepath.Join(cluster, "*", "snapshots", "*", "state.bin"))
+	if err != nil || len(snapshots) == 0 {
+		t.Fatalf("no coordinator has a snapshot: %v", err)
+	}
+	largest := int64(0)
+	for _, path := range snapshots {
+		if info, err := os.Stat(path); err == nil { // else it has given way to a newer one
+			largest = max(largest, info.Size())
+		}
+	}
+	t.Logf("a filtered list takes %.0f ms; coordinators %d MiB at once, %d MiB at rest, %d MiB after 100 runs; their largest snapshot %d kB",
+		median(took), busy>>20, grown>>20, memory>>20, largest>>10)
+	if largest > 16<<20 {
+		t.Errorf("a snapshot has %d bytes: it grows with the runs that have ended", largest)
+	}
+}
+
+// end submits runs and returns when all have ended.
+func (p *plane) end(t *testing.T, count int) {
+	t.Helper()
+	before, began := p.count(t, "state = 'succeeded'"), time.Now()
+	narrow := spec(1, forQuick)
+	wide := strings.Replace(narrow, `"true"`, "wide", 1)
+	next := make(chan string)
+	go func() {
+		defer close(next)
+		for i := range count {
+			next <- map[bool]string{true: wide, false: narrow}[i%10 == 0]
+		}
+	}()
+	if _, err := p.each(t.Context(), 1, 32, 0, func(client *control.Client) error {
+		for text := range next {
+			if err := p.submit(t.Context(), client, text); err != nil {
+				return err
+			}
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for ticker := time.NewTicker(time.Second); p.count(t, "state = 'succeeded'") < before+count; <-ticker.C {
+		if time.Since(began) > time.Hour {
+			t.Fatalf("%d of %d runs have ended within an hour", p.count(t, "state = 'succeeded'")-before, count)
+		}
+	}
+	t.Logf("%d runs from the first submission to the last end: %.0f s", count, time.Since(began).Seconds())
+}
+
+// count returns how many runs fit a filter.
+func (p *plane) count(t *testing.T, filter string) int {
+	t.Helper()
+	list, err := p.clients[0].Control().ListRuns(t.Context(), &weirv1.ListRunsRequest{Summaries: true, Filter: filter})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return int(list.GetTotal())
+}
+
+// storeSchema stores the schema of a table with so many columns, as an agent does, and returns what a step hands on in its place.
+func (p *plane) storeSchema(t *testing.T, columns int) string {
+	t.Helper()
+	var schema model.Schema
+	for i := range columns {
+		schema.Features = append(schema.Features, model.Feature{Name: fmt.Sprint("pixel", i), Offset: 33.3184, Scale: 0.0127})
+	}
+	content, err := json.Marshal(schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := p.clients[0].Control().StoreObjects(t.Context(), &weirv1.StoreObjectsRequest{Contents: [][]byte{content}}); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf(`{"$object":"%x","bytes":%d}`, sha256.Sum256(content), len(content))
+}
+
+// coordinatorMemory returns what the largest coordinator among the children of a process has in memory, in bytes.
+func coordinatorMemory(t *testing.T, parent int) (most int) {
+	t.Helper()
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
+	if err != nil || len(threads) == 0 {
+		t.Skipf("SKIPPED: the memory of processes is read where Linux shows it: %v", err)
+	}
+	var children []string
+	for _, path := range threads { // a child belongs to the thread that started it
+		content, _ := os.ReadFile(path) // nothing after the end of a thread
+		children = append(children, strings.Fields(string(content))...)
+	}
+	for _, pid := range children {
+		command, _ := os.ReadFile("/proc/" + pid + "/cmdline") // empty for one that has ended
+		statm, _ := os.ReadFile("/proc/" + pid + "/statm")
+		if fields := strings.Fields(string(statm)); strings.Contains(string(command), "coordinator") && len(fields) > 1 {
+			pages, _ := strconv.Atoi(fields[1])
+			most = max(most, pages*os.Getpagesize())
+		}
+	}
+	return most
+}

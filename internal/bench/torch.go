@@ -1,0 +1,160 @@
+package bench
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/workflow"
+)
+
+//go:embed module.py
+var torchScript []byte
+
+// Torch measures a PyTorch module that is trained by two workers and two parameter servers against PyTorch alone: in two processes that
+// exchange nothing, which is the most that two processors could give, and by its own DistributedDataParallel.
+func Torch(ctx context.Context, o Options) ([]Row, error) {
+	folder, err := os.MkdirTemp("", "weir-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(folder)
+	t := &torchBench{suite: newSuite(o), folder: folder}
+	if err := t.prepare(ctx, o.records(2_000)); err != nil {
+		return nil, err
+	}
+	for _, batch := range []int{128, 32} {
+		if !t.wants(fmt.Sprintf("torch/2x%d", batch)) {
+			continue
+		}
+		if err := t.measure(ctx, batch); err != nil {
+			return nil, err
+		}
+	}
+	return t.rows, nil
+}
+
+// measure takes turns between Weir and both references. Each has to import PyTorch every time, so there are few.
+func (t *torchBench) measure(ctx context.Context, batch int) error {
+	budget := time.Duration(t.options.Seconds * float64(time.Second) / trainRepeats)
+	references := []struct{ kind, words string }{
+		{"alone", "two independent PyTorch processes"}, {"ddp", "PyTorch's DistributedDataParallel with gloo, two processes"},
+	}
+	var speeds []float64
+	others := make([][]float64, len(references))
+	for range trainRepeats {
+		speed, err := t.weir(ctx, batch, budget)
+		if err != nil {
+			return err
+		}
+		speeds = append(speeds, speed)
+		for i, r := range references {
+			if speed, err = t.torch(ctx, r.kind, batch, budget); err != nil {
+				return err
+			}
+			others[i] = append(others[i], speed)
+		}
+	}
+	for i, r := range references {
+		t.add(figure{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", against: r.words, clock: "wall"}, speeds, others[i])
+	}
+	return nil
+}
+
+type torchBench struct {
+	*suite
+	folder string
+	config workflow.TrainConfig
+	code   *weirv1.Content
+}
+
+func (t *torchBench) store() string { return blob.DirectoryURL(filepath.Join(t.folder, "store")) }
+
+// prepare writes images and stores the module.
+func (t *torchBench) prepare(ctx context.Context, records int) error {
+	code, pictures := filepath.Join(t.folder, "code"), filepath.Join(t.folder, "pictures.csv")
+	if err := errors.Join(os.Mkdir(code, 0o700), os.WriteFile(filepath.Join(code, "own.py"), torchScript, 0o600), writePictures(pictures, records)); err != nil {
+		return err
+	}
+	data, err := describePictures(ctx, pictures, 0.999)
+	if err != nil {
+		return err
+	}
+	t.config = workflow.TrainConfig{
+		Data: data, Model: model.Spec{Program: &model.Program{Class: "own:Net"}}, Optimizer: optim.Spec{Name: "momentum", Rate: 0.01, Momentum: 0.9},
+		Replicas: 2, Partitions: 2, Workers: 2, Servers: 2, CheckpointEvery: math.MaxInt32,
+	}
+	store, err := blob.Open(ctx, t.store())
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	file, err := cas.In(store).PutFile(ctx, code)
+	t.code = &weirv1.Content{Digest: file.Digest, Bytes: uint64(file.Bytes)}
+	return err
+}
+
+// weir returns how many images a gang learns from in a second. To begin and to end takes as long as thousands of steps, so a short training
+// is subtracted from a long one.
+func (t *torchBench) weir(ctx context.Context, batch int, budget time.Duration) (float64, error) {
+	const short, guess = 5, 30_000 // epochs, and images a second
+	config := t.config
+	config.Batch, config.Epochs = batch, short
+	begins, err := t.train(ctx, config)
+	if err != nil {
+		return 0, err
+	}
+	more := int(guess*budget.Seconds())/config.Data.Records + 1
+	config.Epochs += more
+	took, err := t.train(ctx, config)
+	return float64(config.Data.Records*more) / max(took-begins, time.Microsecond).Seconds(), err
+}
+
+// train returns how long a gang needs for a training.
+func (t *torchBench) train(ctx context.Context, config workflow.TrainConfig) (time.Duration, error) {
+	encoded, err := json.Marshal(config)
+	if err != nil {
+		return 0, err
+	}
+	g := gang{
+		weir: func(ctx context.Context, arguments ...string) *exec.Cmd {
+			command := t.options.Weir(ctx, arguments...)
+			command.Env = append(os.Environ(), "WEIR_STORAGE="+t.store())
+			return command
+		},
+		workers: 2, servers: 2, replicas: 2, shards: 1, partitions: 2,
+		spec: &weirv1.TaskSpec{
+			TaskId: "bench/train/1/worker/0/1", Operator: "train", Config: string(encoded), Numerics: kernel.Numerics, Folder: &weirv1.TaskFolder{Code: t.code},
+		},
+	}
+	result, err := g.run(ctx)
+	return result.took, err
+}
+
+// torch returns the same for PyTorch alone.
+func (t *torchBench) torch(ctx context.Context, kind string, batch int, budget time.Duration) (float64, error) {
+	command := exec.CommandContext(ctx, plugin.Interpreter(),
+		filepath.Join(t.folder, "code", "own.py"), kind, strconv.Itoa(batch), fmt.Sprint(budget.Seconds()))
+	command.Stderr = os.Stderr
+	printed, err := command.Output()
+	if err != nil {
+		return 0, fmt.Errorf("plain PyTorch: %w", err)
+	}
+	return strconv.ParseFloat(strings.TrimSpace(string(printed)), 64)
+}

@@ -1,0 +1,107 @@
+package cas_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+func TestFoldersComeBackAsTheyWere(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	for name, mode := range map[string]os.FileMode{"run.sh": 0o755, "with a space/straße/数据.csv": 0o640, "locked/in": 0o400, "left out": 0o600} {
+		path := filepath.Join(from, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(name), mode); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, err := range []error{
+		os.Mkdir(filepath.Join(from, "empty"), 0o700),
+		os.Symlink("with a space/nothing here", filepath.Join(from, "link")),
+		os.Chmod(filepath.Join(from, "locked"), 0o500),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Cleanup(func() { // else the folders could not be deleted by everybody
+		for _, folder := range []string{from, to} {
+			_ = os.Chmod(filepath.Join(folder, "locked"), 0o700)
+		}
+	})
+	names, err := cas.Below(from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "left out" })
+	var packed, again bytes.Buffer
+	if err := cas.Archive(&packed, from, names); err != nil {
+		t.Fatal(err)
+	}
+	if err := cas.Unpack(bytes.NewReader(packed.Bytes()), to); err != nil {
+		t.Fatal(err)
+	}
+	if err := cas.Archive(&again, to, nil); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(packed.Bytes(), again.Bytes()) {
+		t.Error("the folder has changed on its way")
+	}
+	if info, err := os.Stat(filepath.Join(to, "run.sh")); err != nil || info.Mode() != 0o755 {
+		t.Errorf("%v, %v", info, err)
+	}
+}
+
+func TestArchivesWriteNothingOutside(t *testing.T) {
+	outside := t.TempDir()
+	for _, entries := range [][]tar.Header{
+		{{Name: "../x", Typeflag: tar.TypeReg}},
+		{{Name: filepath.Join(outside, "x"), Typeflag: tar.TypeReg}},
+		{{Name: "link", Typeflag: tar.TypeSymlink, Linkname: outside}, {Name: "link/x", Typeflag: tar.TypeReg}},
+		{{Name: "x", Typeflag: tar.TypeLink, Linkname: "/etc/passwd"}},
+	} {
+		var packed bytes.Buffer
+		w := tar.NewWriter(&packed)
+		for _, entry := range entries {
+			if err := w.WriteHeader(&entry); err != nil {
+				t.Fatal(err)
+			}
+		}
+		folder := filepath.Join(t.TempDir(), "inside")
+		if err := os.Mkdir(folder, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := cas.Unpack(&packed, folder); err == nil {
+			t.Errorf("%+v is taken", entries)
+		}
+		for _, path := range []string{filepath.Join(folder, "../x"), filepath.Join(outside, "x")} {
+			if _, err := os.Lstat(path); err == nil {
+				t.Errorf("%+v wrote %s", entries, path)
+			}
+		}
+	}
+}
+
+func TestOnlyCodeMayVanish(t *testing.T) {
+	folder := t.TempDir()
+	if err := os.WriteFile(filepath.Join(folder, "train.py"), []byte("pass"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	names := []string{"train.py", "train.py~"}
+	var got, want bytes.Buffer
+	if err := errors.Join(cas.ArchiveRemaining(&got, folder, names), cas.Archive(&want, folder, nil)); err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
+		t.Errorf("a file that has gone leaves a trace: %v", err)
+	}
+	if err := cas.Archive(io.Discard, folder, names); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("data that lacks a file is packed with %v", err)
+	}
+}

@@ -1,0 +1,217 @@
+package cas
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"sync"
+
+	"github.com/weir-ml/weir/internal/blob"
+)
+
+// Writer stores content of any length. It is an io.Writer for one goroutine.
+type Writer struct {
+	ctx    context.Context
+	store  Store
+	whole  hash.Hash
+	bytes  int64
+	chunks []string
+	needs  []string
+	buffer []byte // of the chunk that is not full yet
+}
+
+// Writer begins an object. It exists when Close has returned its name; nobody has to end one that is given up.
+func (s Store) Writer(ctx context.Context) *Writer {
+	return &Writer{ctx: ctx, store: s, whole: sha256.New()}
+}
+
+func (w *Writer) Write(p []byte) (int, error) {
+	written := len(p)
+	w.whole.Write(p)
+	w.bytes += int64(len(p))
+	for len(p) > 0 {
+		if len(w.buffer) == ChunkBytes { // only now it is known that this is not the last one
+			if err := w.flush(); err != nil {
+				return 0, err
+			}
+		}
+		if w.buffer == nil {
+			w.buffer = make([]byte, 0, min(max(len(p), 64<<10), ChunkBytes))
+		}
+		n := min(ChunkBytes-len(w.buffer), len(p))
+		w.buffer, p = append(w.buffer, p[:n]...), p[n:]
+	}
+	return written, nil
+}
+
+func (w *Writer) flush() error {
+	chunk, err := w.store.Put(w.ctx, w.buffer)
+	w.chunks, w.buffer = append(w.chunks, chunk.Digest), w.buffer[:0]
+	return err
+}
+
+// Close stores what is left and returns the name of the whole.
+func (w *Writer) Close() (Ref, error) {
+	if len(w.chunks) == 0 {
+		return w.store.Put(w.ctx, w.buffer, w.needs...)
+	}
+	if err := w.flush(); err != nil {
+		return Ref{}, err
+	}
+	ref := Ref{hex.EncodeToString(w.whole.Sum(nil)), w.bytes}
+	return ref, w.store.join(w.ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: w.chunks, Needs: w.needs})
+}
+
+// Reader reads an object from any place. Every chunk is verified; WriteTo also verifies the whole. Read is for one goroutine, ReadAt
+// for any number.
+type Reader struct {
+	ctx    context.Context
+	store  Store
+	digest string
+	header header
+	offset int64 // of Read
+
+	mu     sync.Mutex     // guards the fields below
+	recent map[int][]byte // some chunks, by index
+}
+
+// recentChunks is how many chunks a reader keeps. Formats such as Parquet read a few places in turns.
+const recentChunks = 4
+
+func newReader(ctx context.Context, s Store, digest string, h header) *Reader {
+	return &Reader{ctx: ctx, store: s, digest: digest, header: h, recent: make(map[int][]byte)}
+}
+
+// Open begins to read an object. All reading ends with ctx.
+func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
+	if err := s.CheckRead(ctx, digest); err != nil {
+		return nil, err
+	}
+	h, stored, err := s.read(ctx, digest)
+	if err != nil {
+		return nil, err
+	}
+	r := newReader(ctx, s, digest, h)
+	if len(h.Chunks) == 0 {
+		content, err := h.leaf(digest, stored)
+		if err != nil {
+			return nil, err
+		}
+		r.recent[0] = content
+	}
+	return r, nil
+}
+
+// Size is the number of bytes.
+func (r *Reader) Size() int64 { return r.header.Bytes }
+
+// Close ends the reading.
+func (r *Reader) Close() error { return nil }
+
+func (r *Reader) Read(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, nil
+	}
+	if r.offset >= r.header.Bytes {
+		return 0, io.EOF
+	}
+	// One chunk at a time, so that whoever reads on has work while the next one comes.
+	n, err := r.ReadAt(p[:min(int64(len(p)), r.header.Bytes-r.offset, ChunkBytes-r.offset%ChunkBytes)], r.offset)
+	r.offset += int64(n)
+	return n, err
+}
+
+// Seek implements io.Seeker for Read.
+func (r *Reader) Seek(offset int64, whence int) (int64, error) {
+	switch whence {
+	case io.SeekCurrent:
+		offset += r.offset
+	case io.SeekEnd:
+		offset += r.header.Bytes
+	}
+	if offset < 0 {
+		return r.offset, errors.New("object: seek to a negative offset")
+	}
+	r.offset = offset
+	return offset, nil
+}
+
+func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
+	if offset < 0 {
+		return 0, errors.New("object: read at a negative offset")
+	}
+	for n < len(p) {
+		if offset >= r.header.Bytes {
+			return n, io.EOF
+		}
+		chunk, err := r.chunk(int(offset / ChunkBytes))
+		if err != nil {
+			return n, err
+		}
+		copied := copy(p[n:], chunk[offset%ChunkBytes:])
+		n, offset = n+copied, offset+int64(copied)
+	}
+	return n, nil
+}
+
+// chunk returns a part of the content, which nobody changes.
+func (r *Reader) chunk(index int) ([]byte, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if content, ok := r.recent[index]; ok {
+		return content, nil
+	}
+	digest := r.header.Chunks[index]
+	h, stored, err := r.store.read(r.ctx, digest)
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, fmt.Errorf("object %s: %w: chunk %s is missing", r.digest, ErrDamaged, digest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	content, err := h.leaf(digest, stored)
+	if err != nil {
+		return nil, err
+	}
+	if want := min(ChunkBytes, r.header.Bytes-int64(index)*ChunkBytes); int64(len(content)) != want {
+		return nil, fmt.Errorf("object %s: %w: chunk %d has %d bytes, expected %d", r.digest, ErrDamaged, index, len(content), want)
+	}
+	if len(r.recent) == recentChunks {
+		// Readers go forward, or around one place: the furthest is of least use.
+		distance := func(i int) int { return max(i-index, index-i) }
+		furthest := index
+		for i := range r.recent {
+			if distance(i) > distance(furthest) {
+				furthest = i
+			}
+		}
+		delete(r.recent, furthest)
+	}
+	r.recent[index] = content
+	return content, nil
+}
+
+// WriteTo writes the whole content. It returns ErrDamaged at the end if that is not what the object is called.
+func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
+	whole := sha256.New()
+	for index := 0; written < r.header.Bytes; index++ {
+		content, err := r.chunk(index)
+		if err != nil {
+			return written, err
+		}
+		whole.Write(content)
+		n, err := w.Write(content)
+		written += int64(n)
+		if err != nil {
+			return written, err
+		}
+	}
+	if got := hex.EncodeToString(whole.Sum(nil)); got != r.digest {
+		return written, fmt.Errorf("object %s: %w: digest mismatch: got %s", r.digest, ErrDamaged, got)
+	}
+	return written, nil
+}

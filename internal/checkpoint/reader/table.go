@@ -1,0 +1,99 @@
+package reader
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model"
+)
+
+// Table has the rows of a checkpoint without the state of their optimizer, and knows from which chunks they came. It never changes.
+type Table struct {
+	rows *model.Rows
+	keys map[string][]uint64 // of each chunk, by its digest
+}
+
+// unsorted are rows in the order in which they were read.
+type unsorted struct {
+	dimension int
+	keys      []uint64
+	values    []float32
+}
+
+// readTable fetches the chunks that an earlier table lacks, and takes all other rows from there.
+func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model, earlier *Table) (*Table, error) {
+	if earlier == nil {
+		earlier = new(Table)
+	}
+	parts, total := make([]checkpoint.TablePart, len(manifest.Parts)), 0
+	d := m.Tables()[0].Dimension
+	for i := range parts {
+		var err error
+		if parts[i], err = manifest.Table(ctx, store, 0, i); err != nil {
+			return nil, err
+		}
+		if parts[i].Rows > 0 && parts[i].Width < d {
+			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w", manifest.Key(), d, parts[i].Width, checkpoint.ErrDamaged)
+		}
+		total += parts[i].Rows
+	}
+	t := &Table{keys: make(map[string][]uint64)}
+	all := unsorted{d, make([]uint64, 0, total), make([]float32, 0, total*d)}
+	for _, part := range parts {
+		changed := checkpoint.TablePart{Width: part.Width}
+		for _, chunk := range part.Chunks {
+			if keys, ok := earlier.keys[chunk.SHA256]; ok {
+				var values []float32
+				t.keys[chunk.SHA256], values = all.add(keys)
+				earlier.rows.Read(values, keys, func(int) {}) // It has them all; the digest of the model shows that.
+			} else {
+				changed.Chunks = append(changed.Chunks, chunk)
+			}
+		}
+		next := 0
+		for rows, err := range manifest.Source(ctx, store, changed) {
+			if err != nil {
+				return nil, err
+			}
+			var values []float32
+			t.keys[changed.Chunks[next].SHA256], values = all.add(rows.Keys)
+			for i := range rows.Keys {
+				copy(values[i*d:], rows.Row(i)[:d])
+			}
+			next++
+		}
+	}
+	var err error
+	t.rows, err = m.NewRows(all.sorted())
+	return t, err
+}
+
+// add returns a copy of some keys, and room for their rows.
+func (u *unsorted) add(keys []uint64) ([]uint64, []float32) {
+	first := len(u.keys)
+	u.keys = append(u.keys, keys...)
+	u.values = u.values[:len(u.keys)*u.dimension]
+	return u.keys[first:], u.values[first*u.dimension:]
+}
+
+// sorted returns copies of the keys and their rows, by key.
+func (u *unsorted) sorted() (keys []uint64, values []float32) {
+	type row struct {
+		key   uint64
+		place int
+	}
+	order := make([]row, len(u.keys))
+	for i, key := range u.keys {
+		order[i] = row{key, i}
+	}
+	slices.SortFunc(order, func(a, b row) int { return cmp.Compare(a.key, b.key) })
+	keys, values = make([]uint64, 0, len(u.keys)), make([]float32, 0, len(u.values))
+	for _, r := range order {
+		keys, values = append(keys, r.key), append(values, u.values[r.place*u.dimension:][:u.dimension]...)
+	}
+	return keys, values
+}

@@ -1,0 +1,132 @@
+// Package reader loads models from training checkpoints, for downstream steps and for serving a job that is still
+// running. A checkpoint has numbers only. What they mean, the training writes beside them with Describe, so that Find
+// and Read need nothing but the name of a checkpoint and the blob store.
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model"
+)
+
+// Describe writes what is needed to compute with the checkpoints of a lineage, unless it is there.
+func Describe(ctx context.Context, store blob.Store, run uint64, lineage uint32, b model.Bundle) error {
+	description, err := b.Describe()
+	if err != nil {
+		return err
+	}
+	_, step, _ := strings.Cut(b.Training, "/")
+	_, err = store.Create(ctx, path.Join(model.TrainingFolder(run, step, lineage), model.DescriptionFile), description)
+	return err
+}
+
+// Absent says why there is no checkpoint with a name.
+type Absent struct{ Message string }
+
+func (e *Absent) Error() string { return e.Message }
+
+// NoCheckpoint returns the *Absent error for a run that has no such training job.
+func NoCheckpoint(p model.Point) error {
+	return &Absent{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+}
+
+// Find returns the folder with the description of a checkpoint, and the name of its training, by which checkpoint.Key finds it. An error
+// may be *Absent.
+func Find(ctx context.Context, store blob.Store, p model.Point) (folder string, err error) {
+	root := model.TrainingsOf(p.Run) + "/"
+	objects, err := store.List(ctx, root)
+	if err != nil {
+		return "", err
+	}
+	var steps []string
+	for _, object := range objects {
+		step, _, _ := strings.Cut(strings.TrimPrefix(object.Key, root), "/")
+		wanted := path.Join(model.TrainingFolder(p.Run, step, p.Lineage), model.DescriptionFile)
+		if object.Key == wanted && (p.Step == "" || p.Step == step) {
+			steps = append(steps, step)
+		}
+	}
+	switch {
+	case len(steps) == 0:
+		return "", NoCheckpoint(p)
+	case len(steps) > 1:
+		slices.Sort(steps)
+		p.Step = steps[0]
+		return "", &Absent{fmt.Sprintf("run %d has several training jobs; specify one of %s, as in %s", p.Run, strings.Join(steps, ", "), p)}
+	}
+	return model.TrainingFolder(p.Run, steps[0], p.Lineage), nil
+}
+
+// Open returns the manifest of a checkpoint, and its model without parameters. The folder is that of its description.
+func Open(ctx context.Context, store blob.Store, folder string, p model.Point) (*checkpoint.Manifest, *model.Bundle, *model.Model, error) {
+	description, err := store.Get(ctx, path.Join(folder, model.DescriptionFile), model.MaxDescriptionBytes)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	bundle, m, err := model.UnmarshalDescription(description)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	manifest, err := checkpoint.Read(ctx, store, checkpoint.Key(bundle.Training, p.Version, p.Lineage))
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, nil, nil, &Absent{fmt.Sprintf("checkpoint %s is not stored; list the stored checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+	} else if err != nil {
+		return nil, nil, nil, err
+	}
+	bundle.Digest, bundle.Checkpoint, bundle.TrainingVersion = manifest.ModelDigest, manifest.Key(), manifest.Version
+	return manifest, bundle, m, nil
+}
+
+// Read sets the parameters of a model to those of a checkpoint. They have the digest that the bundle names.
+func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
+	_, err := ReadAfter(ctx, store, manifest, b, m, nil)
+	return err
+}
+
+// ReadAfter is Read for whoever has the table of another checkpoint of the training, or nil: chunks of rows that both have are not
+// fetched again. It returns the table of this one; nil if the model has none.
+func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table) (table *Table, err error) {
+	if n := manifest.NumParameters(); n != m.NumParameters() {
+		return nil, fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
+	}
+	values, err := manifest.ReadValues(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	division, err := m.Divide(b.Parallel, b.Spec)
+	if err != nil {
+		return nil, err
+	}
+	b.Parameters = division.Join(values)
+	if len(m.Tables()) > 0 {
+		if table, err = readTable(ctx, store, manifest, m, earlier); err != nil {
+			return nil, err
+		}
+		b.Rows = table.rows
+	}
+	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.Digest {
+		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w", manifest.Key(), b.Digest, digest, checkpoint.ErrDamaged)
+	}
+	return table, nil
+}
+
+// MemoryBytes returns what the model of a checkpoint takes in memory, with its Table.
+func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
+	file, keys := 4*int64(manifest.NumParameters()), int64(0)
+	if len(m.Tables()) > 0 {
+		for _, part := range manifest.Parts {
+			for _, table := range part.Tables {
+				file += int64(table.Rows) * int64(8+4*m.Tables()[0].Dimension)
+				keys += int64(table.Rows)
+			}
+		}
+	}
+	return m.MemoryBytes(file) + 8*keys
+}

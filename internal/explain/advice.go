@@ -1,0 +1,211 @@
+package explain
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/bits"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// adviseFailed says what a person may do about a failure, the likeliest first.
+func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
+	var list []*weirv1.Advice
+	step := stepNamed(f.Failed, c.Step)
+	again := f.retry("Retry", nil)
+	if workflow.IsJob(f.Run) {
+		return f.adviseJob(c, step, again)
+	}
+	if f.Run.GetStartError() != "" {
+		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: "weir schedule trigger " + f.Run.GetSchedule()}}
+	}
+	switch c.Kind {
+	case memory:
+		if size := roomier(c.LimitBytes); size > 0 {
+			list = append(list, f.with(c, "resources.memory", Size(size), "Retry with "+spaced(size)))
+		}
+	case late:
+		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
+		list = append(list, f.with(c, "timeout", longer.String(), "Retry with a timeout of "+apijson.Duration(longer)))
+	case numbers:
+		if rate, ok := rateOf(step); ok {
+			slower := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
+			list = append(list, f.with(c, "optimizer.learning_rate", slower, "Retry with a learning rate of "+slower.String()))
+		}
+	case signal, node:
+		list = append(list, again)
+	case data:
+		if name := f.inputOf(c.Message); name != "" {
+			list = append(list, &weirv1.Advice{Kind: "retry", Text: "Retry with a different " + name, Command: fmt.Sprintf("weir run retry %d -p %s=FILE", f.Run.GetNumber(), name)})
+		}
+	}
+	if f.Run.GetParent() == "" {
+		what := "the workflow"
+		if file, _, ok := strings.Cut(c.Place, ":"); ok && own(file) {
+			what = file
+			if c.Kind == data { // A setting or a formula is as often the mistake as the record is.
+				what += " or the workflow,"
+			}
+		}
+		if c.Kind == exited || c.Kind == data || c.Kind == start || c.Kind == other {
+			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + what + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
+		}
+	}
+	if c.Kind == exited && !c.Task.GetExit().GetPermanent() || c.Kind == other {
+		list = append(list, again)
+	}
+	if line := f.guiltyNumber(); line > 0 {
+		list = append(list, &weirv1.Advice{
+			Kind: "log", Text: "Open the log at the error", Command: fmt.Sprintf("weir run logs %d --from-line %d", f.Run.GetNumber(), max(line, 11)-10), Step: f.Run.GetFailure().GetStep(), Line: line,
+		})
+	} else if c.Task != nil {
+		list = append(list, &weirv1.Advice{
+			Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s", f.Run.GetNumber(), f.Run.GetFailure().GetStep()), Step: f.Run.GetFailure().GetStep(),
+		})
+	}
+	if c.Run > 0 {
+		list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d", c.Run), Command: fmt.Sprintf("weir run show %d", c.Run), Run: c.Run})
+	}
+	if f.Earlier != nil {
+		list = append(list, f.compare("which succeeded"))
+	}
+	return list
+}
+
+// adviseJob is adviseFailed for a batch job, which has a script in the place of settings.
+func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, again *weirv1.Advice) (list []*weirv1.Advice) {
+	number, spec := f.Run.GetNumber(), f.Run.Steps[0].Job
+	anew := func(text, option string) {
+		program := map[bool]string{true: "sbatch %s SCRIPT", false: "srun %s COMMAND"}[spec.Kind == weirv1.JobKind_JOB_KIND_BATCH]
+		list = append(list, &weirv1.Advice{Kind: "command", Text: text, Command: fmt.Sprintf(program, option)})
+	}
+	switch size := roomier(c.LimitBytes); {
+	case f.Run.Job.Array != nil:
+		again.Text = "Retry the unsuccessful tasks"
+		return []*weirv1.Advice{{Kind: "command", Text: "List the array tasks", Command: fmt.Sprintf("sacct -X -j %d", number)}, again}
+	case c.Kind == memory && size > 0:
+		anew("Resubmit with "+spaced(size), "--mem="+slurm.FormatSize(size))
+	case c.Kind == late:
+		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
+		anew("Resubmit with a time limit of "+apijson.Duration(longer), "--time="+slurm.FormatDuration(longer))
+	case spec.Kind == weirv1.JobKind_JOB_KIND_BATCH && (spec.Requeue == nil || *spec.Requeue):
+		list = append(list, again)
+	}
+	return append(list, &weirv1.Advice{Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d", number), Step: workflow.JobStepName})
+}
+
+func (f Facts) compare(what string) *weirv1.Advice {
+	return &weirv1.Advice{
+		Kind: "compare", Text: fmt.Sprintf("Compare with run %d, %s", f.Earlier.GetNumber(), what), Run: f.Earlier.GetNumber(),
+		Command: fmt.Sprintf("weir run compare %d %d", f.Earlier.GetNumber(), f.Run.GetNumber()),
+	}
+}
+
+func (f Facts) guiltyNumber() uint64 {
+	if f.Guilty < 0 || f.Guilty >= len(f.Lines) {
+		return 0
+	}
+	return f.Lines[f.Guilty].GetNumber()
+}
+
+// retry lets the run go on, with some other settings.
+func (f Facts) retry(text string, settings map[string]any) *weirv1.Advice {
+	advice := &weirv1.Advice{Kind: "retry", Text: text, Command: fmt.Sprintf("weir run retry %d", f.Run.GetNumber())}
+	body := "{}"
+	if len(settings) > 0 {
+		content, err := json.Marshal(map[string]any{"settings": settings})
+		if err != nil {
+			panic("cause: " + err.Error()) // They are numbers and texts.
+		}
+		body = string(content)
+	}
+	for name, value := range settings {
+		advice.Command += fmt.Sprintf(" --set %s=%v", name, value)
+	}
+	advice.Request = &weirv1.AdvisedRequest{Method: "POST", Path: fmt.Sprintf("/api/v1/runs/%d/retry", f.Run.GetNumber()), Body: body}
+	return advice
+}
+
+// with lets the run go on with another setting of the step that failed.
+func (f Facts) with(c *weirv1.Cause, setting string, value any, text string) *weirv1.Advice {
+	return f.retry(text, map[string]any{strings.Join(append(f.Path, c.Step), "/") + "." + setting: value})
+}
+
+// roomier returns the next power of two that leaves room for what was missing.
+func roomier(limit uint64) uint64 {
+	if limit == 0 {
+		return 0
+	}
+	return 1 << bits.Len64(2*limit-1)
+}
+
+func rateOf(step *weirv1.Step) (rate float64, ok bool) {
+	var config struct{ Optimizer struct{ Rate float64 } }
+	return config.Optimizer.Rate, json.Unmarshal([]byte(step.GetConfig()), &config) == nil && config.Optimizer.Rate > 0
+}
+
+// inputOf returns the input whose file a message names.
+func (f Facts) inputOf(message string) string {
+	for name, value := range f.Run.GetInputs() {
+		var path string
+		if json.Unmarshal([]byte(value), &path) == nil && strings.Contains(path, "/") && strings.HasPrefix(message, filepath.Base(path)+":") {
+			return name
+		}
+	}
+	return ""
+}
+
+// holder matches the runs that a reason to wait names: they have what is missing.
+var holder = regexp.MustCompile(`\brun (\d+)\b`)
+
+func (f Facts) adviseGoing(waits []*weirv1.Wait) []*weirv1.Advice {
+	var list []*weirv1.Advice
+	named := map[uint64]bool{f.Run.GetNumber(): true}
+	for _, wait := range waits {
+		for _, found := range holder.FindAllStringSubmatch(wait.Reason, -1) {
+			if number, err := strconv.ParseUint(found[1], 10, 64); err == nil && !named[number] {
+				named[number] = true
+				list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d, which blocks this run", number), Command: fmt.Sprintf("weir run show %d", number), Run: number})
+			}
+		}
+	}
+	if slices.ContainsFunc(f.Run.GetSteps(), waitsForNodes) && len(waits) > 0 {
+		list = append(list, &weirv1.Advice{Kind: "queue", Text: "Show the queue position", Command: fmt.Sprintf("weir queue why %d", f.Run.GetNumber())})
+	}
+	return append(list, &weirv1.Advice{
+		Kind: "cancel", Text: "Cancel", Command: fmt.Sprintf("weir run cancel %d", f.Run.GetNumber()),
+		Request: &weirv1.AdvisedRequest{Method: "POST", Path: fmt.Sprintf("/api/v1/runs/%d/cancel", f.Run.GetNumber()), Body: "{}"},
+	})
+}
+
+func waitsForNodes(step *weirv1.Step) bool {
+	return step.State == weirv1.StepState_STEP_STATE_QUEUED && step.Reason != "" && len(step.Groups) > 0
+}
+
+func (f Facts) adviseSucceeded(o *weirv1.Outcome) []*weirv1.Advice {
+	var list []*weirv1.Advice
+	for _, model := range o.Models {
+		name := fmt.Sprintf("%s@%d", model.Model, model.Version)
+		if len(model.Deployments) > 0 {
+			list = append(list, &weirv1.Advice{Kind: "predict", Text: "Get a prediction from " + name, Command: "weir predict " + model.Deployments[0] + " --file FILE"})
+			continue
+		}
+		list = append(list, &weirv1.Advice{
+			Kind: "deploy", Text: "Deploy " + name, Command: "weir deploy " + name,
+			Request: &weirv1.AdvisedRequest{Method: "POST", Path: "/api/v1/deployments", Body: fmt.Sprintf(`{"deployments": [{"model": %q}]}`, name)},
+		})
+	}
+	if f.Earlier != nil {
+		list = append(list, f.compare("the previous successful run"))
+	}
+	return list
+}

@@ -1,0 +1,146 @@
+package explain
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+)
+
+// waits returns the steps that should get on and do not.
+func (f Facts) waits() []*weirv1.Wait {
+	var list []*weirv1.Wait
+	for _, step := range f.Run.GetSteps() {
+		wait := &weirv1.Wait{Step: step.GetName(), Reason: step.GetReason(), Since: step.GetQueuedAt()}
+		switch step.GetState() {
+		case weirv1.StepState_STEP_STATE_QUEUED:
+			if wait.Reason == "" {
+				wait.Reason = "its tasks are about to start"
+			}
+		case weirv1.StepState_STEP_STATE_RUNNING:
+			if wait.Reason == "" {
+				continue
+			}
+			wait.Since = nil // It has worked in between.
+		default:
+			continue
+		}
+		list = append(list, wait)
+	}
+	return list
+}
+
+// headway returns how far the steps are that work.
+func (f Facts) headway() []*weirv1.Headway {
+	var list []*weirv1.Headway
+	for _, step := range f.Run.GetSteps() {
+		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
+			continue
+		}
+		h := &weirv1.Headway{Step: step.GetName()}
+		for _, child := range step.GetChildren().GetList() {
+			h.Total, h.Unit = h.Total+1, "runs"
+			if workflow.RunEnded(child.GetState()) {
+				h.Done++
+			}
+		}
+		for _, p := range f.Progress {
+			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {
+				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
+				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), "examples/s"
+				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
+				if h.Done > 0 {
+					h.Loss = proto.Float64(p.GetLoss())
+				}
+			}
+		}
+		if worked := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
+			h.SecondsLeft = worked.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
+		}
+		list = append(list, h)
+	}
+	return list
+}
+
+// tellGoing says how far a run is, or why it waits.
+func (f Facts) tellGoing(waits []*weirv1.Wait, headway []*weirv1.Headway) (step, sentence string) {
+	switch {
+	case len(headway) > 0:
+		h := headway[0]
+		for _, more := range headway[1:] {
+			if h.Total == 0 { // One that tells how far it is says more.
+				h = more
+			}
+		}
+		sentence = h.Step + " is running"
+		if started := stepNamed(f.Run, h.Step).GetStartedAt(); started != nil {
+			sentence += " (" + apijson.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
+		}
+		switch h.Unit {
+		case "runs":
+			sentence = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
+		case "training steps":
+			sentence = fmt.Sprintf("%s is at step %s of %s", h.Step, apijson.Count(h.Done), apijson.Count(h.Total))
+		}
+		if h.SecondsLeft > 0 {
+			sentence += fmt.Sprintf(", about %s left", apijson.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
+		}
+		for _, wait := range waits {
+			if wait.Step == h.Step {
+				sentence += "; waiting: " + wait.Reason
+			}
+		}
+		if degraded := Degraded(stepNamed(f.Run, h.Step)); degraded != "" {
+			sentence += "; " + degraded
+		}
+		return h.Step, sentence
+	case len(waits) > 0:
+		return waits[0].Step, fmt.Sprintf("%s is waiting: %s", waits[0].Step, waits[0].Reason)
+	}
+	return "", "The run is about to start"
+}
+
+// outcome says what came of a run.
+func (f Facts) outcome() *weirv1.Outcome {
+	own := summary.Of(f.Run)
+	o := &weirv1.Outcome{Metric: own.GetMainMetric(), Models: f.Models}
+	o.Value, o.HigherIsBetter = own.GetMetrics()[o.Metric], summary.DirectionOf(f.Run, o.Metric) == summary.Highest
+	earlier, has := f.Earlier.GetMetrics()[o.Metric]
+	change := o.Value - earlier
+	if has && f.Rivals && o.Metric != "" && !own.GetMainMetricDirectionUnknown() && !math.IsNaN(change) && !math.IsInf(change, 0) {
+		o.EarlierRun, o.EarlierValue = f.Earlier.GetNumber(), earlier
+	}
+	return o
+}
+
+// tellOutcome says it in a sentence.
+func (f Facts) tellOutcome(o *weirv1.Outcome) string {
+	sentence := "Succeeded" + f.after()
+	if o.Metric != "" {
+		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
+		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.Digits(o.Value))
+		better := (o.Value > o.EarlierValue) == o.HigherIsBetter
+		switch {
+		case o.EarlierRun == 0:
+		case o.Value == o.EarlierValue:
+			sentence += fmt.Sprintf(", the same as run %d", o.EarlierRun)
+		case better:
+			sentence += fmt.Sprintf(", better than run %d (%s)", o.EarlierRun, summary.Digits(o.EarlierValue))
+		default:
+			sentence += fmt.Sprintf(", worse than run %d (%s)", o.EarlierRun, summary.Digits(o.EarlierValue))
+		}
+	}
+	for _, model := range o.Models {
+		sentence += fmt.Sprintf("; registered %s@%d", model.Model, model.Version)
+		if len(model.Deployments) > 0 {
+			sentence += ", deployed as " + strings.Join(model.Deployments, ", ")
+		}
+	}
+	return sentence
+}

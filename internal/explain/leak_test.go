@@ -1,0 +1,38 @@
+package explain
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func TestLeakIsDiagnosed(t *testing.T) {
+	for name, test := range map[string]struct {
+		versions []uint64
+		exit     *weirv1.Exit
+		want     string
+	}{
+		"progress between kills": {[]uint64{140, 280, 420, 560}, &weirv1.Exit{OutOfMemory: true}, "worker 0 ran out of memory 4 times, about every 140 training steps"},
+		"too few kills":          {[]uint64{140, 280}, &weirv1.Exit{OutOfMemory: true}, ""},
+		"no progress":            {[]uint64{7, 7, 7}, &weirv1.Exit{OutOfMemory: true}, ""},
+		"another cause":          {[]uint64{140, 280, 420}, &weirv1.Exit{Signal: "SIGKILL"}, ""},
+	} {
+		for _, state := range []weirv1.RunState{weirv1.RunState_RUN_STATE_RUNNING, weirv1.RunState_RUN_STATE_SUCCEEDED} {
+			run := &weirv1.Run{State: state, Steps: []*weirv1.Step{{
+				Name: "train", State: weirv1.StepState_STEP_STATE_RUNNING,
+				Tasks: []*weirv1.Task{{Id: "A/train/1/worker/0/9", Role: weirv1.Role_ROLE_WORKER}},
+			}}}
+			for i, version := range test.versions {
+				run.Events = append(run.Events, &weirv1.Event{
+					Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: fmt.Sprint("A/train/1/worker/0/", i+1), Version: version, Exit: test.exit,
+				})
+			}
+			got := Explain(Facts{Run: run}).Sentence
+			if !strings.Contains(got, test.want) || strings.Contains(got, "grows with each step") != (test.want != "") {
+				t.Errorf("%s, %v: %q", name, state, got)
+			}
+		}
+	}
+}

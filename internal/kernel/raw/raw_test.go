@@ -1,0 +1,25 @@
+package raw_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
+)
+
+func TestNumbersShareTheMemoryOfTheirBytes(t *testing.T) {
+	b := raw.Bytes([]float32{1, -2})
+	if len(b) != 8 || b[3] != 0x3f || b[7] != 0xc0 {
+		t.Fatalf("%x", b)
+	}
+	b[7] = 0x40
+	if f := raw.Floats(b); len(f) != 2 || f[1] != 2 || math.Signbit(float64(f[1])) {
+		t.Errorf("%v", f)
+	}
+	if !raw.AreAligned(b, 4) || raw.AreAligned(b[1:], 4) {
+		t.Error("a number may begin at any byte")
+	}
+	if raw.Floats(nil) != nil {
+		t.Error("nothing became something")
+	}
+}

@@ -1,0 +1,109 @@
+package program_test
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/transport/shm"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model"
+)
+
+// BenchmarkGradient says what a gradient of an MLP 784-128-10 costs through the bridge and in PyTorch alone. Both take turns, and a figure is
+// the time that a tenth of the gradients needs at most, so that other work on the machine matters little. It needs WEIR_PYTHON.
+func BenchmarkGradient(b *testing.B) {
+	interpreter := os.Getenv("WEIR_PYTHON")
+	if interpreter == "" {
+		b.Skip("set WEIR_PYTHON to a Python that has torch")
+	}
+	for _, rows := range []int{32, 256} {
+		b.Run(fmt.Sprintf("batch=%d", rows), func(b *testing.B) {
+			s := schema(784, 10)
+			p, err := program.Start(b.Context(), program.Config{
+				Program: model.Program{Class: "net:Net", Arguments: json.RawMessage(`{"hidden": 128}`)}, Schema: s, Folder: "testdata", Python: interpreter,
+			})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer p.Close()
+			d, err := p.Describe(b.Context())
+			if err != nil {
+				b.Fatal(err)
+			}
+			memory, err := shm.New(4 * (2*len(d.Start) + 784*rows))
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer memory.Close()
+			if err := p.Share(memory); err != nil {
+				b.Fatal(err)
+			}
+			room := wire.Floats(memory.Bytes())
+			parameters, gradient := room[:len(d.Start)], room[len(d.Start):2*len(d.Start)]
+			copy(parameters, d.Start)
+			drawn := batch(rows, s, 1)
+			features := room[2*len(d.Start):]
+			copy(features, drawn.Features)
+			drawn.Features = features
+
+			alone := exec.Command(interpreter, "alone.py", strconv.Itoa(rows))
+			alone.Dir, alone.Stderr = "testdata", os.Stderr
+			alone.Env = append(os.Environ(), "PYTHONPATH=../../../python")
+			ask, err := alone.StdinPipe()
+			if err != nil {
+				b.Fatal(err)
+			}
+			told, err := alone.StdoutPipe()
+			if err != nil {
+				b.Fatal(err)
+			}
+			if err := alone.Start(); err != nil {
+				b.Fatal(err)
+			}
+			answers := bufio.NewReader(told)
+			defer alone.Wait() // ends with its input
+			defer ask.Close()
+			const turn = 50
+			var bridged, others []float64
+			for b.Loop() {
+				for i := range turn {
+					drawn.Draws.Stream = uint64(i)
+					began := time.Now()
+					if _, err := p.Gradient(parameters, drawn, gradient); err != nil {
+						b.Fatal(err)
+					}
+					bridged = append(bridged, float64(time.Since(began).Microseconds()))
+				}
+				if _, err := io.WriteString(ask, strconv.Itoa(turn)+"\n"); err != nil {
+					b.Fatal(err)
+				}
+				line, err := answers.ReadString('\n')
+				if err != nil {
+					b.Fatal(err)
+				}
+				for _, text := range strings.Fields(line) {
+					took, err := strconv.ParseFloat(text, 64)
+					if err != nil {
+						b.Fatal(err)
+					}
+					others = append(others, took)
+				}
+			}
+			slices.Sort(bridged)
+			slices.Sort(others)
+			b.ReportMetric(bridged[len(bridged)/10], "bridged-µs")
+			b.ReportMetric(others[len(others)/10], "alone-µs")
+			b.ReportMetric(bridged[len(bridged)/10]/others[len(others)/10], "ratio")
+		})
+	}
+}

@@ -1,0 +1,108 @@
+package program
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnx"
+)
+
+// SampleRecords is a good size for Config.Sample. A graph must predict that many records as the program does.
+const SampleRecords = 16
+
+// Graph returns the function of the program as an ONNX graph by which Weir computes it, see onnx.OpenNetwork. Without one, reason says why: the
+// program cannot write it, Weir cannot run it, or it gives other answers.
+func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, reason string, err error) {
+	if p.cfg.Sample.Rows == 0 {
+		return nil, "", errors.New("cannot verify the exported graph: no sample records")
+	}
+	var fault *Fault
+	if content, err = p.Network(ctx); errors.As(err, &fault) {
+		return nil, fault.Message, nil
+	} else if err != nil {
+		return nil, "", err
+	}
+	described := p.cfg.Program
+	described.Layout = &d.Layout
+	m, err := model.New(model.Spec{Program: &described}, p.cfg.Schema)
+	if err != nil {
+		return nil, "", err
+	}
+	// Other values than those of the export, which may not have become a part of the graph. None is smaller, so variances stay positive.
+	parameters := make([]float32, len(d.Start))
+	random.Uniform(parameters, random.Key{Stream: 1}, 0)
+	for i, v := range parameters {
+		parameters[i] = d.Start[i] + max(v, -v)/8
+	}
+	network, err := onnx.OpenNetwork(content, m, parameters)
+	if err != nil {
+		return nil, err.Error(), nil
+	}
+	if reason, err = p.compare(m, parameters, network); reason != "" || err != nil {
+		return nil, reason, err
+	}
+	return content, "", nil
+}
+
+// compare says how a network differs from the program, if it does.
+func (p *Program) compare(m *model.Model, parameters []float32, network model.Network) (reason string, err error) {
+	in := p.sampleInputs(m, SampleRecords)
+	width := m.NumOutputs()
+	want, got, alone := make([]float32, SampleRecords*width), make([]float32, SampleRecords*width), make([]float32, width)
+	if err := p.Outputs(parameters, in, want); err != nil {
+		return "", err
+	}
+	if err := p.Outputs(parameters, p.sampleInputs(m, 1), alone); err != nil {
+		return "", err
+	}
+	if differ(alone, want[:width]) {
+		return "what it says of a record depends on the records beside it", nil
+	}
+	if err := network.Outputs(in, got); err != nil {
+		return err.Error(), nil
+	}
+	if differ(got, want) {
+		return fmt.Sprintf("its graph says %v of a record, and the program %v", got[:min(width, 3)], want[:min(width, 3)]), nil
+	}
+	return "", nil
+}
+
+// sampleInputs returns the features of the sample, repeated if it is too short, with random embedding rows. The first
+// records are the same whatever their number.
+func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
+	draw := func(size int, stream uint64) []float32 {
+		values := make([]float32, size)
+		random.Uniform(values, random.Key{Seed: 1, Stream: stream}, 0)
+		return values
+	}
+	in := model.Arrays{Rows: records, Features: make([]float32, records*m.NumFeatures())}
+	for i := range in.Features {
+		in.Features[i] = p.cfg.Sample.Features[i%len(p.cfg.Sample.Features)]
+	}
+	for i, e := range m.Embeddings() {
+		rows := model.Embedded{Values: draw(records*e.Rows()*e.Dimension, uint64(i+1)), Mask: make([]float32, records*e.Length)}
+		for j := range rows.Mask { // Each record has one value fewer than the one before, as far as that goes.
+			if record, place := j/e.Length, j%e.Length; place >= min(record, e.Length-1) {
+				rows.Mask[j] = 1
+				continue
+			}
+			clear(rows.Values[j*e.Dimension : (j+1)*e.Dimension])
+		}
+		in.Embedded = append(in.Embedded, rows)
+	}
+	return in
+}
+
+// differ reports whether numbers differ by more than roundings.
+func differ(a, b []float32) bool {
+	for i, x := range a {
+		if off := math.Abs(float64(x - b[i])); !(off <= 1e-4*max(1, math.Abs(float64(x)))) {
+			return true
+		}
+	}
+	return false
+}

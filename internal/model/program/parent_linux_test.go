@@ -1,0 +1,134 @@
+package program_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/test/python"
+)
+
+// parent is a process that has imported PyTorch, for all tests. It ends with them.
+var parent struct {
+	once    sync.Once
+	address string
+	end     func()
+}
+
+func openParent(t *testing.T, interpreter string) (address string) {
+	t.Helper()
+	parent.once.Do(func() {
+		source, err := plugin.PythonPackage()
+		if err != nil {
+			t.Fatal(err)
+		}
+		folder, err := os.MkdirTemp("", "weir-parent-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		opened, err := plugin.OpenParent(plugin.ParentConfig{
+			Folder: folder, Command: []string{interpreter, "-m", "weir.training.parent"},
+			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
+			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() { opened.Run(ctx) })
+		parent.address = opened.Address()
+		parent.end = func() {
+			cancel()
+			running.Wait()
+			_ = errors.Join(source.Close(), os.RemoveAll(folder)) // Nobody needs it any more.
+		}
+	})
+	return parent.address
+}
+
+// Programs that are forked give the bits of those that are started, and one that was killed has a successor at once.
+func TestPythonProgramsBeginAtOnce(t *testing.T) {
+	cfg := program.Config{Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Seed: 3}
+	cfg.Python, cfg.Parent = python.With(t, "torch"), "none"
+	b := batch(33, cfg.Schema, 5)
+	gradient := func(cfg program.Config) ([]float32, *program.Program, time.Duration) {
+		began := time.Now()
+		p, d := start(t, cfg)
+		gradient := make([]float32, len(d.Start))
+		if _, err := p.Gradient(d.Start, b, gradient); err != nil {
+			t.Fatal(err)
+		}
+		return gradient, p, time.Since(began)
+	}
+	want, _, alone := gradient(cfg)
+	cfg.Parent = openParent(t, cfg.Python)
+	var printed bytes.Buffer
+	cfg.Output = &printed
+	first, p, _ := gradient(cfg)
+	if !slices.Equal(first, want) {
+		t.Error("a forked program computes other bits")
+	}
+	for range 3 {
+		group, err := unix.Getpgid(p.PID())
+		if err != nil || group != unix.Getpgrp() {
+			t.Errorf("it is in process group %d, %v", group, err)
+		}
+		if err := unix.Kill(p.PID(), unix.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Gradient(want, b, want); err == nil || errors.As(err, new(*program.Fault)) {
+			t.Errorf("a killed program: %v", err)
+		}
+		var again []float32
+		var took time.Duration
+		again, p, took = gradient(cfg)
+		if !slices.Equal(again, first) {
+			t.Error("its successor computes other bits")
+		}
+		t.Logf("the next gradient after %s, and %s without a parent", took, alone)
+	}
+}
+
+// A program does not outlive its worker, whatever that died from.
+func TestPythonProgramsEndWithTheirWorker(t *testing.T) {
+	address := openParent(t, python.With(t, "torch"))
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	worker := exec.Command(self, "worker", address)
+	worker.Stderr = t.Output()
+	output, err := worker.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := worker.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var pid int
+	_, scanErr := fmt.Fscan(output, &pid)
+	program, openErr := unix.PidfdOpen(pid, 0)
+	if err := errors.Join(scanErr, openErr, worker.Process.Kill()); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(program)
+	_ = worker.Wait()       // It was killed.
+	const patience = 30_000 // ms
+	if n, err := unix.Poll([]unix.PollFd{{Fd: int32(program), Events: unix.POLLIN}}, patience); n != 1 {
+		t.Errorf("the program lives on: %d, %v", n, err)
+	}
+}

@@ -1,0 +1,216 @@
+package program_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/model"
+)
+
+// TestMain is the program of these tests as well: it speaks the contract as docs/guides/plugins.md has it.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "model" {
+		line()
+		return
+	}
+	if len(os.Args) == 3 && os.Args[1] == "worker" {
+		work(os.Args[2])
+		return
+	}
+	code := m.Run()
+	if parent.end != nil {
+		parent.end()
+	}
+	os.Exit(code)
+}
+
+// work is a worker that does nothing but to have a program, whose number it prints.
+func work(parent string) {
+	p, err := program.Start(context.Background(), program.Config{
+		Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Folder: "testdata", Parent: parent,
+	})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(p.PID())
+	select {}
+}
+
+type place struct{ Offset, Bytes int64 }
+
+// line is a model a·x + b of one number. A label of -1 makes it fail, and -2 ends it. So does a record of -2, and the first one of -1.
+func line() {
+	requests, answers, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
+	read := func(p place) []float64 {
+		bytes := make([]byte, p.Bytes)
+		if _, err := memory.ReadAt(bytes, p.Offset); err != nil {
+			panic(err)
+		}
+		values := make([]float64, len(bytes)/4)
+		for i := range values {
+			values[i] = float64(math.Float32frombits(binary.LittleEndian.Uint32(bytes[4*i:])))
+		}
+		return values
+	}
+	write := func(offset int64, values ...float64) {
+		var bytes []byte
+		for _, x := range values {
+			bytes = binary.LittleEndian.AppendUint32(bytes, math.Float32bits(float32(x)))
+		}
+		if _, err := memory.WriteAt(bytes, offset); err != nil {
+			panic(err)
+		}
+	}
+	for requests.Scan() {
+		var r struct {
+			Verb                       string
+			Arguments                  struct{ Slope float64 }
+			Parameters, Result, Target place
+			Inputs                     []place
+		}
+		if err := json.Unmarshal(requests.Bytes(), &r); err != nil {
+			panic(err)
+		}
+		fmt.Println("what it prints disturbs nobody")
+		answer := "{}"
+		switch r.Verb {
+		case "describe":
+			write(0, r.Arguments.Slope, 1)
+			answer = `{"tensors": [{"name": "a", "shape": [1]}, {"name": "b", "shape": []}], "outputs": 1}`
+		case "gradient":
+			p, x, y := read(r.Parameters), read(r.Inputs[0]), read(r.Target)
+			loss, a, b := 0.0, 0.0, 0.0
+			for i := range x {
+				off := p[0]*x[i] + p[1] - y[i]
+				loss, a, b = loss+off*off, a+2*off*x[i], b+2*off
+			}
+			write(r.Result.Offset, a, b)
+			answer = fmt.Sprintf(`{"loss": %g}`, loss)
+			switch y[0] {
+			case -1:
+				answer = `{"error": "Oops: no such number", "traceback": "Traceback (most recent call last):\n  File \"line.py\", line 7, in forward\nOops: no such number"}`
+			case -2:
+				fmt.Fprintln(os.Stderr, "out of paper")
+				os.Exit(3)
+			}
+		case "outputs":
+			p, x := read(r.Parameters), read(r.Inputs[0])
+			if x[0] == -2 || x[0] == -1 && os.Mkdir("ended", 0o700) == nil {
+				os.Exit(3)
+			}
+			for i := range x {
+				x[i] = p[0]*x[i] + p[1]
+			}
+			write(r.Result.Offset, x...)
+		default:
+			answer = `{"error": "no such verb"}`
+		}
+		fmt.Fprintln(answers, answer)
+	}
+}
+
+// transcript is a Config.Output that can be read while the program runs.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (t *transcript) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.Write(b)
+}
+
+func (t *transcript) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.String()
+}
+
+func startLine(t *testing.T) (p *program.Program, printed *transcript) {
+	t.Helper()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	printed = new(transcript)
+	p, err = program.Start(t.Context(), program.Config{
+		Program: model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`)},
+		Schema:  model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
+		Output:  printed,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := p.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	d, err := p.Describe(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(d.Layout.Tensors) != 2 || len(d.Start) != 2 || d.Start[0] != 2 || d.Start[1] != 1 {
+		t.Fatalf("it has described %+v", d)
+	}
+	return p, printed
+}
+
+func points(targets ...float32) program.Batch {
+	b := program.Batch{Arrays: model.Arrays{Rows: len(targets)}, Targets: targets}
+	for i := range targets {
+		b.Features = append(b.Features, float32(i+1))
+	}
+	return b
+}
+
+func TestAnyProgramCanBeAModel(t *testing.T) {
+	p, _ := startLine(t)
+	gradient := make([]float32, 2)
+	loss, err := p.Gradient([]float32{2, 1}, points(3, 4, 8), gradient)
+	if err != nil || loss != 2 || gradient[0] != -2 || gradient[1] != 0 {
+		t.Errorf("loss %g, gradient %v, %v", loss, gradient, err)
+	}
+	if loss, err := p.Gradient([]float32{2, 1}, points(), gradient); err != nil || loss != 0 || gradient[0] != 0 {
+		t.Errorf("of no records: loss %g, gradient %v, %v", loss, gradient, err)
+	}
+	out := make([]float32, 3)
+	if err := p.With([]float32{3, 0}).Outputs(points(0, 0, 0).Arrays, out); err != nil || out[2] != 9 {
+		t.Errorf("outputs %v, %v", out, err)
+	}
+	var fault *program.Fault
+	if _, err := p.Network(t.Context()); !errors.As(err, &fault) || fault.Message != "no such verb" {
+		t.Errorf("a program without a network: %v", err)
+	}
+}
+
+// A mistake in a program is told with its traceback, and the program goes on. One that ends is told with its last words.
+func TestMistakesOfProgramsAreTheirUsers(t *testing.T) {
+	p, printed := startLine(t)
+	gradient := make([]float32, 2)
+	var fault *program.Fault
+	if _, err := p.Gradient([]float32{2, 1}, points(-1), gradient); !errors.As(err, &fault) || fault.Message != "Oops: no such number" {
+		t.Errorf("a mistake: %v", err)
+	}
+	if !strings.Contains(printed.String(), "\n  File \"line.py\", line 7, in forward\nOops: no such number\n") {
+		t.Errorf("it printed %q", printed)
+	}
+	if _, err := p.Gradient([]float32{2, 1}, points(3), gradient); err != nil {
+		t.Errorf("after a mistake: %v", err)
+	}
+	_, err := p.Gradient([]float32{2, 1}, points(-2), gradient)
+	if err == nil || errors.As(err, &fault) || !strings.Contains(err.Error(), "exited (exit status 3): out of paper") {
+		t.Errorf("an end: %v", err)
+	}
+}

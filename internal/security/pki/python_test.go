@@ -1,0 +1,56 @@
+package pki_test
+
+import (
+	"crypto/tls"
+	"net"
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+// The Python package knows a cluster by the token alone, with nothing but Python itself.
+func TestPythonKnowsTheClusterByItsToken(t *testing.T) {
+	ours, theirs := authority(t, "ours"), authority(t, "theirs")
+	address := func(certificate *tls.Certificate) string {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = w.Write([]byte(r.Header.Get("Authorization"))) // the client says what it got
+		})}
+		go func() { // ends with Close
+			_ = server.Serve(tls.NewListener(listener, pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, nil)))
+		}()
+		t.Cleanup(func() { _ = server.Close() })
+		return listener.Addr().String()
+	}
+	token := pki.NewToken(ours.Digest()).String()
+	const script = `
+import sys
+from weir.errors import Unreachable
+from weir.servers import Servers
+for address in sys.argv[2:]:
+    try:
+        print(Servers("gateway", [address], 5, token=sys.argv[1]).ask("GET", "/")[1].decode())
+    except Unreachable as error:
+        print("refused:", error)
+`
+	interpreter, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip("SKIPPED: no Python here")
+	}
+	command := exec.Command(interpreter, "-c", script, token, address(own(t, ours, pki.Coordinator, "c1", time.Now())),
+		address(successor(t, ours, theirs)), address(own(t, ours, "guest", "c1", time.Now())), address(own(t, theirs, pki.Coordinator, "c1", time.Now())))
+	command.Env = []string{"PYTHONPATH=../../python", "PYTHONDONTWRITEBYTECODE=1"}
+	said, err := command.CombinedOutput()
+	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
+	if err != nil || len(lines) != 4 || lines[0] != "Bearer "+token || lines[1] != lines[0] ||
+		!strings.Contains(lines[2], "not a coordinator or node certificate") || !strings.Contains(lines[3], "different cluster") {
+		t.Errorf("%v:\n%s", err, said)
+	}
+}

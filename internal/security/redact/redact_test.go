@@ -1,0 +1,92 @@
+package redact_test
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/security/redact"
+)
+
+const token = "hf_AbCdEfGhIjKlMnOp+/=q"
+
+func TestASecretIsNowhere(t *testing.T) {
+	r := redact.New([]byte(token), []byte("first line of a key\nsecond line of a key\n"))
+	for name, test := range map[string]struct{ written, want string }{
+		"as it is":                {"token=" + token + ".", "token=***."},
+		"twice":                   {token + token, "***"},
+		"over two lines":          {"x " + token[:9] + "\n" + token[9:] + " y\n", "x ***\n*** y\n"},
+		"as base64":               {base64.StdEncoding.EncodeToString([]byte("user:" + token + "!")), "dXNlcjp***SE="},
+		"in a URL":                {"https://x:" + url.QueryEscape(token) + "@host", "https://x:***@host"},
+		"as hexadecimal digits":   {hex.EncodeToString([]byte(token)), "***"},
+		"a line of it":            {"> second line of a key <", "> *** <"},
+		"in JSON":                 {`"first line of a key\nsecond line of a key"`, `"***"`},
+		"its beginning alone":     {token[:len(token)-1], token[:len(token)-1]},
+		"nothing of it":           {"épées\r\n\r\n", "épées\r\n\r\n"},
+		"another one before it":   {"hf_hf_" + token, "hf_hf_***"},
+		"an ending and a newline": {"hf_\nAbCd", "hf_\nAbCd"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := r.Text(test.written); got != test.want {
+				t.Errorf("%q became %q, want %q", test.written, got, test.want)
+			}
+		})
+	}
+}
+
+func TestNothingToHide(t *testing.T) {
+	if r := redact.New([]byte("abc"), nil); r != nil || r.Text("abc") != "abc" {
+		t.Error("a text was changed for a secret that is too short")
+	}
+}
+
+// However a program divides what it writes, the result is that of the whole text, and what is no secret arrives.
+func TestWritesOfAnySize(t *testing.T) {
+	seed := rand.Uint64()
+	draw := rand.New(rand.NewPCG(seed, 0))
+	for range 2000 {
+		letters := func(n int) string {
+			text := make([]byte, n)
+			for i := range text {
+				text[i] = "ab\n"[draw.IntN(3)]
+			}
+			return string(text)
+		}
+		secret, text := strings.ReplaceAll(letters(4+draw.IntN(5)), "\n", "a"), letters(draw.IntN(60))
+		r := redact.New([]byte(secret))
+		var pieces bytes.Buffer
+		w := r.Writer(&pieces)
+		for rest := text; rest != ""; {
+			n := 1 + draw.IntN(len(rest))
+			fmt.Fprint(w, rest[:n])
+			rest = rest[n:]
+		}
+		if err := w.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if pieces.String() != r.Text(text) {
+			t.Fatalf("seed %d: %q without %q is %q in pieces and %q at once", seed, text, secret, pieces.String(), r.Text(text))
+		}
+		if !strings.Contains(strings.ReplaceAll(text, "\n", ""), secret) && pieces.String() != text {
+			t.Fatalf("seed %d: %q has no %q and became %q", seed, text, secret, pieces.String())
+		}
+		if strings.Contains(pieces.String(), secret) {
+			t.Fatalf("seed %d: %q still has %q: %q", seed, text, secret, pieces.String())
+		}
+	}
+}
+
+func BenchmarkWriter(b *testing.B) {
+	line := []byte(strings.Repeat("step 100 loss 0.125 accuracy 0.97, and so on for a while\n", 1000))
+	w := redact.New([]byte(token), []byte("another-secret")).Writer(io.Discard)
+	b.SetBytes(int64(len(line)))
+	for b.Loop() {
+		_, _ = w.Write(line)
+	}
+}

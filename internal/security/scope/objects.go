@@ -1,0 +1,141 @@
+package scope
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+// Equal content is stored once, so a digest does not say who may read it. A team owns an object when it has supplied the
+// content, by an upload or from a task; knowing the digest is not enough. Each owner is an empty blob, holders/DIGEST/TEAM.
+const (
+	// OwnersPrefix begins the keys of all ownership records.
+	OwnersPrefix = "holders/"
+	// OwnedByChunks takes the place of a team for an upload in chunks: every team that owns all chunks owns the object.
+	OwnedByChunks = "=chunks"
+	// Unowned takes the place of a team for an object that had no owner until another team supplied the same content.
+	Unowned = "=unowned"
+	// DefaultTeam owns the objects that have no recorded owner.
+	DefaultTeam = "default"
+
+	parallelLookups = 16
+)
+
+// Unguarded implements object.Guard.
+func (s *Store) Unguarded() blob.Store { return s.blobs }
+
+// CheckRead implements object.Guard. The error for an object of another team is the one for a missing object.
+func (s *Store) CheckRead(ctx context.Context, digest string) error {
+	if s.scope.OnlyTeam || s.isAllowed(digest) {
+		return nil
+	}
+	ok, err := s.owns(ctx, s.scope.Team, digest, s.scope.UnownedObjects)
+	for _, shared := range s.scope.Shared {
+		if !ok && err == nil {
+			ok, err = s.isShared(ctx, shared, digest)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return notFound(cas.Prefix + digest)
+	}
+	s.Allow(digest)
+	return nil
+}
+
+func (s *Store) owners(ctx context.Context, digest string) ([]string, error) {
+	records, err := s.blobs.List(ctx, OwnersPrefix+digest+"/")
+	owners := make([]string, len(records))
+	for i, record := range records {
+		owners[i] = path.Base(record.Key)
+	}
+	return owners, err
+}
+
+// owns reports whether a team owns an object. With unowned, it also owns those that had no recorded owner.
+func (s *Store) owns(ctx context.Context, team, digest string, unowned bool) (bool, error) {
+	isOwner := func(owners []string) bool {
+		return slices.Contains(owners, team) || (unowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned))
+	}
+	owners, err := s.owners(ctx, digest)
+	if err != nil || isOwner(owners) || !slices.Contains(owners, OwnedByChunks) {
+		return err == nil && isOwner(owners), err
+	}
+	chunks, _, err := cas.In(s.blobs).Needs(ctx, digest)
+	if err != nil {
+		return false, ignoreUnreadable(err)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelLookups)
+	for _, chunk := range chunks {
+		group.Go(func() error {
+			owners, err := s.owners(ctx, chunk)
+			if err == nil && !isOwner(owners) {
+				return blob.ErrNotFound
+			}
+			return err
+		})
+	}
+	err = group.Wait()
+	return err == nil && len(chunks) > 0, ignoreUnreadable(err)
+}
+
+func ignoreUnreadable(err error) error {
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
+		return nil
+	}
+	return err
+}
+
+// isShared reports whether an object is reachable from shared ones. The sharing team must own it, because that team could
+// have written any digest into what it shares.
+func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, digest string) (bool, error) {
+	seen := make(map[string]bool)
+	for queue := slices.Clone(shared.Digests); !slices.Contains(queue, digest); queue = queue[1:] {
+		if len(queue) == 0 {
+			return false, nil
+		}
+		if next := queue[0]; !seen[next] {
+			seen[next] = true
+			_, needs, err := cas.In(s.blobs).Needs(ctx, next)
+			if ignoreUnreadable(err) != nil {
+				return false, err
+			}
+			queue = append(queue, needs...)
+		}
+	}
+	return s.owns(ctx, shared.Team, digest, false)
+}
+
+// Record implements object.Guard.
+func (s *Store) Record(ctx context.Context, digest string, exists bool) error {
+	if s.scope.OnlyTeam {
+		return nil
+	}
+	add := []string{s.scope.Team}
+	if exists {
+		owners, err := s.owners(ctx, digest)
+		if err != nil {
+			return err
+		}
+		if len(owners) == 0 { // The first record must not take the object away from those who could read it.
+			add = []string{Unowned, DefaultTeam, s.scope.Team}
+		}
+	}
+	for _, owner := range add {
+		if _, err := s.blobs.Create(ctx, OwnersPrefix+digest+"/"+owner, nil); err != nil {
+			return err
+		}
+	}
+	s.Allow(digest)
+	return nil
+}

@@ -1,0 +1,159 @@
+// Package scope limits work that is done for a team to the data of that team.
+//
+// Workers, parameter servers, agents and the leader hold the cluster's credentials, and follow references that a user can
+// write by hand, assemble in an expression, or emit from a command. No check of a spec can find all of those, so they are
+// checked where they are opened: keys and digests by Store, local paths by Private, and bucket URLs by the policy that
+// Buckets returns. The leader decides what a task may reach (weirv1.TaskScope); this package enforces it. Start with ForTask.
+package scope
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+// Store is a blob store in which keys outside a scope do not exist. Objects are reachable only through object.In, which
+// uses it as an object.Guard. It is safe for concurrent use.
+type Store struct {
+	blobs blob.Store
+	scope *weirv1.TaskScope
+
+	mu      sync.Mutex      // guards allowed
+	allowed map[string]bool // digests that need no further lookup
+}
+
+var (
+	_ blob.Store = (*Store)(nil)
+	_ cas.Guard  = (*Store)(nil)
+)
+
+// New limits a store to a scope. A nil scope comes from a leader of an earlier release, and sets no limit.
+func New(blobs blob.Store, scope *weirv1.TaskScope) *Store {
+	if scope == nil {
+		scope = &weirv1.TaskScope{OnlyTeam: true, Writable: []string{""}}
+	}
+	return &Store{blobs: blobs, scope: scope, allowed: make(map[string]bool)}
+}
+
+// ForTask limits a store to the scope of a task, plus the code and files that were submitted with its run.
+func ForTask(blobs blob.Store, spec *weirv1.TaskSpec) *Store {
+	s := New(blobs, spec.GetScope())
+	s.Allow(spec.GetFolder().GetCode().GetDigest())
+	s.Allow(spec.GetFileList().GetDigest())
+	s.AllowFiles(spec.GetFiles())
+	return s
+}
+
+// AllowFiles makes the stored input files of a run readable. The leader has checked them against the submitter's teams.
+func (s *Store) AllowFiles(files []*weirv1.InputFile) {
+	for _, file := range files {
+		if file.GetStored() {
+			s.Allow(file.GetSha256())
+		}
+	}
+}
+
+// CompleteTask is object.Store.CompleteTask, and makes the input files that it finds readable.
+func (s *Store) CompleteTask(ctx context.Context, spec *weirv1.TaskSpec) error {
+	if err := cas.In(s).CompleteTask(ctx, spec); err != nil {
+		return err
+	}
+	s.AllowFiles(spec.GetFiles())
+	return nil
+}
+
+// Allow makes an object readable without a lookup.
+func (s *Store) Allow(digest string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.allowed[digest] = true
+}
+
+func (s *Store) isAllowed(digest string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.allowed[digest]
+}
+
+// within compares text only: the underlying store refuses keys with ".." segments.
+func within(key string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+}
+
+func (s *Store) mayRead(key string) bool {
+	return within(key, s.scope.Readable) || within(key, s.scope.Writable)
+}
+
+func (s *Store) checkWrite(key string) error {
+	if !within(key, s.scope.Writable) {
+		return fmt.Errorf("blob: write %s: the name does not belong to team %s; choose another name", key, s.scope.Team)
+	}
+	return nil
+}
+
+func notFound(key string) error { return fmt.Errorf("blob: read %s: %w", key, blob.ErrNotFound) }
+
+// Get implements blob.Store.
+func (s *Store) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	if !s.mayRead(key) {
+		return nil, notFound(key)
+	}
+	return s.blobs.Get(ctx, key, limit)
+}
+
+// List implements blob.Store. A prefix that reaches beyond the scope lists nothing.
+func (s *Store) List(ctx context.Context, prefix string) ([]blob.Object, error) {
+	if !s.mayRead(prefix) {
+		return nil, nil
+	}
+	return s.blobs.List(ctx, prefix)
+}
+
+// Touch implements blob.Store.
+func (s *Store) Touch(ctx context.Context, key string) (bool, error) {
+	if !s.mayRead(key) {
+		return false, nil
+	}
+	return s.blobs.Touch(ctx, key)
+}
+
+// Put implements blob.Store.
+func (s *Store) Put(ctx context.Context, key string, content []byte) error {
+	if err := s.checkWrite(key); err != nil {
+		return err
+	}
+	return s.blobs.Put(ctx, key, content)
+}
+
+// PutUnsynced implements blob.Store.
+func (s *Store) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	if err := s.checkWrite(key); err != nil {
+		return err
+	}
+	return s.blobs.PutUnsynced(ctx, key, content)
+}
+
+// Create implements blob.Store.
+func (s *Store) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	if err := s.checkWrite(key); err != nil {
+		return false, err
+	}
+	return s.blobs.Create(ctx, key, content)
+}
+
+// Delete implements blob.Store.
+func (s *Store) Delete(ctx context.Context, key string) error {
+	if err := s.checkWrite(key); err != nil {
+		return err
+	}
+	return s.blobs.Delete(ctx, key)
+}
+
+// Close does nothing: the underlying store stays with its owner.
+func (s *Store) Close() error { return nil }

@@ -1,0 +1,133 @@
+package series
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// series returns one with a value for each step from 1 on.
+func series(values ...float64) *Series {
+	s := new(Series)
+	c := Chunk{Lineage: 1}
+	for i, value := range values {
+		c.Points = append(c.Points, Point{Step: uint64(i + 1), Values: map[string]float64{"loss": value}})
+	}
+	s.add(c)
+	return s
+}
+
+// Whatever part of a curve is drawn in whatever width: each value lies between the lowest and the highest of its part, these are values, and
+// a part that is complete is the same in every drawing.
+func TestCurvesHideNothing(t *testing.T) {
+	for seed := range uint64(30) {
+		random := rand.New(rand.NewPCG(seed, 2))
+		values := make([]float64, 1+random.IntN(5000))
+		for i := range values {
+			values[i] = random.NormFloat64()
+		}
+		spike := random.IntN(len(values))
+		values[spike] = 1000
+		s := series(values...)
+		f := Frame{From: random.Uint64N(uint64(len(values))), Width: 1 + random.IntN(300)}
+		f.To = f.From + random.Uint64N(uint64(len(values)))
+		c := s.Curve("loss", f)
+		if len(c.Steps) > 2*f.Width+1 {
+			t.Errorf("seed %d: %d parts in %d pixels", seed, len(c.Steps), f.Width)
+		}
+		lowest, highest := c.Lowest, c.Highest
+		if c.Part == 1 {
+			lowest, highest = c.Last, c.Last
+		}
+		for i, step := range c.Steps {
+			begin := max(step/c.Part*c.Part, f.From, 1)
+			part := values[begin-1 : min((step/c.Part+1)*c.Part-1, f.To, uint64(len(values)))]
+			if lowest[i] != slices.Min(part) || highest[i] != slices.Max(part) || c.Last[i] != part[len(part)-1] {
+				t.Fatalf("seed %d: part %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.Part, lowest[i], highest[i], c.Last[i], part)
+			}
+		}
+		if at := uint64(spike + 1); at >= f.From && at <= f.To && !slices.Contains(highest, 1000) {
+			t.Errorf("seed %d: the spike at step %d is not seen", seed, at)
+		}
+	}
+}
+
+func TestWhatWasDrawnStaysWhileACurveGrows(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 3))
+	var values []float64
+	var before Curve
+	for range 20 {
+		for range 300 {
+			values = append(values, random.Float64())
+		}
+		s := series(values...)
+		c := s.Curve("loss", Frame{From: 1, To: s.Last(), Width: 100})
+		if n := len(before.Steps) - 1; c.Part == before.Part {
+			if !slices.Equal(before.Lowest[:n], c.Lowest[:n]) || !slices.Equal(before.Highest[:n], c.Highest[:n]) {
+				t.Fatalf("after %d steps the curve has another past", len(values))
+			}
+		}
+		before = c
+	}
+}
+
+// A zoomed curve has the same mean at a step as the whole one.
+func TestMeansDoNotDependOnTheFrame(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 4))
+	values := make([]float64, 10_000)
+	for i := range values {
+		values[i] = random.Float64()
+	}
+	s := series(values...)
+	all := s.Curve("loss", Frame{From: 1, To: 10_000, Width: 50, Over: 128})
+	near := s.Curve("loss", Frame{From: 7000, To: 7400, Width: 1000, Over: 128})
+	compared := 0
+	for i, step := range all.Steps {
+		if at, ok := slices.BinarySearch(near.Steps, step); ok {
+			compared++
+			if math.Abs(all.Smoothed[i]-near.Smoothed[at]) > 1e-6 {
+				t.Errorf("the mean at step %d is %v, zoomed %v", step, all.Smoothed[i], near.Smoothed[at])
+			}
+		}
+	}
+	if compared == 0 {
+		t.Error("no step is in both")
+	}
+}
+
+func TestValuesThatAreNoNumbersAreMarked(t *testing.T) {
+	c := series(1, 2, math.NaN(), 4, math.Inf(1), 6).Curve("loss", Frame{From: 1, To: 6, Width: 10, Over: 2})
+	if !slices.Equal(c.Steps, []uint64{1, 2, 4, 6}) || !slices.Equal(c.NotFinite, []uint64{3, 5}) {
+		t.Errorf("steps %v, no numbers at %v", c.Steps, c.NotFinite)
+	}
+	if slices.ContainsFunc(c.Smoothed, math.IsNaN) {
+		t.Errorf("means are %v", c.Smoothed)
+	}
+}
+
+// The mean of a line is the line itself: it does not lag behind.
+func TestMeansDoNotLag(t *testing.T) {
+	values := make([]float64, 2000)
+	for i := range values {
+		values[i] = float64(i + 1)
+	}
+	c := series(values...).Curve("loss", Frame{From: 800, To: 1200, Width: 1000, Over: 32})
+	for i, step := range c.Steps {
+		if math.Abs(c.Smoothed[i]-float64(step)) > 0.1 {
+			t.Fatalf("the mean at step %d is %v", step, c.Smoothed[i])
+		}
+	}
+}
+
+// BenchmarkCurve draws a metric of a million steps.
+func BenchmarkCurve(b *testing.B) {
+	values := make([]float64, 1_000_000)
+	for i := range values {
+		values[i] = 1 / float64(i+1)
+	}
+	s := series(values...)
+	for b.Loop() {
+		s.Curve("loss", Frame{From: 1, To: 1_000_000, Width: 800, Over: 16384})
+	}
+}

@@ -1,0 +1,50 @@
+package series
+
+import "slices"
+
+// MaxStep is the last step that a series can have.
+const MaxStep = maxStep
+
+// Column has the values of a metric by step ascending, each step once. Times are in milliseconds since 1970.
+type Column struct {
+	Steps  []uint64
+	Times  []int64
+	Values []float64
+}
+
+// Gather makes a series of metrics that were told one by one.
+func Gather(columns map[string]Column) *Series {
+	s := &Series{metrics: make(map[string]*column, len(columns))}
+	for _, c := range columns {
+		s.steps = append(s.steps, c.Steps...)
+	}
+	slices.Sort(s.steps)
+	s.steps = slices.Clip(slices.Compact(s.steps))
+	s.times = make([]int64, len(s.steps))
+	for name, c := range columns {
+		rows := make([]uint32, len(c.Steps))
+		row := 0
+		for i, step := range c.Steps {
+			for s.steps[row] < step {
+				row++
+			}
+			rows[i] = uint32(row)
+			s.times[row] = max(s.times[row], c.Times[i])
+		}
+		s.metrics[name] = &column{rows: rows, values: c.Values}
+	}
+	return s
+}
+
+// Column returns all values of a metric, which belong to the series.
+func (s *Series) Column(metric string) Column {
+	c := s.metrics[metric]
+	if c == nil {
+		return Column{}
+	}
+	told := Column{Steps: make([]uint64, len(c.rows)), Times: make([]int64, len(c.rows)), Values: c.values}
+	for i, row := range c.rows {
+		told.Steps[i], told.Times[i] = s.steps[row], s.times[row]
+	}
+	return told
+}

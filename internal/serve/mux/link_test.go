@@ -1,0 +1,327 @@
+package mux_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+type handler func(ctx context.Context, r *mux.Request) *mux.Answer
+
+func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
+
+func tcp(ctx context.Context, address string) (net.Conn, error) {
+	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+}
+
+// connect starts a process and returns a client of it.
+func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
+	t.Helper()
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	if cfg.Room == nil {
+		cfg.Room = mux.NewRoom(1 << 30)
+	}
+	server := mux.NewServer(cfg)
+	routes := http.NewServeMux()
+	routes.Handle(mux.Pattern, server)
+	over := httptest.NewServer(routes)
+	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: tcp})
+	t.Cleanup(func() {
+		client.Close()
+		if err := server.Shutdown(context.Background()); err != nil {
+			t.Error(err)
+		}
+		over.Close()
+	})
+	return client, server
+}
+
+func echo(_ context.Context, r *mux.Request) *mux.Answer {
+	return &mux.Answer{
+		Code: 200, Header: mux.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes}, Body: bytes.Clone(r.Body),
+		Working: uint32(len(r.Deployment)), Waiting: uint32(r.Version.GetVersion()),
+	}
+}
+
+func TestRequestsArriveWhole(t *testing.T) {
+	var got *mux.Request
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
+		copied := *r // Both belong to the request.
+		got, copied.Body = &copied, bytes.Clone(r.Body)
+		return &mux.Answer{
+			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
+			Untouched: true, RetryAfter: 2, Working: 5, Waiting: 7, Allow: "GET", Took: 8 * time.Millisecond,
+		}
+	})})
+	version := &weirv1.ServedVersion{Model: "digits", Version: 3, Prefix: "models/digits/3", Digest: "abc"}
+	want := mux.Request{
+		Deployment: "digits", Named: "champion", Version: version, Protocol: mux.GRPC, Method: "POST", Path: "ModelInfer",
+		Header: mux.Header{ContentType: "x/y", ContentEncoding: "deflate", AcceptEncoding: "gzip", JSONBytes: -1},
+		Body:   []byte("question"), Prediction: "token", Keep: true, Shadow: true,
+	}
+	for range 2 { // The second one refers to what the first one has told.
+		a, err := client.Answer(t.Context(), &want)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !proto.Equal(got.Version, version) {
+			t.Errorf("version %v, want %v", got.Version, version)
+		}
+		got.Version = version
+		if fmt.Sprint(*got) != fmt.Sprint(want) {
+			t.Errorf("got  %+v\nwant %+v", *got, want)
+		}
+		wanted := mux.Answer{
+			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
+			Untouched: true, RetryAfter: 2, Working: 5, Waiting: 7, Allow: "GET", Took: 8 * time.Millisecond,
+		}
+		if fmt.Sprint(*a) != fmt.Sprint(wanted) {
+			t.Errorf("got  %+v\nwant %+v", *a, wanted)
+		}
+	}
+}
+
+// Requests of all sizes and more forms than a connection has at a time are answered with their own bodies.
+func TestAnswersBelongToTheirRequests(t *testing.T) {
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo)})
+	var all sync.WaitGroup
+	for i := range 32 {
+		all.Go(func() {
+			for j := range 60 {
+				name := strings.Repeat("n", 1+i*60+j)
+				body := bytes.Repeat([]byte{byte(i), byte(j)}, (j%7)*(j%7)*(i%5)*700)
+				a, err := client.Answer(t.Context(), &mux.Request{Deployment: name, Header: mux.Header{JSONBytes: j}, Body: body})
+				if err != nil || !bytes.Equal(a.Body, body) || a.Header.JSONBytes != j || int(a.Working) != len(name) {
+					t.Errorf("%d.%d: %v, %d bytes, want %d", i, j, err, len(a.Body), len(body))
+					return
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+// A small request overtakes a large one that is on its way.
+func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo), MaxBodyBytes: 64 << 20})
+	large := make([]byte, 64<<20)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := client.Answer(t.Context(), &mux.Request{Body: large})
+		ended <- err
+	}()
+	for n := 0; ; n++ {
+		if _, err := client.Answer(t.Context(), &mux.Request{Body: []byte("small")}); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case err := <-ended:
+			if err != nil || n < 3 {
+				t.Errorf("%d small requests beside a large one: %v", n, err)
+			}
+			return
+		default:
+		}
+	}
+}
+
+func TestDeadlinesAndCancellationTravel(t *testing.T) {
+	ended := make(chan error, 1)
+	begun := make(chan struct{}, 1)
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		begun <- struct{}{}
+		if _, ok := ctx.Deadline(); ok != (r.Path == "deadline") {
+			t.Errorf("%s: has a deadline: %v", r.Path, ok)
+		}
+		<-ctx.Done()
+		ended <- ctx.Err()
+		return protocol.Refuse(504, "too late").Answer()
+	})})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if _, err := client.Answer(ctx, &mux.Request{Path: "deadline"}); !errors.Is(err, context.DeadlineExceeded) && err != nil {
+		t.Error(err)
+	}
+	select {
+	case <-begun:
+		<-ended
+	default: // it never left
+	}
+	ctx, cancel = context.WithCancel(t.Context())
+	go func() {
+		<-begun
+		cancel()
+	}()
+	if _, err := client.Answer(ctx, &mux.Request{Path: "cancel"}); !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+}
+
+func TestRequestsWithoutRoomAreRefusedAtOnce(t *testing.T) {
+	open := make(chan struct{})
+	begun := make(chan struct{})
+	client, _ := connect(t, mux.ServerConfig{
+		Room: mux.NewRoom(1 << 20), MaxBodyBytes: 2 << 20,
+		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+			if len(r.Body) > mux.SmallBytes {
+				begun <- struct{}{}
+				<-open
+			}
+			return echo(ctx, r)
+		}),
+	})
+	first := make(chan error, 1)
+	go func() {
+		_, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)})
+		first <- err
+	}()
+	<-begun
+	for size, want := range map[int]int{800 << 10: 429, 3 << 20: 413, 10 << 10: 200} {
+		a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, size)})
+		if err != nil || a.Code != want || a.Untouched != (want == 429) {
+			t.Errorf("%d bytes: %v, %+v", size, err, a)
+		}
+	}
+	close(open)
+	if err := <-first; err != nil {
+		t.Error(err)
+	}
+	go func() { <-begun }()
+	if a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)}); err != nil || a.Code != 200 {
+		t.Errorf("after it: %v", err)
+	}
+}
+
+// What a broken connection carried is told, and the next request opens a new one.
+func TestBrokenConnectionsAreTold(t *testing.T) {
+	var conns []net.Conn
+	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		if r.Path == "die" {
+			conns[0].Close()
+			<-ctx.Done()
+		}
+		return echo(ctx, r)
+	})})
+	routes := http.NewServeMux()
+	routes.Handle(mux.Pattern, server)
+	over := httptest.NewServer(routes)
+	defer over.Close()
+	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := tcp(ctx, address)
+		conns = append(conns, conn)
+		return conn, err
+	}})
+	defer client.Close()
+	if _, err := client.Answer(t.Context(), &mux.Request{Path: "die"}); !errors.Is(err, mux.ErrBroken) {
+		t.Errorf("over a connection that broke: %v", err)
+	}
+	if _, err := client.Answer(t.Context(), &mux.Request{}); err != nil || len(conns) != 2 {
+		t.Errorf("after it: %v, %d connections", err, len(conns))
+	}
+}
+
+// A process that ends answers what it has, and gateways ask others.
+func TestShutdownAnswersWhatIsUnderWay(t *testing.T) {
+	begun, open := make(chan struct{}), make(chan struct{})
+	client, server := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		begun <- struct{}{}
+		<-open
+		return echo(ctx, r)
+	})})
+	answered := make(chan error, 1)
+	go func() {
+		_, err := client.Answer(t.Context(), &mux.Request{})
+		answered <- err
+	}()
+	<-begun
+	ended := make(chan error, 1)
+	go func() { ended <- server.Shutdown(t.Context()) }()
+	close(open)
+	if err := errors.Join(<-answered, <-ended); err != nil {
+		t.Error(err)
+	}
+}
+
+// frozen is a connection from which nothing comes any more after some answers, as from a process that hangs.
+type frozen struct {
+	net.Conn
+	hangs  atomic.Bool
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (f *frozen) Read(b []byte) (int, error) {
+	n, err := f.Conn.Read(b)
+	if f.hangs.Load() {
+		<-f.closed
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
+func (f *frozen) Close() error {
+	f.once.Do(func() { close(f.closed) })
+	return f.Conn.Close()
+}
+
+// A process that computes for long is waited for, and one that hangs is not.
+func TestProcessesThatHangAreLeft(t *testing.T) {
+	compute := make(chan struct{})
+	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		if r.Path == "compute" {
+			<-compute
+		}
+		return echo(ctx, r)
+	})})
+	routes := http.NewServeMux()
+	routes.Handle(mux.Pattern, server)
+	over := httptest.NewServer(routes)
+	defer over.Close()
+	var conn *frozen
+	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := tcp(ctx, address)
+		conn = &frozen{Conn: c, closed: make(chan struct{})}
+		return conn, err
+	}})
+	defer client.Close()
+	answered := make(chan error, 1)
+	go func() {
+		_, err := client.Answer(t.Context(), &mux.Request{Path: "compute"})
+		answered <- err
+	}()
+	select {
+	case err := <-answered:
+		t.Fatalf("a process that computes: %v", err)
+	case <-time.After(3 * time.Second): // longer than a process may be silent
+	}
+	close(compute)
+	if err := <-answered; err != nil {
+		t.Fatalf("a process that has computed: %v", err)
+	}
+	conn.hangs.Store(true)
+	if _, err := client.Answer(t.Context(), &mux.Request{}); !errors.Is(err, mux.ErrBroken) {
+		t.Errorf("a process that hangs: %v", err)
+	}
+}

@@ -1,0 +1,29 @@
+package sample_test
+
+import (
+	"testing"
+
+	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/model"
+)
+
+func TestPeopleReadWhatAModelIs(t *testing.T) {
+	schema := model.Schema{Label: "kind", Features: make([]model.Feature, 10), Classes: []string{"a", "b", "c"}}
+	program := func(p model.Program, network, reason string) model.Spec {
+		p.Layout = &model.Layout{Tensors: []model.TensorShape{{Name: "w", Shape: []int{50, 100}}}, Network: network, NoNetwork: reason}
+		return model.Spec{Program: &p}
+	}
+	for want, spec := range map[string]model.Spec{
+		"The model is linear and has 33 parameters.":                                                                                                {},
+		"The model has 1 hidden layer and 59 parameters.":                                                                                           {Layers: []model.Layer{{Type: "dense", Units: 4}}},
+		"The model is net:Net with 5,000 parameters. Weir runs it without Python.":                                                                  program(model.Program{Class: "net:Net"}, "digest", ""),
+		"The model is ./own with 5,000 parameters. Weir runs it without the external program.":                                                      program(model.Program{Command: []string{"./own"}}, "digest", ""),
+		"The model is net:Net with 5,000 parameters, and runs alongside each serving process. Weir cannot run it natively: an operator is missing.": program(model.Program{Class: "net:Net"}, "", "an operator is missing"),
+		"The model is net:Net with 5,000 parameters, and runs alongside each serving process. Weir cannot run it natively: " +
+			"the exported graph returns [1] for a sample record, but the program returns [2].": program(model.Program{Class: "net:Net"}, "", "its graph says [1] of a record, and the program [2]"),
+	} {
+		if got := sample.About(spec, schema); got != want {
+			t.Errorf("it says\n%s\nwant\n%s", got, want)
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package sample
+
+import (
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/model"
+)
+
+const (
+	// maxKnown is how many values of a column a form offers.
+	maxKnown = 1000
+	// maxLength is how many inputs or values of a tensor an example for people has.
+	maxLength = 100
+	// maxTensors is up to how many numbers each gets a tensor of its own in an example.
+	maxTensors = 8
+)
+
+// Describe says what a model takes and answers. schema is nil for a model from elsewhere. record has the fields of a record of the data by the
+// names of the inputs, with "" for a missing value; nil if there is none.
+func Describe(s *model.Signature, schema *model.Schema, record map[string]string) *weirv1.DescribeModelResponse {
+	d := &weirv1.DescribeModelResponse{Numbers: uint32(s.Numbers), Classes: s.Classes}
+	features := make(map[string]model.Feature)
+	if schema != nil {
+		d.Label = schema.Label
+		for _, f := range schema.Numeric() {
+			features[f.Name] = f
+		}
+	}
+	for _, port := range s.Inputs {
+		in := &weirv1.ModelInput{Name: port.Name, Kind: string(port.Kind), Datatype: port.Datatype, Shape: port.Shape, Optional: port.Optional}
+		f, isFeature := features[port.Name]
+		if isFeature && f.Scale != 1 && f.Scale != 0 {
+			in.Deviation = 1 / float64(f.Scale)
+		}
+		in.Mean = float64(f.Offset)
+		if schema != nil {
+			in.Known = schema.Vocabulary[port.Name]
+			in.Known = in.Known[:min(len(in.Known), maxKnown)]
+		}
+		field, has := record[port.Name]
+		if in.Example = exampleOf(port, in, field, has); !has && isFeature {
+			in.Example = threeDigits(in.Mean)
+		}
+		d.Takes = append(d.Takes, in)
+	}
+	for _, port := range s.Outputs {
+		d.Gives = append(d.Gives, &weirv1.ModelOutput{Name: port.Name, Datatype: port.Datatype, Shape: port.Shape})
+	}
+	return d
+}
+
+// number matches those of JSON.
+var number = regexp.MustCompile(`^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?$`)
+
+// exampleOf returns a value to begin with, as JSON: that of a record, or one that fits what is known of the column.
+func exampleOf(port model.Port, in *weirv1.ModelInput, field string, has bool) string {
+	trimmed := strings.TrimSpace(field)
+	switch {
+	case has && trimmed == "":
+		return "null"
+	case has && port.Kind == model.KindNumber && number.MatchString(trimmed):
+		return trimmed
+	case has:
+		return quoteJSON(field)
+	case port.Kind == model.KindNumber:
+		return "10"
+	case len(in.Known) > 0:
+		return quoteJSON(in.Known[0])
+	case port.Kind == model.KindTime:
+		return `"2006-01-02 15:04"`
+	case port.Kind == model.KindList:
+		return `"a|b"`
+	case port.Kind == model.KindText:
+		return `"some words"`
+	case port.Kind == model.KindCategory:
+		return quoteJSON(strings.ToUpper(port.Name))
+	}
+	value := "0"
+	if port.Datatype == model.DatatypeText {
+		value = `"some text"`
+	} else if port.Datatype == "BOOL" {
+		value = "false"
+	}
+	count := int64(1)
+	for _, n := range port.Shape {
+		if count *= max(n, 1); count > maxLength {
+			return "null" // nothing that a person would type
+		}
+	}
+	for i := len(port.Shape) - 1; i >= 0; i-- {
+		value = "[" + strings.TrimSuffix(strings.Repeat(value+", ", int(max(port.Shape[i], 1))), ", ") + "]"
+	}
+	return value
+}
+
+// threeDigits writes a number with three digits that count, and without an exponent.
+func threeDigits(x float64) string {
+	rounded, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 3, 64), 64)
+	if err != nil {
+		return "0"
+	}
+	return strconv.FormatFloat(rounded, 'f', -1, 64)
+}
+
+func quoteJSON(text string) string {
+	content, err := json.Marshal(text)
+	if err != nil {
+		panic(err) // a text always marshals
+	}
+	return string(content)
+}
+
+// AddCommands writes the commands that ask about the examples, unless these are too long for people. name is how 'weir predict' calls the
+// model, and address where a gateway answers for it, as host:port and a path.
+func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
+	if len(d.Takes) > maxLength {
+		return
+	}
+	fields, flat := make([]string, len(d.Takes)), true
+	for i, in := range d.Takes {
+		if flat = flat && len(in.Shape) == 0; in.Example == "null" && len(in.Shape) > 0 {
+			return
+		}
+		if fields[i] = in.Example; json.Unmarshal([]byte(in.Example), &fields[i]) != nil {
+			fields[i] = in.Example // It is no text.
+		}
+		if in.Example == "null" {
+			fields[i] = ""
+		}
+	}
+	if flat {
+		d.Command = "weir predict " + name + " " + Argument(fields)
+	}
+	if host != "" {
+		d.Curl = fmt.Sprintf("curl -s http://%s%s/infer -d %s", host, path, quote(body(d)))
+	}
+}
+
+// body is a request about the examples: a tensor for each input, or all numbers in one if they are many.
+func body(d *weirv1.DescribeModelResponse) string {
+	var tensors []string
+	takes := d.Takes
+	if n := int(d.Numbers); n > maxTensors {
+		values := make([]string, n)
+		for i, in := range takes[:n] {
+			values[i] = in.Example
+		}
+		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [1, %d], "datatype": %q, "data": [%s]}`, quoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
+		takes = takes[n:]
+	}
+	for _, in := range takes {
+		shape := []string{"1"}
+		for _, n := range in.Shape {
+			shape = append(shape, strconv.FormatInt(max(n, 1), 10))
+		}
+		datatype := in.Datatype
+		if in.Example[0] == '"' {
+			datatype = model.DatatypeText
+		}
+		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`, quoteJSON(in.Name), strings.Join(shape, ", "), datatype, as(datatype, json.RawMessage(in.Example))))
+	}
+	return `{"inputs": [` + strings.Join(tensors, ",\n    ") + "]}"
+}
+
+// plainArgument matches what no shell changes and no command takes for a flag.
+var plainArgument = regexp.MustCompile(`^[A-Za-z0-9_.,:/][A-Za-z0-9_.,:/-]*$`)
+
+// quote returns a text as one argument for a shell.
+func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+
+// Argument returns the fields of a record as an argument of 'weir predict'.
+func Argument(fields []string) string {
+	var line strings.Builder
+	w := csv.NewWriter(&line)
+	_ = w.Write(fields) // to memory: cannot fail
+	w.Flush()
+	record := strings.TrimSuffix(line.String(), "\n")
+	if plainArgument.MatchString(record) {
+		return record
+	}
+	if strings.HasPrefix(record, "-") {
+		return "-- " + quote(record)
+	}
+	return quote(record)
+}

@@ -1,0 +1,248 @@
+package batch
+
+import (
+	"cmp"
+	"math/bits"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+const (
+	mebibyte = 1 << 20
+	// plainMemory is that of a CPU where the job does not say and no node is known.
+	plainMemory = 1 << 30
+	// leastMemory lets a shell and srun start.
+	leastMemory = 64 * mebibyte
+	// maxNodes is as many processes as a gang can have.
+	maxNodes = 1 << 16
+	// maxCPUs of a node fit the thousandths of Resources.
+	maxCPUs = 1 << 20
+)
+
+// devices are those that a job asks for.
+type devices struct {
+	// Its GPUs, in one of three ways, and a part of the name of their model.
+	perNode, perTask, perJob uint32
+	model                    string
+	// others are on each node, by kind.
+	others map[string]uint32
+}
+
+var deviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`) })
+
+// devicesOf reads --gres, --gpus and --gpus-per-task.
+func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
+	read := func(text string, bare bool) (count uint32) { // [MODEL:]COUNT, or MODEL alone if that may be bare
+		model, number, both := strings.Cut(text, ":")
+		if !both {
+			if model, number = "", text; bare && (text == "" || text[0] > '9') {
+				model, number = text, "1"
+			}
+		}
+		count, ok := parseCount(number)
+		if !ok && number != "0" || model != "" && !deviceName().MatchString("m"+model) {
+			err = reject(BadGres, "request devices in the form gpu:2, gpu:h100:2 or fpga:1")
+		}
+		d.model = cmp.Or(model, d.model)
+		return count
+	}
+	if spec.GetGpus() != "" {
+		d.perJob = read(spec.Gpus, false)
+	}
+	if spec.GetGpusPerTask() != "" {
+		d.perTask = read(spec.GpusPerTask, false)
+	}
+	for item := range strings.SplitSeq(spec.GetGres(), ",") {
+		kind, rest, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(item, "gres:"), "gres/"), ":")
+		switch {
+		case item == "" || strings.EqualFold(item, "none"):
+		case kind == labelGPU:
+			d.perNode = read(rest, true)
+		case !deviceName().MatchString(kind) || strings.Contains(rest, ":") || rest != "" && rest[0] > '9':
+			return d, reject(BadGres, "%.40q: a device type can be specified only for GPUs; request other devices as NAME:COUNT, such as fpga:1", item)
+		default:
+			if d.others == nil {
+				d.others = make(map[string]uint32)
+			}
+			d.others[kind] = read(rest, true)
+		}
+	}
+	return d, err
+}
+
+// Shape is what a job takes: the same on each of its nodes.
+type Shape struct {
+	Nodes uint32
+	Each  *weirv1.Resources
+}
+
+// Fit returns the shape of a job on the fewest nodes that hold it. capacities are those of the nodes that it may have. Without any, the job
+// gets what it says.
+func Fit(spec *weirv1.JobSpec, capacities []*weirv1.Resources) (Shape, error) {
+	d, err := devicesOf(spec)
+	if err != nil {
+		return Shape{}, err
+	}
+	least, most, err := nodeRange(spec, d)
+	if err != nil {
+		return Shape{}, err
+	}
+	first := Shape{least, eachOf(spec, d, least, capacities)}
+	if len(capacities) == 0 {
+		return first, nil
+	}
+	for nodes := least; nodes <= min(most, uint32(len(capacities))); nodes++ {
+		if each := eachOf(spec, d, nodes, capacities); holding(capacities, each) >= int(nodes) {
+			return Shape{nodes, each}, nil
+		}
+	}
+	nodes := max(least, min(most, uint32(len(capacities))))
+	return Shape{}, misfit(Shape{nodes, eachOf(spec, d, nodes, capacities)}, capacities)
+}
+
+// nodeRange returns how many nodes a job may have.
+func nodeRange(spec *weirv1.JobSpec, d devices) (least, most uint32, err error) {
+	named := uint32(len(spec.GetRequiredNodes()))
+	switch least = cmp.Or(spec.GetNodes(), named); {
+	case named > 0 && least > named:
+		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; list every node for the job, or select nodes by label with --constraint", named, least)
+	case least == 0 && spec.GetTasksPerNode() > 0:
+		least = share(max(spec.GetTasks(), 1), spec.TasksPerNode)
+	case least == 0:
+		return 1, min(max(cmp.Or(spec.GetTasks(), d.perJob), 1), maxNodes), nil
+	case spec.GetTasksPerNode() > 0 && share(spec.GetTasks(), least) > spec.TasksPerNode:
+		return 0, 0, reject(NotAvailable, "%d tasks do not fit on %d nodes with %d tasks per node", spec.Tasks, least, spec.TasksPerNode)
+	}
+	if least > maxNodes {
+		return 0, 0, reject(BadNodeCount, "a job can have at most %d nodes", maxNodes)
+	}
+	return least, least, nil
+}
+
+// share returns how many of a total each of some parts has at most.
+func share(total, parts uint32) uint32 {
+	return uint32((uint64(total) + uint64(parts) - 1) / uint64(parts))
+}
+
+// times multiplies, and stops at a limit that no node reaches.
+func times(a, b, limit uint64) uint64 {
+	if high, low := bits.Mul64(a, b); high == 0 {
+		return min(low, limit)
+	}
+	return limit
+}
+
+// Tasks returns how many tasks a job has on so many nodes.
+func Tasks(spec *weirv1.JobSpec, nodes uint32) uint32 {
+	d, _ := devicesOf(spec) // Fit has refused what it cannot read.
+	switch {
+	case spec.GetTasks() > 0:
+		return max(spec.Tasks, nodes)
+	case spec.GetTasksPerNode() == 0 && d.perJob > 0 && d.perTask > 0:
+		return max(d.perJob/d.perTask, nodes)
+	}
+	return uint32(times(uint64(nodes), uint64(max(spec.GetTasksPerNode(), 1)), 1<<31))
+}
+
+// eachOf returns what a job takes on each of so many nodes.
+func eachOf(spec *weirv1.JobSpec, d devices, nodes uint32, capacities []*weirv1.Resources) *weirv1.Resources {
+	tasks := uint64(share(Tasks(spec, nodes), nodes))
+	gpus := max(uint64(d.perNode), times(tasks, uint64(d.perTask), maxCount), uint64(share(d.perJob, nodes)))
+	if spec.GetOvercommit() {
+		tasks = 1
+	}
+	cpus := max(times(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs), times(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
+	each := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
+	each.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), times(cpus, spec.GetMemoryPerCpu(), maxMemory), times(gpus, spec.GetMemoryPerGpu(), maxMemory))
+	if each.MemoryBytes == 0 {
+		each.MemoryBytes = defaultMemory(each, spec.GetAllMemory() || spec.GetExclusive(), capacities)
+	}
+	each.MemoryBytes = max(each.MemoryBytes, leastMemory)
+	return each
+}
+
+// defaultMemory returns the share of a node's memory that goes with some of its CPUs, or all of it. Where nodes differ it is the least, so
+// that the job fits each of them.
+func defaultMemory(each *weirv1.Resources, all bool, capacities []*weirv1.Resources) (bytes uint64) {
+	for _, capacity := range capacities {
+		if !holds(capacity, each) {
+			continue
+		}
+		own := capacity.GetMemoryBytes()
+		if !all {
+			own = uint64(float64(own) * float64(each.CpuMillis) / float64(capacity.CpuMillis))
+		}
+		bytes = min(cmp.Or(bytes, own), own)
+	}
+	return cmp.Or(bytes/mebibyte*mebibyte, uint64(each.CpuMillis/1000)*plainMemory)
+}
+
+func holds(capacity, each *weirv1.Resources) bool {
+	for kind, n := range each.Devices {
+		if capacity.GetDevices()[kind] < n {
+			return false
+		}
+	}
+	return capacity.GetCpuMillis() >= each.CpuMillis && capacity.GetMemoryBytes() >= each.MemoryBytes && capacity.GetGpus() >= each.Gpus
+}
+
+func holding(capacities []*weirv1.Resources, each *weirv1.Resources) (n int) {
+	for _, capacity := range capacities {
+		if holds(capacity, each) {
+			n++
+		}
+	}
+	return n
+}
+
+// misfit says what no node has enough of.
+func misfit(shape Shape, capacities []*weirv1.Resources) error {
+	most := func(of func(*weirv1.Resources) uint64) uint64 {
+		return of(slices.MaxFunc(capacities, func(a, b *weirv1.Resources) int { return cmp.Compare(of(a), of(b)) }))
+	}
+	each := shape.Each
+	if cpus := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetCpuMillis()) }); uint64(each.CpuMillis) > cpus {
+		return reject(NotAvailable, "CPU count per node can not be satisfied\nthe job needs %d CPUs on a node, and the largest has %g", each.CpuMillis/1000, float64(cpus)/1000)
+	}
+	if gpus := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetGpus()) }); uint64(each.Gpus) > gpus {
+		return reject(NotAvailable, "the job needs %d GPUs per node, but no node has more than %d", each.Gpus, gpus)
+	}
+	for _, kind := range sortedKeys(each.Devices) {
+		if n := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetDevices()[kind]) }); uint64(each.Devices[kind]) > n {
+			return reject(BadGres, "the job needs %d %s device(s) per node, but no node has more than %d", each.Devices[kind], kind, n)
+		}
+	}
+	if memory := most((*weirv1.Resources).GetMemoryBytes); each.MemoryBytes > memory {
+		return reject(NotAvailable, "Memory specification can not be satisfied\nthe job needs %s on a node, and the largest has %s",
+			slurm.FormatSize(each.MemoryBytes), slurm.FormatSize(memory))
+	}
+	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)", shape.Nodes, each.CpuMillis/1000,
+		slurm.FormatSize(each.MemoryBytes), holding(capacities, each))
+}
+
+// Lay spreads the tasks of a job over its nodes. had is what it has on each. A node with a task less than the first has that task's CPUs
+// in reserve.
+func Lay(spec *weirv1.JobSpec, nodes []string, had []*weirv1.Resources) *weirv1.JobLayout {
+	layout := &weirv1.JobLayout{Nodes: nodes}
+	count := uint32(len(nodes))
+	tasks, perTask := Tasks(spec, count), max(spec.GetCpusPerTask(), 1)
+	for i := range count {
+		own, cpus := tasks/count, max(had[i].GetCpuMillis()/1000, 1)
+		if i < tasks%count {
+			own++
+		}
+		if !spec.GetExclusive() && cpus == share(tasks, count)*perTask {
+			cpus = own * perTask
+		}
+		layout.Tasks, layout.Cpus = append(layout.Tasks, own), append(layout.Cpus, cpus)
+		if i == 0 || had[i].GetGpus() < layout.GpusPerNode {
+			layout.GpusPerNode = had[i].GetGpus()
+		}
+	}
+	return layout
+}

@@ -1,0 +1,255 @@
+package batch
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+// Request is what options ask for.
+type Request struct {
+	// Line has all settings, those that win last.
+	slurm.Line
+	Spec  *weirv1.JobSpec
+	Terms *weirv1.JobTerms
+	// Priority is "low", "normal", "high", or empty.
+	Priority string
+	// Notes tell of what is not as it was asked for.
+	Notes []string
+}
+
+// Mistake is a wrong value of an option, with the words and the exit code of Slurm.
+type Mistake struct {
+	Text string
+	Code int
+	// Fatal is for those that Slurm calls so.
+	Fatal bool
+}
+
+func (m Mistake) Error() string { return m.Text }
+
+func invalid(option string) error {
+	return Mistake{Text: "Invalid --" + option + " specification", Code: 255}
+}
+
+const (
+	// maxCount bounds nodes, tasks, CPUs and devices, so that their products fit every type that holds them.
+	maxCount = 1 << 20
+	// defaultWarning is how long before the time limit --signal is sent.
+	defaultWarning = time.Minute
+	maxWarning     = 65535 // seconds
+)
+
+// Read returns what settings ask for. Those of a later source win: the script, the environment, the command line.
+func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
+	r := &Request{Line: slurm.Line{Settings: slices.Concat(sources...)}, Spec: new(weirv1.JobSpec), Terms: new(weirv1.JobTerms)}
+	for _, source := range sources {
+		if countSet(slurm.Line{Settings: source}, "mem", "mem-per-cpu", "mem-per-gpu") > 1 {
+			return nil, Mistake{Text: "--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.", Code: 1, Fatal: true}
+		}
+	}
+	for _, setting := range r.Settings {
+		if err := r.take(setting, now); err != nil {
+			return nil, err
+		}
+	}
+	if perNode := r.Value("gpus-per-node"); perNode != "" {
+		r.Spec.Gres = strings.TrimPrefix(r.Spec.Gres+",gpu:"+perNode, ",")
+	}
+	if _, err := devicesOf(r.Spec); err != nil {
+		return nil, Mistake{Text: BadGres, Code: 1}
+	}
+	if spec := r.Spec; spec.Tasks > 0 && spec.Tasks < spec.Nodes {
+		r.notef("Warning: can't run %d processes on %d nodes, setting nnodes to %[1]d", spec.Tasks, spec.Nodes)
+		spec.Nodes = spec.Tasks
+	}
+	if r.Spec.Warning != nil && r.Spec.TimeLimitMs == 0 && !r.Spec.GetRequeue() {
+		r.notef("--signal has no effect without a time limit")
+	}
+	return r, nil
+}
+
+// ExitCode returns that of a command which has waited for a job.
+func ExitCode(job *weirv1.Job) int32 {
+	if job.GetExitCode() == 0 && job.GetOutcome() != weirv1.JobState_JOB_STATE_COMPLETED {
+		return 1
+	}
+	return job.GetExitCode()
+}
+
+func countSet(line slurm.Line, names ...string) (n int) {
+	for _, name := range names {
+		if line.Has(name) {
+			n++
+		}
+	}
+	return n
+}
+
+func (r *Request) notef(format string, args ...any) {
+	if note := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, note) {
+		r.Notes = append(r.Notes, note)
+	}
+}
+
+// take applies one setting.
+func (r *Request) take(setting slurm.Setting, now time.Time) (err error) {
+	spec, name, value := r.Spec, setting.Name, setting.Value
+	texts := map[string]*string{
+		"job-name": &spec.Name, "partition": &spec.Partition, "constraint": &spec.Constraint, "gres": &spec.Gres, "gpus": &spec.Gpus,
+		"gpus-per-task": &spec.GpusPerTask, "comment": &spec.Comment, "chdir": &spec.Directory, "input": &spec.Input, "output": &spec.Output,
+		"error": &spec.Error, "export": &spec.Export, "dependency": &r.Terms.Dependency, "qos": &r.Priority,
+	}
+	counts := map[string]*uint32{
+		"ntasks": &spec.Tasks, "ntasks-per-node": &spec.TasksPerNode, "cpus-per-task": &spec.CpusPerTask, "cpus-per-gpu": &spec.CpusPerGpu,
+		"mincpus": &spec.MinCpus,
+	}
+	flags := map[string]*bool{"hold": &r.Terms.Held, "exclusive": &spec.Exclusive, "overcommit": &spec.Overcommit}
+	switch {
+	case texts[name] != nil:
+		*texts[name] = strings.ToValidUTF8(value, "?")
+	case flags[name] != nil:
+		*flags[name] = true
+	case counts[name] != nil:
+		var ok bool
+		if *counts[name], ok = parseCount(value); !ok {
+			return Mistake{Text: fmt.Sprintf("Invalid numeric value %q for --%s.", value, name), Code: 1}
+		}
+	case name == "nodes":
+		return r.takeNodes(value)
+	case name == "mem" || name == "mem-per-cpu" || name == "mem-per-gpu":
+		return r.takeMemory(name, value)
+	case name == "signal":
+		return r.takeSignal(value)
+	case name == "nodelist":
+		spec.RequiredNodes, err = slurm.ExpandHosts(strings.ToValidUTF8(value, "?"))
+	case name == "exclude":
+		spec.ExcludedNodes, err = slurm.ExpandHosts(strings.ToValidUTF8(value, "?"))
+	case name == "time":
+		var limit time.Duration
+		limit, err = slurm.ParseDuration(value)
+		spec.TimeLimitMs = uint64(limit.Milliseconds())
+	case name == "begin":
+		var begin time.Time
+		begin, err = slurm.ParseMoment(value, now, slurm.Future)
+		r.Terms.Begin = timestamppb.New(begin)
+	default:
+		return r.takeChoice(name, value)
+	}
+	if err != nil {
+		return invalid(name)
+	}
+	return nil
+}
+
+// takeChoice applies a setting that has few values, or none that counts.
+func (r *Request) takeChoice(name, value string) error {
+	switch name {
+	case "requeue", "no-requeue":
+		r.Spec.Requeue = proto.Bool(name == "requeue")
+	case "open-mode":
+		if r.Spec.Append = strings.HasPrefix(value, "a"); !r.Spec.Append && !strings.HasPrefix(value, "t") {
+			return invalid(name)
+		}
+	case "kill-on-invalid-dep":
+		if r.Terms.KillOnInvalidDependency = value == "yes"; value != "yes" && value != "no" {
+			return invalid(name)
+		}
+	case "nice":
+		nice, err := strconv.Atoi(cmp.Or(value, "100"))
+		if err != nil {
+			return Mistake{Text: "Invalid --nice value", Code: 255}
+		}
+		if nice != 0 {
+			r.Priority = map[bool]string{true: "low", false: "high"}[nice > 0]
+		}
+	case "distribution":
+		if how, _, _ := strings.Cut(value, ":"); how != "block" && how != "*" && how != "cyclic" {
+			r.notef("--distribution=%s is ignored: only 'block' is supported (srun also supports 'cyclic')", value)
+		}
+	case "mpi":
+		if value != "none" {
+			r.notef("--mpi=%s is ignored: tasks get SLURM_PROCID and related variables, but no PMI", value)
+		}
+	}
+	named := func(o slurm.Option) bool { return o.Long == name }
+	for _, group := range hints {
+		if slices.ContainsFunc(group.options, named) {
+			r.notef("--%s is ignored: %s", name, group.instead)
+		}
+	}
+	for _, group := range refused {
+		if slices.ContainsFunc(group.options, named) {
+			return Mistake{Text: fmt.Sprintf("--%s is not supported; %s", name, group.instead), Code: 1}
+		}
+	}
+	return nil
+}
+
+// parseCount reads a number from 1.
+func parseCount(text string) (uint32, bool) {
+	n, err := strconv.ParseUint(text, 10, 32)
+	return uint32(n), err == nil && n >= 1 && n <= maxCount
+}
+
+// takeNodes reads N or MIN-MAX. A job gets the least that will do, as with --use-min-nodes.
+func (r *Request) takeNodes(value string) error {
+	least, most, isRange := strings.Cut(value, "-")
+	nodes, ok := parseCount(least)
+	if limit, valid := parseCount(most); !ok || isRange && (!valid || limit < nodes) {
+		return Mistake{Text: fmt.Sprintf("%q is not a valid node count", value), Code: 255}
+	}
+	r.Spec.Nodes = nodes
+	return nil
+}
+
+// maxMemory is a pebibyte. Times maxCount it would overflow, so Fit multiplies with care.
+const maxMemory = 1 << 50
+
+func (r *Request) takeMemory(name, value string) error {
+	bytes, err := slurm.ParseSize(value)
+	if err != nil || bytes > maxMemory {
+		return invalid(name)
+	}
+	spec := r.Spec
+	spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu, spec.AllMemory = 0, 0, 0, bytes == 0
+	*map[string]*uint64{"mem": &spec.MemoryPerNode, "mem-per-cpu": &spec.MemoryPerCpu, "mem-per-gpu": &spec.MemoryPerGpu}[name] = bytes
+	return nil
+}
+
+// takeSignal reads [[R][B]:]SIG[@SECONDS].
+func (r *Request) takeSignal(value string) error {
+	signal := new(weirv1.JobSignal)
+	if flags, rest, ok := strings.Cut(value, ":"); ok {
+		if flags = strings.ToUpper(flags); flags == "" || strings.Trim(flags, "RB") != "" {
+			return invalid("signal")
+		}
+		if value = rest; strings.Contains(flags, "B") {
+			signal.Target = weirv1.JobSignal_TARGET_BATCH
+		}
+	}
+	name, before, timed := strings.Cut(value, "@")
+	warning := defaultWarning
+	if timed {
+		seconds, err := strconv.ParseUint(before, 10, 32)
+		if err != nil || seconds > maxWarning {
+			return invalid("signal")
+		}
+		warning = time.Duration(seconds) * time.Second
+	}
+	var err error
+	if signal.Name, err = slurm.ParseSignal(name); err != nil {
+		return invalid("signal")
+	}
+	r.Spec.Warning, r.Spec.WarningMs = signal, uint64(warning.Milliseconds())
+	return nil
+}

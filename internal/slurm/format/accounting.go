@@ -1,0 +1,274 @@
+package format
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+// AccountingOptions are those of sacct.
+var AccountingOptions = slices.Concat(slurm.Options{
+	{Long: "jobs", Short: 'j', Value: "IDS", Help: "only these jobs or steps, such as 17,18_3,19.0, regardless of their age"},
+	{Long: "starttime", Short: 'S', Value: "TIME", Help: "start of the time range (default: midnight)"},
+	{Long: "endtime", Short: 'E', Value: "TIME", Help: "end of the time range"},
+	{Long: "state", Short: 's', Value: "STATES", Help: "only jobs that were in these states between -S and -E; without -S and -E, match the current state"},
+	{Long: "user", Short: 'u', Value: "NAMES", Aliases: []string{"uid"}, Help: "only jobs of these users (default: you)"},
+	{Long: "allusers", Short: 'a', Help: "show the jobs of all users"},
+	{Long: "account", Short: 'A', Value: "TEAMS", Aliases: []string{"accounts"}, Help: "only jobs of these teams"},
+	{Long: "name", Value: "NAMES", Help: "only jobs with these names"},
+	{Long: "nodelist", Short: 'N', Value: "HOSTS", Help: "only jobs that ran on these nodes"},
+	{Long: "partition", Short: 'r', Value: "NAMES", Help: "only jobs in these partitions"},
+	{Long: "qos", Short: 'q', Value: "NAMES", Help: "only jobs with these priorities: low, normal, high"},
+	{Long: "nnodes", Short: 'i', Value: "MIN[-MAX]", Help: "only jobs with this number of nodes"},
+	{Long: "ncpus", Short: 'I', Value: "MIN[-MAX]", Help: "only jobs with this number of CPUs"},
+	{Long: "allocations", Short: 'X', Help: "show only jobs, not their steps"},
+	{Long: "format", Short: 'o', Value: "FIELDS", Aliases: []string{"fields"}, Help: "columns, such as JobID%20,Elapsed,MaxRSS"},
+	{Long: "helpformat", Short: 'e', Aliases: []string{"help-fields"}, Help: "list the available fields"},
+	{Long: "brief", Short: 'b', Help: "show only the job ID, state and exit code"},
+	{Long: "long", Short: 'l', Help: "show more columns"},
+	{Long: "noheader", Short: 'n', Help: "omit the header"},
+	{Long: "parsable", Short: 'p', Help: "end every field with |"},
+	{Long: "parsable2", Short: 'P', Help: "separate fields with |"},
+	{Long: "delimiter", Value: "TEXT", Help: "field separator to use instead of |"},
+	{Long: "array", Help: "show one line per pending array task"},
+	{Long: "truncate", Short: 'T', Help: "truncate job times to the range between -S and -E"},
+	{Long: "units", Value: "K|M|G|T|P", Help: "show memory in this unit"},
+	{Long: "noconvert", Help: "show memory in megabytes"},
+	{Long: "json", Help: "print JSON"},
+	{Long: "yaml", Help: "print YAML"},
+	{Long: "duplicates", Short: 'D'},
+	{Long: "wckey", Short: 'W', Value: "NAMES", Aliases: []string{"wckeys"}},
+	{Long: "allclusters", Short: 'L'},
+	{Long: "use-local-uid"},
+	{Long: "verbose", Short: 'v'},
+}, federation)
+
+// Accounting is a call of sacct.
+type Accounting struct {
+	line    slurm.Line
+	filter  Filter
+	columns sheet[entry]
+	// states are those that a job must have been in between from and until.
+	states      []string
+	from, until time.Time
+	// open is set if the window ends now or later. Then nothing is too late for it, even if the coordinator's clock is ahead of this one.
+	open        bool
+	nodes, cpus span
+	// unit is that of all memory, or 0 for one that suits each figure.
+	unit byte
+}
+
+// span is a range of counts, with both ends.
+type span struct{ least, most uint64 }
+
+func (s span) has(count uint32) bool { return s.least <= uint64(count) && uint64(count) <= s.most }
+
+func parseSpan(text string) (span, error) {
+	if text == "" {
+		return span{0, 1 << 32}, nil
+	}
+	from, to, _ := strings.Cut(text, "-")
+	least, leastErr := strconv.ParseUint(from, 10, 32)
+	most, mostErr := strconv.ParseUint(cmp.Or(to, from), 10, 32)
+	if cmp.Or(leastErr, mostErr) != nil {
+		return span{}, fmt.Errorf("invalid value %q; use a number, or a range such as 2-8", text)
+	}
+	return span{least, most}, nil
+}
+
+// NewAccounting reads a command line of sacct. defaultFormat is SACCT_FORMAT.
+func NewAccounting(line slurm.Line, defaultFormat string, now time.Time) (a *Accounting, err error) {
+	if len(line.Args) > 0 {
+		return nil, fmt.Errorf("Unknown arguments: %s", strings.Join(line.Args, " ")) //lint:ignore ST1005 Slurm's words
+	}
+	line = joinRepeated(line, "jobs", "format", "state", "user", "account", "name", "partition", "qos")
+	a = &Accounting{line: line}
+	if a.filter, err = NewFilter(line); err != nil {
+		return nil, err
+	}
+	if a.filter.IDs, err = slurm.ParseJobIDs(line.Value("jobs")); err != nil {
+		return nil, err
+	}
+	if line.Has("allusers") {
+		a.filter.users = nil
+	}
+	if a.states, err = ParseStates(line.List("state")); err != nil {
+		return nil, err
+	}
+	if a.nodes, err = parseSpan(line.Value("nnodes")); err != nil {
+		return nil, err
+	}
+	if a.cpus, err = parseSpan(line.Value("ncpus")); err != nil {
+		return nil, err
+	}
+	if a.columns, err = accountFields.pick(accountFormat(line, defaultFormat)); err != nil {
+		return nil, err
+	}
+	return a, cmp.Or(a.readWindow(now.Truncate(time.Second)), a.readUnit())
+}
+
+// joinRepeated makes one list of the values of an option that is given several times.
+func joinRepeated(line slurm.Line, names ...string) slurm.Line {
+	joined := slurm.Line{Settings: slices.Clone(line.Settings), Args: line.Args}
+	for _, name := range names {
+		var values []string
+		for _, setting := range line.Settings {
+			if setting.Name == name {
+				values = append(values, setting.Value)
+			}
+		}
+		if len(values) > 1 {
+			joined.Settings = append(joined.Settings, slurm.Setting{Name: name, Value: strings.Join(values, ",")})
+		}
+	}
+	return joined
+}
+
+func accountFormat(line slurm.Line, otherwise string) string {
+	var lists []string
+	if line.Has("brief") {
+		lists = append(lists, "JobID,State,ExitCode")
+	}
+	if line.Has("long") {
+		lists = append(lists, longAccountFormat)
+	}
+	if line.Has("format") {
+		lists = append(lists, line.Value("format"))
+	}
+	return cmp.Or(strings.Join(lists, ","), otherwise, "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode")
+}
+
+// readWindow follows "DEFAULT TIME WINDOW" in sacct's manual.
+func (a *Accounting) readWindow(now time.Time) (err error) {
+	a.until = now
+	switch {
+	case a.line.Has("starttime"):
+		if a.from, err = slurm.ParseMoment(a.line.Value("starttime"), now, slurm.Past); err != nil {
+			return err
+		}
+		if len(a.states) > 0 {
+			a.until = a.from
+		}
+	case len(a.filter.IDs) > 0:
+		a.from = time.Unix(0, 0)
+	case len(a.states) > 0:
+		a.from = now
+	default:
+		a.from = midnight(now)
+	}
+	if a.line.Has("endtime") {
+		if a.until, err = slurm.ParseMoment(a.line.Value("endtime"), now, slurm.Past); err != nil {
+			return err
+		}
+	}
+	if a.open = !a.until.Before(now); a.until.Before(a.from) {
+		return fmt.Errorf("the start time (%s) is after the end time (%s)", slurm.FormatMoment(a.from), slurm.FormatMoment(a.until))
+	}
+	return nil
+}
+
+func (a *Accounting) readUnit() error {
+	switch unit := strings.ToUpper(a.line.Value("units")); {
+	case unit == "" && a.line.Has("noconvert"):
+		a.unit = 'M'
+	case unit == "":
+	case strings.Contains("KMGTP", unit[:1]):
+		a.unit = unit[0]
+	default:
+		return fmt.Errorf("invalid unit %q; use K, M, G, T or P", unit)
+	}
+	return nil
+}
+
+// Warnings name what the command line asks for and the output lacks.
+func (a *Accounting) Warnings() []string {
+	if a.line.Has("duplicates") {
+		return []string{"--duplicates: a requeued job has only one record, for its most recent start"}
+	}
+	return nil
+}
+
+// filterFor shows people their own jobs, unless they ask for others.
+func (a *Accounting) filterFor(view View) Filter {
+	filter := a.filter
+	filter.me = !view.Admin && !a.line.Has("allusers") && !a.line.Has("user") && !a.line.Has("jobs")
+	return filter
+}
+
+// Request asks for the jobs that Print needs.
+func (a *Accounting) Request(view View) *weirv1.ListJobsRequest {
+	request := a.filterFor(view).Request(view)
+	request.EndedSince, request.Steps = timestamppb.New(a.from), true // The steps say how the job has ended, too.
+	if !a.open {
+		request.SubmittedUntil = timestamppb.New(a.until.Add(time.Second))
+	}
+	return request
+}
+
+// Print returns the output for the answer to Request.
+func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
+	var jobs []job
+	for _, j := range a.filterFor(view).selectJobs(records, view) {
+		switch {
+		case !a.inWindow(j) || !a.nodes.has(j.GetNodeCount()) || !a.cpus.has(j.GetCpus()):
+		case a.line.Has("array"):
+			jobs = append(jobs, j.oneByOne()...)
+		default:
+			jobs = append(jobs, j)
+		}
+	}
+	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(a.rank(), b.rank()) })
+	if wantsData(a.line) {
+		return printData(a.line, "jobs", jobs, accountedData)
+	}
+	var entries []entry
+	for _, j := range jobs {
+		entries = append(entries, a.entries(j)...)
+	}
+	return a.columns.print(a.line, entries), nil
+}
+
+// inWindow reports whether a job was eligible in the window or, if states are asked for, in one of them.
+func (a *Accounting) inWindow(j job) bool {
+	eligible, start, end := timeOf(j.GetEligibleAt()), timeOf(j.GetStartedAt()), timeOf(j.GetEndedAt())
+	during := func(first, last time.Time) bool {
+		return !first.IsZero() && (a.open || !first.After(a.until)) && (last.IsZero() || !last.Before(a.from))
+	}
+	due := j.GetReason() != "BeginTime" || !eligible.After(a.until)
+	if len(a.states) == 0 {
+		if len(a.filter.IDs) > 0 {
+			return during(timeOf(j.GetSubmittedAt()), end)
+		}
+		return due && during(cmp.Or(eligible, start, end), end)
+	}
+	return slices.ContainsFunc(a.states, func(state string) bool {
+		switch state {
+		case "PENDING":
+			return due && during(eligible, cmp.Or(start, end))
+		case "RUNNING":
+			return during(start, end)
+		}
+		return j.outcome() == state && during(cmp.Or(end, start), end)
+	})
+}
+
+// entries returns the lines of a job: its own and those of its steps.
+func (a *Accounting) entries(j job) (entries []entry) {
+	if a.filter.wants(j, "") || a.line.Has("allocations") {
+		entries = append(entries, entry{job: j, call: a})
+	}
+	for _, record := range j.GetSteps() {
+		if s := (step{record, j}); !a.line.Has("allocations") && a.filter.wants(j, s.suffix()) {
+			entries = append(entries, entry{j, &s, a})
+		}
+	}
+	return entries
+}

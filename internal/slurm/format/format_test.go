@@ -1,0 +1,174 @@
+package format
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the transcripts anew")
+
+// cluster is what the transcripts look at.
+type cluster struct {
+	jobs  []*weirv1.Job
+	nodes []*weirv1.Node
+	view  View
+}
+
+func loadCluster(t testing.TB) cluster {
+	t.Helper()
+	var jobs weirv1.ListJobsResponse
+	var nodes weirv1.ListNodesResponse
+	if err := prototext.Unmarshal(read(t, "testdata/jobs.textproto"), &jobs); err != nil {
+		t.Fatal(err)
+	}
+	if err := prototext.Unmarshal(read(t, "testdata/nodes.textproto"), &nodes); err != nil {
+		t.Fatal(err)
+	}
+	uid := func(name string) string { return map[string]string{"ann": "1000", "bo": "1001"}[name] }
+	return cluster{jobs.GetJobs(), nodes.GetNodes(), View{Now: time.Unix(1800000100, 0).UTC(), Me: "ann@example.org", Login: "ann", UID: uid}}
+}
+
+func read(t testing.TB, path string) []byte {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
+// answer gives what a coordinator would.
+func (c cluster) answer(request *weirv1.ListJobsRequest) []*weirv1.Job {
+	return slices.DeleteFunc(slices.Clone(c.jobs), func(j *weirv1.Job) bool {
+		if len(request.GetJobs()) > 0 {
+			return !slices.ContainsFunc(request.GetJobs(), func(id *weirv1.JobID) bool { return id.GetId() == j.GetId() || id.GetId() == j.GetArrayId() })
+		}
+		over := j.GetEndedAt() != nil && (request.GetEndedSince() == nil || j.GetEndedAt().GetSeconds() < request.GetEndedSince().GetSeconds())
+		return over || !admits(request.GetUsers(), j.GetUser())
+	})
+}
+
+// call returns what a command prints.
+func (c cluster) call(words []string) (printed string, warnings []string, err error) {
+	if format, ok := strings.CutPrefix(words[0], "SLURM_TIME_FORMAT="); ok {
+		c.view.TimeFormat, words = format, words[1:]
+	}
+	line, err := map[string]slurm.Options{"squeue": QueueOptions, "sacct": AccountingOptions, "sinfo": InfoOptions, "scancel": QueueOptions, "sacctmgr": AssociationOptions}[words[0]].Parse(words[1:])
+	if err != nil {
+		return "", nil, err
+	}
+	switch words[0] {
+	case "squeue":
+		queue, err := NewQueue(line)
+		if err != nil {
+			return "", nil, err
+		}
+		printed, err = queue.Print(c.answer(queue.Request(c.view)), c.view)
+		return printed, queue.Warnings(), err
+	case "sacct":
+		accounting, err := NewAccounting(line, "", c.view.Now)
+		if err != nil {
+			return "", nil, err
+		}
+		printed, err = accounting.Print(c.answer(accounting.Request(c.view)), c.view)
+		return printed, accounting.Warnings(), err
+	case "sinfo":
+		info, err := NewInfo(line)
+		if err != nil {
+			return "", nil, err
+		}
+		printed, err = info.Print(c.nodes, c.view)
+		return printed, info.Warnings(), err
+	case "sacctmgr":
+		printed, err = Associations(line, []string{"vision", "main", "vision"}, c.view)
+		return printed, nil, err
+	case "scancel":
+		filter, _ := NewFilter(line)
+		filter.IDs, err = slurm.ParseJobIDs(strings.Join(line.Args, ","))
+		for _, target := range filter.Targets(c.jobs, c.view) {
+			printed += target.ID.String() + "\n"
+		}
+		return printed, nil, err
+	}
+	return c.show(words[0], line.Args)
+}
+
+func (c cluster) show(entity string, names []string) (printed string, missing []string, err error) {
+	entity, oneLine := strings.CutSuffix(entity, "-o")
+	show := Show{c.view, oneLine}
+	switch entity {
+	case "nodes":
+		printed, missing = show.Nodes(c.nodes, names)
+	case "partitions":
+		printed, missing = show.Partitions(c.nodes, names)
+	default:
+		var filter Filter
+		filter.IDs, err = slurm.ParseJobIDs(strings.Join(names, ","))
+		if printed = show.Jobs(c.jobs, filter); entity == "steps" {
+			printed = show.Steps(c.jobs, filter)
+		}
+	}
+	return printed, missing, err
+}
+
+var word = regexp.MustCompile(`'[^']*'|\S+`)
+
+func split(command string) []string {
+	words := word.FindAllString(command, -1)
+	for i := range words {
+		words[i] = strings.Trim(words[i], "'")
+	}
+	return words
+}
+
+// TestTranscripts runs the lines that begin with "$ " and compares what follows them. test/e2e compares with a real Slurm.
+func TestTranscripts(t *testing.T) {
+	c := loadCluster(t)
+	for _, name := range []string{"squeue", "sacct", "sinfo", "scontrol"} {
+		path := filepath.Join("testdata", name+".txt")
+		var all strings.Builder
+		for _, want := range strings.Split("\n"+strings.TrimSuffix(string(read(t, path)), "\n"), "\n$ ")[1:] {
+			command, _, _ := strings.Cut(want, "\n")
+			printed, warnings, err := c.call(split(command))
+			if err != nil {
+				warnings = append(warnings, err.Error())
+			}
+			for _, warning := range warnings {
+				printed += "! " + warning + "\n"
+			}
+			got := command + "\n" + printed
+			if all.WriteString("$ " + got); got != want+"\n" && !*rewrite {
+				t.Errorf("got\n%swant\n%s", got, want)
+			}
+		}
+		if *rewrite {
+			if err := os.WriteFile(path, []byte(all.String()), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// FuzzCommands wants no panic, whatever the formats are.
+func FuzzCommands(f *testing.F) {
+	c := loadCluster(f)
+	for _, seed := range []string{"-o %.5i|%j -S -t", "-O name:.9x,all", "-o all%-3 -T -S now-1day", "-j 3_[1-2].0 -s", "-o % -t idle&drain"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(_ *testing.T, options string) {
+		for _, command := range []string{"squeue", "sacct", "sinfo"} {
+			_, _, _ = c.call(append([]string{command}, strings.Fields(options)...))
+		}
+	})
+}

@@ -1,0 +1,157 @@
+package format
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+// node adds what sinfo and scontrol derive from a record.
+type node struct {
+	*weirv1.Node
+	labels map[string]string
+}
+
+// nodesOf returns the nodes in the order of their names.
+func nodesOf(records []*weirv1.Node) []node {
+	nodes := make([]node, len(records))
+	for i, record := range records {
+		nodes[i] = node{record, schedule.Labels(record)}
+	}
+	slices.SortFunc(nodes, func(a, b node) int { return slurm.CompareHosts(a.GetName(), b.GetName()) })
+	return nodes
+}
+
+func (n node) cpus() int64 { return int64(n.GetCapacity().GetCpuMillis() / 1000) }
+
+// usedCPUs counts a core as used if any part of it is.
+func (n node) usedCPUs() int64 { return min(int64(n.GetUsed().GetCpuMillis()+999)/1000, n.cpus()) }
+
+func (n node) megabytes() int64 { return int64(n.GetCapacity().GetMemoryBytes() >> 20) }
+
+func (n node) usedMegabytes() int64 {
+	return min(int64(n.GetUsed().GetMemoryBytes()>>20), n.megabytes())
+}
+
+func (n node) busy() bool { return n.GetTasks() > 0 }
+
+// drained includes quarantine: Slurm's health checks drain a node, too.
+func (n node) drained() bool { return n.GetDrainedAt() != nil || n.GetQuarantined() }
+
+// inService nodes take new jobs.
+func (n node) inService() bool { return n.GetConnected() && !n.drained() }
+
+// use is the state without the flags for draining and silence.
+func (n node) use() string {
+	switch {
+	case !n.busy() && !n.GetConnected():
+		return "down"
+	case !n.busy():
+		return "idle"
+	case n.usedCPUs() < n.cpus():
+		return "mixed"
+	}
+	return "allocated"
+}
+
+// nodeStates are in rising order, with their short forms.
+var nodeStates = [][2]string{{"idle", "idle"}, {"allocated", "alloc"}, {"mixed", "mix"}, {"drained", "drain"}, {"draining", "drng"}, {"down", "down"}}
+
+// state returns the state in its long or short form, with "*" if the node does not answer.
+func (n node) state(short bool) cell {
+	name := n.use()
+	if n.drained() && n.busy() {
+		name = "draining"
+	} else if n.drained() {
+		name = "drained"
+	}
+	rank := slices.IndexFunc(nodeStates, func(state [2]string) bool { return state[0] == name })
+	if name = nodeStates[rank][bit(short)]; !n.GetConnected() {
+		name, rank = name+"*", rank+len(nodeStates)
+	}
+	return cell{text: name, rank: int64(rank)}
+}
+
+func (n node) flags() []string {
+	flags := []string{}
+	if n.drained() {
+		flags = append(flags, "DRAIN")
+	}
+	if !n.GetConnected() {
+		flags = append(flags, "NOT_RESPONDING")
+	}
+	return flags
+}
+
+// completeState is such as MIXED+DRAIN.
+func (n node) completeState() string {
+	return strings.Join(append([]string{strings.ToUpper(n.use())}, n.flags()...), "+")
+}
+
+// reason says why the node is out of service, since when, and who has said so. It is empty for one in service.
+func (n node) reason() (why string, since time.Time, who string) {
+	switch {
+	case n.GetQuarantined() && n.GetDrainedAt() == nil:
+		return n.GetFault().GetReason(), timeOf(n.GetFault().GetSince()), "weir"
+	case n.drained():
+		return cmp.Or(n.GetDrainReason(), "Drained"), timeOf(n.GetDrainedAt()), cmp.Or(n.GetDrainedBy(), "weir")
+	case !n.GetConnected() && n.GetStopped():
+		return "Agent stopped", timeOf(n.GetAwaySince()), "weir"
+	case !n.GetConnected():
+		return "Not responding", timeOf(n.GetAwaySince()), "weir"
+	}
+	return "", time.Time{}, ""
+}
+
+// partitions has the default one first.
+func (n node) partitions() []string {
+	return slices.Compact([]string{slurm.DefaultPartition, cmp.Or(n.labels[slurm.PartitionLabel], slurm.DefaultPartition)})
+}
+
+// partitionsOf returns the default partition, then the others by name.
+func partitionsOf(nodes []node) []string {
+	names := map[string]bool{}
+	for _, n := range nodes {
+		for _, name := range n.partitions()[1:] {
+			names[name] = true
+		}
+	}
+	return append([]string{slurm.DefaultPartition}, slices.Sorted(maps.Keys(names))...)
+}
+
+// features are the labels, as --constraint takes them.
+func (n node) features() string {
+	var list []string
+	for name, value := range n.labels {
+		if feature, ok := strings.CutPrefix(name, "feature."); ok {
+			list = append(list, feature)
+		} else if name == "gpu" {
+			list = append(list, value)
+		} else if name != "name" && name != slurm.PartitionLabel {
+			list = append(list, name+"="+value)
+		}
+	}
+	slices.Sort(list)
+	return strings.Join(slices.Compact(list), ",")
+}
+
+// gres counts the kinds of devices that the node has in some resources of it, such as "gpu:h100:2,fpga:0".
+func (n node) gres(resources *weirv1.Resources) string {
+	var list []string
+	counts := schedule.FromProto(resources)
+	for kind := range schedule.FromProto(n.GetCapacity()).Devices() {
+		name := kind
+		if model := n.labels[kind]; model != "" {
+			name += ":" + model
+		}
+		list = append(list, fmt.Sprint(name, ":", counts.DevicesOf(kind)))
+	}
+	return strings.Join(list, ",")
+}

@@ -1,0 +1,89 @@
+package format
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+// sheet is a table as sacct and sacctmgr print it.
+type sheet[R any] []sheetField[R]
+
+// sheetField is a column of a sheet.
+type sheetField[R any] struct {
+	name string
+	// width is negative for a column that is flush left.
+	width int
+	value func(R) string
+}
+
+func (f sheetField[R]) size() int { return max(f.width, -f.width) }
+
+// pick returns the columns of a list of the form name[%[-]width].
+func (s sheet[R]) pick(format string) (columns sheet[R], err error) {
+	for _, item := range strings.FieldsFunc(format, func(r rune) bool { return r == ',' || r == ' ' }) {
+		name, width, _ := strings.Cut(item, "%")
+		found := s.find(strings.ToLower(name))
+		if len(found) == 0 {
+			return nil, fmt.Errorf("Invalid field requested: %q", name) //lint:ignore ST1005 Slurm's words
+		}
+		for _, f := range found {
+			if n, _ := strconv.Atoi(width); n != 0 { // Slurm passes over a width that is no number.
+				f.width = min(max(n, -maxWidth), maxWidth)
+			}
+			columns = append(columns, f)
+		}
+	}
+	return columns, nil
+}
+
+// find returns all, or the field of that name, or the first one whose name begins so.
+func (s sheet[R]) find(name string) sheet[R] {
+	if name == "all" {
+		return s
+	}
+	for _, matches := range []func(whole, name string) bool{strings.EqualFold, strings.HasPrefix} {
+		if at := slices.IndexFunc(s, func(f sheetField[R]) bool { return matches(strings.ToLower(f.name), name) }); at >= 0 {
+			return s[at : at+1]
+		}
+	}
+	return nil
+}
+
+// print follows --noheader, --parsable, --parsable2 and --delimiter.
+func (s sheet[R]) print(line slurm.Line, rows []R) string {
+	parsable, closed, delimiter := line.Has("parsable") || line.Has("parsable2"), !line.Has("parsable2"), cmp.Or(line.Value("delimiter"), "|")
+	var out strings.Builder
+	write := func(valueOf func(sheetField[R]) string) {
+		for i, f := range s {
+			value := valueOf(f)
+			if parsable {
+				if out.WriteString(value); closed || i < len(s)-1 {
+					out.WriteString(delimiter)
+				}
+				continue
+			}
+			if cut(value, f.size()) != value {
+				value = cut(value, f.size()-1) + "+"
+			}
+			out.WriteString(pad(value, f.size(), f.width > 0) + " ")
+		}
+		out.WriteByte('\n')
+	}
+	switch {
+	case line.Has("noheader"):
+	case parsable:
+		write(func(f sheetField[R]) string { return f.name })
+	default:
+		write(func(f sheetField[R]) string { return cut(f.name, f.size()) })
+		write(func(f sheetField[R]) string { return strings.Repeat("-", f.size()) })
+	}
+	for _, row := range rows {
+		write(func(f sheetField[R]) string { return printable(f.value(row)) })
+	}
+	return out.String()
+}

@@ -1,0 +1,57 @@
+package launch_test
+
+import (
+	"bytes"
+	"net"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/slurm/launch"
+)
+
+// holding is a first node that gives its job to whoever gets through.
+type holding struct {
+	weirv1.UnimplementedJobNodeServiceServer
+}
+
+func (holding) Hold(stream weirv1.JobNodeService_HoldServer) error {
+	return stream.Send(&weirv1.HoldAnswer{Environment: []string{"SLURM_JOB_ID=1"}})
+}
+
+func TestOnlyTheKeyOfAJobOpensItsNodes(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := bytes.Repeat([]byte{1}, 32)
+	server := grpc.NewServer(grpc.Creds(launch.Credentials(key)), grpc.WaitForHandlers(true))
+	weirv1.RegisterJobNodeServiceServer(server, holding{})
+	go server.Serve(listener) //nolint:errcheck // It ends with Stop, and the calls below say if it does not serve.
+	defer server.Stop()
+	for _, tried := range [][]byte{key, bytes.Repeat([]byte{2}, 32), nil} {
+		job := launch.Open(launch.Ticket{Address: listener.Addr().String(), Key: tried})
+		_, err := job.Hold(t.Context())
+		if job.Close(); (err == nil) != bytes.Equal(tried, key) {
+			t.Errorf("with the key %x: %v", tried, err)
+		}
+	}
+}
+
+func TestLinesOfTasksDoNotMix(t *testing.T) {
+	var out strings.Builder
+	step := &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Ranks: make([]uint32, 11)}}}
+	first, last := launch.NewLines(&out, launch.Label(0, step)), launch.NewLines(&out, launch.Label(10, step))
+	for i, piece := range []string{"a", "b\nc", "a\n\n", "c"} {
+		if _, err := []*launch.Lines{first, last}[i%2].Write([]byte(piece)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first.Flush()
+	last.Flush()
+	if want := "10: b\n 0: aa\n 0: \n10: cc\n"; out.String() != want {
+		t.Errorf("%q, want %q", out.String(), want)
+	}
+}

@@ -1,0 +1,158 @@
+package memnet_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-ml/weir/internal/test/memnet"
+)
+
+// pair returns the two ends of a connection from host "a" to a listener on host "b".
+func pair(t *testing.T, n *memnet.Network) (near, far net.Conn) {
+	t.Helper()
+	l, err := n.Listen("b:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	near, err = n.Host("a").Dial(t.Context(), l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if far, err = l.Accept(); err != nil {
+		t.Fatal(err)
+	}
+	return near, far
+}
+
+func TestBytesArriveInOrderAndThenTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := pair(t, memnet.New())
+		sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16) // four times what the connection holds
+		go func() {
+			if _, err := near.Write(sent); err != nil {
+				t.Error(err)
+			}
+			near.Close()
+		}()
+		got, err := io.ReadAll(far)
+		if err != nil || !bytes.Equal(got, sent) {
+			t.Fatalf("read %d bytes, %v; want %d", len(got), err, len(sent))
+		}
+		if _, err := far.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("write to a closed peer: %v", err)
+		}
+	})
+}
+
+func TestDeadlineEndsWaitAndCanBeMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := pair(t, memnet.New())
+		start := time.Now()
+		near.SetReadDeadline(start.Add(time.Second))
+		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("read: %v", err)
+		}
+		if waited := time.Since(start); waited != time.Second {
+			t.Fatalf("waited %v", waited)
+		}
+		near.SetReadDeadline(time.Time{})
+		time.AfterFunc(time.Hour, func() { far.Write([]byte("x")) })
+		if n, err := near.Read(make([]byte, 1)); n != 1 || err != nil {
+			t.Fatalf("read after the deadline was lifted: %d, %v", n, err)
+		}
+	})
+}
+
+func TestLatencyIsTheTimeOfTravel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		n.SetLatency(30 * time.Millisecond)
+		near, far := pair(t, n)
+		start := time.Now()
+		for range 3 { // on the way at the same time
+			if _, err := near.Write([]byte("x")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		near.Close()
+		got, err := io.ReadAll(far)
+		if err != nil || string(got) != "xxx" || time.Since(start) != 30*time.Millisecond {
+			t.Fatalf("read %q, %v after %v", got, err, time.Since(start))
+		}
+	})
+}
+
+func TestIsolatedHostIsCutOffUntilItRejoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		near, far := pair(t, n)
+		n.Isolate("b")
+		for _, c := range []net.Conn{near, far} {
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+				t.Fatalf("read on a cut connection: %v", err)
+			}
+		}
+		if _, err := n.Host("a").Dial(t.Context(), far.LocalAddr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Fatalf("dial to an isolated host: %v", err)
+		}
+		n.Rejoin("b")
+		if _, err := n.Host("a").Dial(t.Context(), far.LocalAddr().String()); err != nil {
+			t.Fatalf("dial after rejoin: %v", err)
+		}
+	})
+}
+
+func TestStalledHostHearsEverythingLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		near, far := pair(t, n)
+		n.Stall("b")
+		if _, err := near.Write([]byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		near.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("a host that hangs answers: %v", err)
+		}
+		began := time.Now()
+		time.AfterFunc(time.Hour, func() { n.Resume("b") })
+		if got, err := far.Read(make([]byte, 2)); got != 1 || err != nil || time.Since(began) != time.Hour {
+			t.Errorf("read %d bytes after %v: %v", got, time.Since(began), err)
+		}
+		near.SetReadDeadline(time.Time{})
+		n.Stall("b")
+		time.AfterFunc(time.Second, func() { near.Close() })
+		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("read of a connection that was closed here: %v", err)
+		}
+	})
+}
+
+func TestClosedListenerFreesItsAddress(t *testing.T) {
+	n := memnet.New()
+	l, err := n.Listen("b:80")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.Listen("b:80"); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Fatalf("second listener: %v", err)
+	}
+	l.Close()
+	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
+		t.Fatalf("accept: %v", err)
+	}
+	if _, err := n.Dial(context.Background(), "b:80"); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Fatalf("dial: %v", err)
+	}
+	if _, err := n.Listen("b:80"); err != nil {
+		t.Fatal(err)
+	}
+}

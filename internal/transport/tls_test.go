@@ -1,0 +1,211 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/transport/wire"
+)
+
+// encryptedPair returns both ends of a TLS connection.
+func encryptedPair(tb testing.TB) (dialed, accepted net.Conn) {
+	tb.Helper()
+	plain, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	listener, err := Encrypt(plain)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	defer listener.Close()
+	raw, err := net.Dial("tcp", plain.Addr().String())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	dialed = encrypted(raw, listener.Certificate(), direct)
+	if accepted, err = listener.Accept(); err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		dialed.Close()
+		accepted.Close()
+	})
+	return dialed, accepted
+}
+
+func TestRecordsArriveWhole(t *testing.T) {
+	dialed, accepted := encryptedPair(t)
+	sizes := []int{1, 100, 20_000, heldBytes, 3*heldBytes + 5, 7}
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	writing.Go(func() {
+		for i, size := range sizes {
+			if n, err := dialed.Write(bytes.Repeat([]byte{byte(i)}, size)); n != size || err != nil {
+				t.Errorf("wrote %d of %d bytes: %v", n, size, err)
+			}
+		}
+	})
+	for i, size := range sizes {
+		b := make([]byte, size)
+		if _, err := io.ReadFull(accepted, b); err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(b, bytes.Repeat([]byte{byte(i)}, size)) {
+			t.Fatalf("message %d arrived changed", i)
+		}
+	}
+}
+
+// TestWritingEndsWithTheConnection closes a connection whose other end reads nothing.
+func TestWritingEndsWithTheConnection(t *testing.T) {
+	dialed, accepted := encryptedPair(t)
+	var shaking sync.WaitGroup
+	shaking.Go(func() { accepted.(*tlsConn).Handshake() })
+	if err := dialed.(*tlsConn).Handshake(); err != nil {
+		t.Fatal(err)
+	}
+	shaking.Wait()
+	ended := make(chan error)
+	go func() {
+		b := make([]byte, 1<<20)
+		for {
+			if _, err := dialed.Write(b); err != nil {
+				ended <- err
+				return
+			}
+		}
+	}()
+	below := dialed.(*tlsConn).below
+	for below.mu.TryLock() { // until it writes
+		below.mu.Unlock()
+	}
+	dialed.Close()
+	if err := <-ended; !errors.Is(err, net.ErrClosed) {
+		t.Errorf("writing ended with %v", err)
+	}
+}
+
+// BenchmarkExchange sends 4 MiB there and back, as bare crypto/tls does it and as we do.
+func BenchmarkExchange(b *testing.B) {
+	const size = 4 << 20
+	run := func(b *testing.B, dialed, accepted net.Conn) {
+		var echo sync.WaitGroup
+		echo.Go(func() {
+			buffer := make([]byte, size)
+			for {
+				if _, err := io.ReadFull(accepted, buffer); err != nil {
+					return
+				}
+				if _, err := accepted.Write(buffer); err != nil {
+					return
+				}
+			}
+		})
+		buffer := bytes.Repeat([]byte{1}, size)
+		b.SetBytes(2 * size)
+		for b.Loop() {
+			if _, err := dialed.Write(buffer); err != nil {
+				b.Fatal(err)
+			}
+			if _, err := io.ReadFull(dialed, buffer); err != nil {
+				b.Fatal(err)
+			}
+		}
+		dialed.Close()
+		echo.Wait()
+	}
+	b.Run("bare", func(b *testing.B) {
+		certificate, digest, err := pki.NewBare()
+		if err != nil {
+			b.Fatal(err)
+		}
+		listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{*certificate}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		defer listener.Close()
+		raw, err := net.Dial("tcp", listener.Addr().String())
+		if err != nil {
+			b.Fatal(err)
+		}
+		accepted, err := listener.Accept()
+		if err != nil {
+			b.Fatal(err)
+		}
+		run(b, tls.Client(raw, pki.Bare(digest)), accepted)
+	})
+	b.Run("gathered", func(b *testing.B) {
+		dialed, accepted := encryptedPair(b)
+		run(b, dialed, accepted)
+	})
+}
+
+// TestSmallFramesLeaveWithoutWaiting fills a connection with what nobody reads yet: it never waits, and nothing is lost.
+func TestSmallFramesLeaveWithoutWaiting(t *testing.T) {
+	plain, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer plain.Close()
+	for name, pair := range map[string]func() (net.Conn, net.Conn){
+		"tls": func() (net.Conn, net.Conn) { return encryptedPair(t) },
+		"tcp": func() (net.Conn, net.Conn) {
+			dialed, err := net.Dial("tcp", plain.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			accepted, err := plain.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return dialed, accepted
+		},
+	} {
+		dialed, accepted := pair()
+		w := NewWriter(accepted)
+		r := NewReader(dialed)
+		var h wire.Header
+		var shaking sync.WaitGroup
+		w.Frame(&h)
+		shaking.Go(func() {
+			if err := w.Flush(); err != nil { // with the handshake, if there is one
+				t.Error(err)
+			}
+		})
+		if err := r.Next(&h); err != nil {
+			t.Fatal(err)
+		}
+		shaking.Wait()
+		payload := make([]byte, CopyBytes)
+		frames := uint64(0)
+		for full := false; !full; frames++ {
+			payload[0] = byte(frames)
+			w.Frame(&wire.Header{Request: frames}, payload)
+			full = !w.TryFlush()
+		}
+		var writing sync.WaitGroup
+		writing.Go(func() {
+			if err := w.Flush(); err != nil {
+				t.Error(err)
+			}
+		})
+		for i := range frames {
+			if err := r.Next(&h); err != nil {
+				t.Fatalf("%s: frame %d of %d: %v", name, i, frames, err)
+			}
+			if err := r.Payload(payload); err != nil || h.Request != i || payload[0] != byte(i) {
+				t.Fatalf("%s: frame %d of %d came as %d, %v", name, i, frames, h.Request, err)
+			}
+		}
+		writing.Wait()
+		dialed.Close()
+		accepted.Close()
+	}
+}

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+)
+
+// ListenUnix returns nil: all come by TCP.
+func ListenUnix(string) net.Listener { return nil }
+
+func dialUnix(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

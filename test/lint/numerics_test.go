@@ -1,0 +1,109 @@
+package lint
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+// numeric packages make values that reach a parameter, a metric or a digest.
+var numeric = []string{"model", "dataloader", "dataloader/synth", "training/shard", "training/optim", "training/codec", "internal/kernel", "internal/kernel/random", "internal/formula", "worker"}
+
+// inexact functions differ between machines or versions of Go; internal/kernel has its own.
+var inexact = []string{
+	"Exp", "Exp2", "Expm1", "Log", "Log2", "Log10", "Log1p", "Pow", "Tanh", "Sinh", "Cosh", "Sin", "Cos", "Tan", "Sincos",
+	"Atan", "Atan2", "Asin", "Acos", "Cbrt", "Hypot", "Erf", "Erfc", "Gamma", "Lgamma",
+}
+
+// exactFiles have products that feed sums without harm, each for its reason.
+var exactFiles = map[string]string{
+	"fma.go": "it multiplies float32 numbers in float64, which is exact, so that fusing changes nothing",
+}
+
+// TestNumericsAreExplicit finds products that feed a sum without a rounding of their own, which some compilers fuse and
+// others do not, and functions of package math whose last bits are nobody's promise.
+func TestNumericsAreExplicit(t *testing.T) {
+	ours := load(t, packages.NeedSyntax|packages.NeedTypes|packages.NeedTypesInfo, slices.Clone(numeric)...)
+	for _, path := range numeric {
+		p := ours[path]
+		if p == nil {
+			t.Errorf("numeric package %s does not exist", path)
+			continue
+		}
+		for _, file := range p.Syntax {
+			if exactFiles[filepath.Base(p.Fset.Position(file.Pos()).Filename)] != "" {
+				continue
+			}
+			ast.Inspect(file, func(n ast.Node) bool {
+				if problem := numericProblem(p.TypesInfo, n); problem != "" {
+					t.Errorf("%s: %s", p.Fset.Position(n.Pos()), problem)
+				}
+				return true
+			})
+		}
+	}
+}
+
+func numericProblem(info *types.Info, n ast.Node) string {
+	const fused = "a product feeds a sum: write float32(a*b) + c, so that it is rounded on every machine"
+	switch n := n.(type) {
+	case *ast.BinaryExpr:
+		if (n.Op == token.ADD || n.Op == token.SUB) && (isFloatProduct(info, n.X) || isFloatProduct(info, n.Y)) {
+			return fused
+		}
+	case *ast.AssignStmt:
+		if (n.Tok == token.ADD_ASSIGN || n.Tok == token.SUB_ASSIGN) && isFloatProduct(info, n.Rhs[0]) {
+			return fused
+		}
+	case *ast.CallExpr:
+		selector, ok := n.Fun.(*ast.SelectorExpr)
+		if !ok {
+			return ""
+		}
+		if f, ok := info.Uses[selector.Sel].(*types.Func); ok && f.Pkg() != nil && f.Pkg().Path() == "math" && slices.Contains(inexact, f.Name()) {
+			return "math." + f.Name() + " is not the same on every machine: use internal/kernel"
+		}
+	}
+	return ""
+}
+
+// isFloatProduct reports whether e is a product of floats that is computed at run time and not rounded by a conversion.
+func isFloatProduct(info *types.Info, e ast.Expr) bool {
+	for {
+		parens, ok := e.(*ast.ParenExpr)
+		if !ok {
+			break
+		}
+		e = parens.X
+	}
+	product, ok := e.(*ast.BinaryExpr)
+	if !ok || product.Op != token.MUL {
+		return false
+	}
+	value := info.Types[e]
+	basic, ok := value.Type.Underlying().(*types.Basic)
+	return ok && basic.Info()&types.IsFloat != 0 && value.Value == nil
+}
+
+// TestRuleFindsFusedProducts makes sure that the rule above can fail.
+func TestRuleFindsFusedProducts(t *testing.T) {
+	const source = `package p
+import "math"
+func f(a, b, c float32, n int) float32 {
+	c += a * b              // fused
+	c = c - (a*b)           // fused
+	c = float32(a*b) + c    // rounded
+	n = n*n + n             // integers
+	return c + float32(math.Exp(2))
+}`
+	found := problems(t, source)
+	if len(found) != 3 {
+		t.Errorf("found %d problems, want 3:\n%s", len(found), strings.Join(found, "\n"))
+	}
+}
