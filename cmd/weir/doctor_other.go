@@ -1,5 +1,0 @@
-//go:build !linux
-
-package main
-
-func checkClock() finding { return finding{"clock", "ok", "managed by the operating system"} }

@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/agent"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/telemetry"
+)
+
+// numServePorts is how many ports a node has for the gateway and its serving processes.
+const numServePorts = 100
+
+// defaultTaskPorts lie below the range from which systems give ports to outgoing connections, and beside those of common services.
+const defaultTaskPorts = "20000-20999"
+
+func newAgentCommand() *cobra.Command {
+	var (
+		cfg            agent.Config
+		who            agentIdentity
+		taskPorts      string
+		servePort      int
+		metricsAddress string
+		quota          bool
+		cacheSize      uint64
+		startGateway   bool
+		sandboxed      bool
+		engines        engineFlags
+		devices        deviceFlags
+		ids            string
+	)
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Join this machine to a cluster and run tasks on it",
+		Long: `Run the agent, which registers this machine as a node and runs the tasks scheduled on it.
+
+To join a cluster, run the command that 'weir node token' prints. The agent receives the
+rest of its configuration from the cluster. The token is needed only for the first start,
+because the node's identity is stored in the --identity directory. Prefer WEIR_JOIN: a token
+passed with --join is briefly visible in the process list during startup.
+
+Alternatively, set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage.
+
+Deployed models are served on --serve-port. The node's gateway and serving processes keep
+running while the agent is down, and the agent reattaches to them when it restarts.`,
+		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
+  weir agent --cpus 16 --memory 60GiB --label zone=a`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx := cmd.Context()
+			if err := chooseKernels(); err != nil {
+				return err
+			}
+			if servePort != 0 {
+				cfg.ServePorts = agent.PortRange{First: servePort, Last: servePort + numServePorts - 1}
+			}
+			var err error
+			if cfg.TaskPorts, err = portrange.Parse(taskPorts); err != nil {
+				return usageError("--task-ports: %w", err)
+			}
+			if cfg.Logger, err = newLogger(cmd); err != nil {
+				return err
+			}
+			var groups *agent.Groups
+			if engines.name == "" {
+				if groups, err = openGroups(quota, cfg.Logger); err != nil {
+					return err
+				}
+				defer closeGroups(groups, cfg.Logger)
+				// After the tasks of a killed agent are gone: their memory is free again.
+				if cfg.Resources, err = agent.Detect(); err != nil {
+					return err
+				}
+				if err := devices.apply(&cfg); err != nil {
+					return err
+				}
+			}
+			cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.Class(), kernel.Numerics, currentVersion().Version
+			cfg.TaskLogLevel, cfg.TaskLogFormat = logLevel(cmd), logFormat(cmd)
+			if cfg.Node == "" {
+				if cfg.Node, err = os.Hostname(); err != nil {
+					return fmt.Errorf("get host name: %w; set the node name with --name", err)
+				}
+			}
+			cfg.CacheBytes = cacheSize << 30
+			if cfg.Cache == "" {
+				cfg.Cache = defaultCache(cfg.Logger)
+			}
+			cfg.GatewayApart, cfg.NoSandbox = !startGateway, !sandboxed
+			cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
+			cfg.EndsAll = cfg.WhileLocked != ""
+			cfg.Faults = followFaults(ctx, cfg.Logger)
+			reach, keep, err := who.enter(ctx, &cfg)
+			if err != nil {
+				return err
+			}
+			cfg.Environment, cfg.Private = os.Environ(), []string{who.folder}
+			if cfg.Serving == "" {
+				cfg.Serving = defaultServing(cfg.Node, cfg.Storage)
+			}
+			if cfg.UserIDs, err = userIDs(ids, who.joined, cfg.Logger); err != nil {
+				return err
+			}
+			store, err := bucket.Open(ctx, cfg.Storage)
+			if err != nil {
+				return err
+			}
+			defer store.Close()
+			if cfg.Engine, err = engines.open(ctx, cfg.Node, store, cfg.Logger); err != nil {
+				return err
+			}
+			cfg.Keys = reach.Keys
+			client, err := control.New(reach)
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
+			cfg.Registry = registry
+			ctx, giveUp := context.WithCancelCause(ctx)
+			defer giveUp(nil)
+			keeping, stopKeeping := context.WithCancel(ctx)
+			var renewing sync.WaitGroup
+			renewing.Go(func() { keep(keeping) })
+			defer renewing.Wait()
+			defer stopKeeping()
+			var ending error // why this agent gives up
+			same := &sameStore{url: cfg.Storage, store: store, mark: client.StoreMark, giveUp: func(err error) { ending = err; giveUp(err) }}
+			cfg.Admit = same.check
+			a, err := agent.New(cfg, refusable{client, same.giveUp}, store, agent.Processes{Groups: groups})
+			if err != nil {
+				return err
+			}
+			stop, err := serveMetrics(ctx, metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), guardOfAgent(client, cfg.Keys, cfg.Certificate), cfg.Logger)
+			if err != nil {
+				return err
+			}
+			defer stop()
+			err = a.Run(ctx)
+			return errors.Join(err, ending)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&who.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
+	flags.StringVar(&who.folder, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
+	flags.StringVar(&who.coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+	flags.StringVar(&cfg.Node, "name", "", "node name (default: the host name)")
+	flags.StringVar(&cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
+	flags.StringVar(&cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
+	flags.Uint64Var(&cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
+	flags.StringVar(&cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
+	flags.BoolVar(&startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
+	flags.StringVar(&cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
+	flags.StringVar(&taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
+	flags.IntVar(&servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
+	flags.StringVar(&ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
+	flags.BoolVar(&sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
+	flags.BoolVar(&quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
+	flags.StringVar(&metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	registerLimitFlags(flags, &cfg)
+	engines.register(flags)
+	devices.register(flags)
+	return cmd
+}
+
+// userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who
+// the agent is.
+func userIDs(given string, joined bool, logger *slog.Logger) (uid.Range, error) {
+	ids := uid.None
+	switch {
+	case given != "":
+		var err error
+		if ids, err = uid.ParseRange(given); err != nil {
+			return ids, usageError("--user-ids: %w", err)
+		}
+	case joined && uid.Possible():
+		ids = uid.Usual
+	}
+	if ids == uid.None && joined {
+		logger.Warn("commands run as the agent's user: any submitter can read that user's files, so only the API isolates teams from each other")
+	}
+	return ids, nil
+}
+
+// defaultCache returns a folder that outlives the agent, or none.
+func defaultCache(logger *slog.Logger) string {
+	folder, err := os.UserCacheDir()
+	if err != nil {
+		logger.Warn("dataset cache disabled: each task keeps its datasets in memory; set --cache to enable it", "error", err)
+		return ""
+	}
+	return filepath.Join(folder, "weir", "tables")
+}
+
+// defaultServing returns a folder that outlives the agent and belongs to this one alone: agents of several clusters may share a machine.
+func defaultServing(node, storage string) string {
+	digest := sha256.Sum256([]byte(node + "\x00" + storage))
+	return filepath.Join(stateFolder(), "serving", hex.EncodeToString(digest[:6]))
+}
+
+// openGroups makes control groups for tasks. Where there can be none, tasks run without, unless the user insists on a quota.
+func openGroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
+	groups, err := agent.OpenGroups(quota)
+	switch {
+	case err == nil:
+		logger.Info("each task runs in its own cgroup", "in", groups.String())
+		return groups, nil
+	case quota:
+		return nil, fmt.Errorf("--cpu-quota: cgroups are unavailable: %w", err)
+	}
+	logger.Warn("cgroups are unavailable: "+withoutGroups, "error", err)
+	return nil, nil
+}
+
+// withoutGroups is what the user of an agent without control groups must know.
+const withoutGroups = "CPU use is not limited, and a task is killed only if its measured memory use far exceeds its request"
+
+func closeGroups(groups *agent.Groups, logger *slog.Logger) {
+	if groups == nil {
+		return
+	}
+	if err := groups.Close(); err != nil {
+		logger.Warn("cannot remove cgroups; the next agent will clean them up", "error", err)
+	}
+}

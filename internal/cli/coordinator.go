@@ -1,0 +1,169 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/telemetry"
+)
+
+func newCoordinatorCommand() *cobra.Command {
+	var (
+		cfg            coordinator.Config
+		where          place
+		peers          string
+		metricsAddress string
+		signIn         signInFlags
+	)
+	cmd := &cobra.Command{
+		Use:   "coordinator",
+		Short: "Run a coordinator, a member of the control plane",
+		Long: `Run a coordinator. Coordinators replicate the cluster state with Raft and schedule all work.
+A cluster with three coordinators tolerates the loss of one.
+
+Start the first coordinator with --host and --storage. It creates the cluster and writes
+setup instructions to a file in --dir. To add another coordinator, run the command that
+'weir node token --coordinator' prints. Each coordinator stores its configuration in its
+data directory, so a restart needs only --dir.
+
+For a static configuration, set WEIR_TOKEN to the cluster secret and give all initial
+coordinators the same --peers. To add a coordinator to a static cluster, set --peers to
+its own entry, and --join to the addresses of the existing coordinators. No join token
+is needed.`,
+		Example: `  # Create a cluster
+  weir coordinator --host 10.0.0.1 --storage s3://models --dir /var/lib/weir
+
+  # Add a coordinator to it
+  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir coordinator --dir /var/lib/weir`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			logger, err := newLogger(cmd)
+			if err != nil {
+				return err
+			}
+			if err := checkFragment(cfg.Storage); err != nil && !hasRaftLog(cfg.Directory) {
+				return err
+			}
+			founded := false
+			if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && where.host == "" && !strings.Contains(where.join, "@") && !hasRecord(cfg.Directory) {
+				err = configurePeers(&cfg, peers, where.join)
+			} else {
+				founded, err = where.settle(cmd.Context(), &cfg)
+			}
+			if err != nil {
+				return err
+			}
+			cfg.Development = os.Getenv(developmentVariable) == "true"
+			cfg.Numerics, cfg.Version = kernel.Numerics, currentVersion().Version
+			if cfg.Storage == "" {
+				absolute, err := filepath.Abs(cfg.Directory)
+				if err != nil {
+					return err
+				}
+				var warning string
+				if cfg.Storage, warning = defaultStorage(absolute, absolute); warning != "" {
+					logger.Warn(warning)
+				}
+			} else if err := checkFragment(cfg.Storage); err != nil {
+				logger.Warn(err.Error())
+			}
+			if folder := os.Getenv("WEIR_CONSOLE_FILES"); folder != "" {
+				cfg.Console = os.DirFS(folder) // for those who work on the console
+			}
+			store, err := bucket.Open(cmd.Context(), cfg.Storage)
+			if err != nil {
+				return err
+			}
+			defer store.Close()
+			registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
+			cfg.Registry = registry
+			if err := coordinator.CollectRaft(registry); err != nil {
+				return err
+			}
+			if cfg.SignIn, err = signIn.provider(); err != nil {
+				return err
+			}
+			cfg.Faults = followFaults(cmd.Context(), logger)
+			c, err := coordinator.New(cfg, coordinator.Network{}, nil, store, logger)
+			if err != nil {
+				return err
+			}
+			stop, err := serveMetrics(cmd.Context(), metricsAddress, registry, c.Checks(), c.Guard(), logger)
+			if err != nil {
+				return err
+			}
+			defer stop()
+			telling, silence := context.WithCancel(cmd.Context())
+			var told sync.WaitGroup
+			defer told.Wait()
+			defer silence()
+			if founded {
+				told.Go(func() { firstSteps(telling, cfg, os.Stdout, logger) })
+			}
+			return c.Run(cmd.Context())
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&cfg.ID, "id", "c1", "ID of this coordinator in --peers")
+	flags.StringVar(&peers, "peers", "c1=127.0.0.1:7070/127.0.0.1:7073", "comma-separated list of all coordinators, each as ID=API_ADDRESS/RAFT_ADDRESS")
+	flags.StringVar(&where.host, "host", "", "address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
+	flags.IntVar(&where.port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
+	flags.StringVar(&where.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
+	flags.StringVar(&cfg.Listen, "listen", "", "bind address for all traffic except Raft, such as 0.0.0.0 (default: the advertised host)")
+	flags.StringSliceVar(&cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
+	flags.StringVar(&cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
+	flags.StringVar(&cfg.Key, "key", "", "file with the private key for --certificate")
+	flags.StringVar(&cfg.Directory, "dir", "weir-coordinator", "data directory for the Raft log and snapshots")
+	flags.StringVar(&cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: a directory in --dir)")
+	flags.StringVar(&cfg.Profile, "profile", "", "Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
+	flags.DurationVar(&cfg.Keep, "keep-files", coordinator.Keep, "retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
+	flags.StringVar(&metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
+	signIn.add(flags)
+	cmd.AddCommand(newCoordinatorListCommand(), newCoordinatorRemoveCommand())
+	return cmd
+}
+
+// hasRecord reports whether a folder says who its coordinator is.
+func hasRecord(folder string) bool {
+	_, err := os.Stat(filepath.Join(folder, recordFile))
+	return err == nil
+}
+
+// configurePeers is for coordinators that are told who the others are, and have the secret of the cluster.
+func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {
+	if cfg.Peers, err = parsePeers(peers); err != nil {
+		return err
+	}
+	if join != "" {
+		if len(cfg.Peers) != 1 {
+			return usageError("--peers: lists %d coordinators; with --join, list only the coordinator that is joining", len(cfg.Peers))
+		}
+		cfg.Join = strings.Split(join, ",")
+	}
+	if cfg.Token = os.Getenv("WEIR_TOKEN"); cfg.Token == "" {
+		return usageError("WEIR_TOKEN is not set; with --peers, set it to the same cluster secret on every coordinator")
+	}
+	return nil
+}
+
+// parsePeers reads "c1=host:7070/host:7073,c2=…".
+func parsePeers(text string) ([]coordinator.Peer, error) {
+	var peers []coordinator.Peer
+	for _, part := range strings.Split(text, ",") {
+		id, addresses, ok := strings.Cut(part, "=")
+		address, raftAddress, ok2 := strings.Cut(addresses, "/")
+		if !ok || !ok2 || id == "" || address == "" || raftAddress == "" {
+			return nil, usageError("--peers: invalid entry %q; use id=host:port/host:port, the API address followed by the Raft address", part)
+		}
+		peers = append(peers, coordinator.Peer{ID: id, Address: address, RaftAddress: raftAddress})
+	}
+	return peers, nil
+}

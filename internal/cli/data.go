@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/synth"
+)
+
+func newDataCommand() *cobra.Command {
+	cmd := newGroupCommand("data", "Inspect, register and generate datasets", newInspectCommand(), newSynthCommand(),
+		newDataAddCommand(), namedData.versionsCommand("no datasets yet; register one with 'weir data add NAME FILE'"), namedData.aliasCommand(), namedData.shareCommand(), namedData.removeCommand())
+	cmd.Long = `Inspect data files, register datasets for use in workflows, and generate synthetic data.
+
+The file name suffix determines the format:
+` + dataloader.Endings() + `.
+Files that end in -images-idx3-ubyte are MNIST (IDX) files. docs/guides/data.md describes
+the columns of each format.`
+	return cmd
+}
+
+func newSynthCommand() *cobra.Command {
+	clicks := synth.Clicks{}
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use:   "synth FILE",
+		Short: "Generate a synthetic click dataset",
+		Long: `Generate synthetic click-through data: each record has a user, an item, and whether the user
+clicked. The command prints the AUC and log loss of the best possible model, as a baseline
+for the models that you train. The same flags always produce the same file.
+
+The file extension selects the format: .csv, .csv.gz, .csv.zst or .parquet.`,
+		Example: `  weir data synth clicks.parquet
+  weir data synth day-2.csv --records 50000 --offset 50000`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := clicks.Check(); err != nil {
+				return exitError{exitUsage, err}
+			}
+			write, err := clicksWriter(clicks, args[0])
+			if err != nil {
+				return err
+			}
+			var truth synth.Truth
+			err = replaceFile(cmd.Context(), args[0], func(w io.Writer) (err error) {
+				truth, err = write(w)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			return format.write(cmd.OutOrStdout(), truth, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "wrote %s: %d records, %.1f%% with a click\nbest possible scores on these records: AUC %.4f, log loss %.4f\n",
+					args[0], clicks.Records, 100*truth.Clicked, truth.AUC, truth.LogLoss)
+				return err
+			})
+		},
+	}
+	cmd.Flags().IntVar(&clicks.Records, "records", 1_000_000, "number of records")
+	cmd.Flags().IntVar(&clicks.First, "offset", 0, "index of the first record; use it to generate more files with the same users and items")
+	aliasFlag(cmd.Flags(), "offset", "first")
+	cmd.Flags().IntVar(&clicks.Users, "users", 10_000, "number of users; a few of them appear in many records")
+	cmd.Flags().IntVar(&clicks.Items, "items", 1000, "number of items")
+	cmd.Flags().Uint64Var(&clicks.Seed, "seed", 1, "random seed")
+	addOutputFlag(cmd, &format)
+	return cmd
+}
+
+// clicksWriter returns what writes clicks in the format that a name tells.
+func clicksWriter(clicks synth.Clicks, name string) (func(io.Writer) (synth.Truth, error), error) {
+	if strings.HasSuffix(name, ".parquet") {
+		return clicks.WriteParquet, nil
+	}
+	if !slices.ContainsFunc([]string{".csv", ".csv.gz", ".csv.zst"}, func(ending string) bool { return strings.HasSuffix(name, ending) }) {
+		return nil, usageError("%s: unsupported format; the file name must end in .csv, .csv.gz, .csv.zst or .parquet", name)
+	}
+	return func(w io.Writer) (synth.Truth, error) {
+		compressed, err := dataloader.Compressed(name, w)
+		if err != nil {
+			return synth.Truth{}, err
+		}
+		truth, err := clicks.WriteCSV(compressed)
+		return truth, errors.Join(err, compressed.Close())
+	}, nil
+}

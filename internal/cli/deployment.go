@@ -1,0 +1,320 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func newDeploymentCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (listing, error) {
+		deployments, err := allDeployments(ctx, client)
+		return listDeployments(deployments), err
+	}
+	cmd := newGroupCommand("deployment", "Inspect, scale, promote and roll back deployments",
+		addExamples(newListCommand("ls", "List deployments", cobra.NoArgs, list), "weir deployment ls", "weir deployment ls -o json"),
+		newDeploymentShowCommand(),
+		newDeploymentLogsCommand(),
+		newDeploymentRequestsCommand(),
+		addExamples(newDeploymentChangeCommand("promote DEPLOYMENT", "Promote the candidate to serve all requests",
+			`Complete a rollout: the candidate replaces the current version without failed requests.
+If the deployment was created from an alias such as digits@champion, the alias moves to
+the new version.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE), "weir deployment promote digits"),
+		addExamples(newDeploymentChangeCommand("rollback DEPLOYMENT", "Abort a rollout, or roll back to the previous version",
+			`During a rollout, remove the candidate and send all requests to the current version.
+Otherwise, replace the current version with the one that served before it.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK), "weir deployment rollback digits", "weir deployment rollback digits --reason 'latency regression'"),
+		addExamples(newDeploymentChangeCommand("traffic DEPLOYMENT SHARE", "Set the candidate's share of the traffic",
+			"Set the fraction of requests that the candidate receives during a rollout. SHARE is\ngreater than 0 and less than 1, such as 0.25 or 25%.", weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC), "weir deployment traffic digits 25%"),
+		addExamples(newDeploymentChangeCommand("scale DEPLOYMENT REPLICAS", "Set the number of replicas or the autoscaling range",
+			`Set the number of replicas. A replica is a serving process that keeps the model in memory.
+
+REPLICAS is a number such as 2, or an autoscaling range such as 1..8. With 0 (scale to
+zero), the model is loaded when a request arrives.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE), "weir deployment scale digits 2", "weir deployment scale digits 1..8"),
+		&cobra.Command{
+			Use: "rm DEPLOYMENT...", Short: "Remove deployments, keeping their models in the registry", Args: cobra.MinimumNArgs(1),
+			Example: "  weir deployment rm digits",
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+					return removeDeployments(ctx, client, cmd.OutOrStdout(), args)
+				})
+			},
+		})
+	return cmd
+}
+
+// removeDeployments removes all that it can, and says which it cannot.
+func removeDeployments(ctx context.Context, client weirv1.ControlClient, out io.Writer, names []string) error {
+	var problems []error
+	for _, name := range names {
+		if _, err := client.DeleteDeployment(ctx, &weirv1.DeleteDeploymentRequest{RequestId: newRequestID(), Name: name}); err != nil {
+			if problems = append(problems, rpcError(err)); ctx.Err() != nil {
+				break
+			}
+			continue
+		}
+		if _, err := fmt.Fprintf(out, "stopping deployment %s\n", name); err != nil {
+			return err
+		}
+	}
+	err := errors.Join(problems...)
+	if exit := (exitError{}); errors.As(err, &exit) {
+		return exitError{exit.code, errors.New(err.Error())} // all of them, with the code of the first
+	}
+	return err
+}
+
+// allDeployments asks for page after page.
+func allDeployments(ctx context.Context, client weirv1.ControlClient) ([]*weirv1.Deployment, error) {
+	return listAllDeployments(ctx, client, new(weirv1.ListDeploymentsRequest))
+}
+
+// listAllDeployments returns all pages of the deployments that match a request.
+func listAllDeployments(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListDeploymentsRequest) (all []*weirv1.Deployment, err error) {
+	for {
+		response, err := client.ListDeployments(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, response.GetDeployments()...)
+		if len(response.GetDeployments()) == 0 || uint64(len(all)) >= response.GetTotal() {
+			return all, nil
+		}
+		request.After = all[len(all)-1].GetName()
+	}
+}
+
+func newDeploymentShowCommand() *cobra.Command {
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use: "show DEPLOYMENT", Short: "Show a deployment's status, latency, drift and history", Args: cobra.ExactArgs(1),
+		Example: `  weir deployment show digits
+  weir deployment show digits -o json`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				response, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: args[0]})
+				if err != nil {
+					return err
+				}
+				return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
+					records, _ := client.ShowRecords(ctx, &weirv1.ShowRecordsRequest{Name: args[0]}) // Without them, the rest is shown.
+					return printDeployment(w, response, records, time.Now())
+				})
+			})
+		},
+	}
+	addOutputFlag(cmd, &format)
+	return cmd
+}
+
+// printDeployment begins with a sentence; figures and history follow.
+func printDeployment(w io.Writer, shown *weirv1.ShowDeploymentResponse, records *weirv1.ShowRecordsResponse, now time.Time) error {
+	d := shown.GetDeployment()
+	fmt.Fprintln(w, shown.GetSummary())
+	if shown.GetVerdict() != "" {
+		fmt.Fprintln(w, shown.GetVerdict())
+	}
+	if checks := shown.GetTrial().GetChecks(); checks != "" {
+		fmt.Fprintln(w, checks)
+	}
+	rows := [][]string{{"VERSION", "TRAFFIC", "REQUESTS/S", "FAILED", "REFUSED", "P50", "P99", "REJECTED (4XX)"}}
+	for _, v := range shown.GetVersions() {
+		gets := percent(v.GetShare())
+		if v.GetShadow() {
+			gets = "shadow " + gets
+		}
+		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), gets, "-", "-", "-", "-", "-", "-"}
+		if v.GetRequests() > 0 {
+			row = append(row[:2], threeDigits(v.GetRequestsPerSecond()), percent(v.GetFailed()), percent(v.GetRefused()), milliseconds(v.GetMedianSeconds()), milliseconds(v.GetP99Seconds()), percent(v.GetRejected()))
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) > 1 {
+		fmt.Fprintln(w)
+		if err := table(w, rows); err != nil {
+			return err
+		}
+	}
+	for _, v := range shown.GetVersions() {
+		if r := v.GetTopRejection(); r != nil {
+			fmt.Fprintf(w, "Most frequent 4xx of %s@%d: %d %s (%s)\n",
+				v.GetModel(), v.GetVersion(), r.GetStatus(), oneLine(r.GetMessage()), plural(int(r.GetRequests()), "request", "requests"))
+		}
+	}
+	if err := printRecords(w, records); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "\nreplicas  %s\n", describeReplicas(d))
+	printProcesses(w, d)
+	if share := d.GetSettings().GetLog(); share > 0 {
+		fmt.Fprintf(w, "log       %s of requests\n", percent(share))
+	}
+	if alias := d.GetSettings().GetFollow(); alias != "" {
+		fmt.Fprintf(w, "follows   %s@%s (redeployed whenever the alias moves)\n", d.GetModel(), alias)
+	}
+	for _, address := range d.GetAddresses() {
+		fmt.Fprintf(w, "address   %s/v2/models/%s/infer\n", gatewayURL(address, d.GetClosed()), d.GetName())
+	}
+	if len(d.GetNotes()) == 0 {
+		return nil
+	}
+	history := [][]string{{"WHEN", "VERSION", "EVENT", "BY", ""}}
+	for _, note := range slices.Backward(d.GetNotes()) {
+		var by []string
+		if note.GetUser() != "" {
+			by = append(by, note.GetUser())
+		}
+		if note.GetRun() != 0 {
+			by = append(by, fmt.Sprintf("run %d", note.GetRun()))
+		}
+		history = append(history, []string{formatAge(note.GetTime(), now), fmt.Sprintf("%s@%d", note.GetModel(), note.GetVersion()), note.GetWhat(), commas(by), oneLine(note.GetText())})
+	}
+	fmt.Fprintln(w)
+	return table(w, history)
+}
+
+// shownProcesses bounds how many processes are shown. The list as JSON has all.
+const shownProcesses = 8
+
+// printProcesses says where the processes run that answer, and which of them have the version in place in memory.
+func printProcesses(w io.Writer, d *weirv1.Deployment) {
+	for i, task := range d.GetTasks() {
+		if i == shownProcesses {
+			fmt.Fprintf(w, "          and %d more\n", len(d.GetTasks())-i)
+			return
+		}
+		state := "is loading the model"
+		if i < len(d.GetReadyVersions()) && d.GetReadyVersions()[i] == d.GetVersion() {
+			state = "is ready"
+		}
+		fmt.Fprintf(w, "process   %d on %s %s\n", task.GetPid(), task.GetNode(), state)
+	}
+}
+
+func percent(share float64) string { return threeDigits(share*100) + " %" }
+
+func milliseconds(seconds float64) string { return threeDigits(seconds*1000) + " ms" }
+
+func newDeploymentChangeCommand(use, short, long string, action weirv1.DeploymentAction) *cobra.Command {
+	reason := ""
+	cmd := &cobra.Command{
+		Use: use, Short: short, Long: long, Args: cobra.ExactArgs(len(strings.Fields(use)) - 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			request := &weirv1.ChangeDeploymentRequest{RequestId: newRequestID(), Name: args[0], Action: action, Reason: reason}
+			switch action {
+			case weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE:
+				request.Replicas = args[1]
+			case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
+				share, err := readShare(args[1])
+				if err != nil {
+					return err
+				}
+				request.Share = share
+			}
+			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				return changeDeployment(ctx, client, request, cmd.OutOrStdout())
+			})
+		},
+	}
+	if action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
+		cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the deployment's history")
+	}
+	return cmd
+}
+
+// share is a flag that takes 0.1 and 10%. Whoever gets the number finds out whether it fits.
+type share float64
+
+func (s *share) String() string { return strconv.FormatFloat(float64(*s), 'g', -1, 64) }
+func (s *share) Type() string   { return "share" }
+
+func (s *share) Set(text string) error {
+	x, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		x, err = readShare(text)
+	}
+	*s = share(x)
+	return err
+}
+
+// readShare reads 0.1 or 10%.
+func readShare(text string) (float64, error) {
+	number, isPercent := strings.CutSuffix(text, "%")
+	share, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
+	if isPercent {
+		share /= 100
+	}
+	if err != nil || !(share > 0 && share <= 1) {
+		return 0, usageError("invalid share %q; use a value such as 0.1 or 10%%", text)
+	}
+	return share, nil
+}
+
+func changeDeployment(ctx context.Context, client weirv1.ControlClient, request *weirv1.ChangeDeploymentRequest, out io.Writer) error {
+	response, err := client.ChangeDeployment(ctx, request)
+	if err != nil {
+		return err
+	}
+	if response.GetChange() != 0 { // Another version has to be loaded.
+		if err := awaitDeployments(ctx, client, response.GetChange()); err != nil {
+			return err
+		}
+	}
+	shown, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: request.GetName()})
+	if err != nil {
+		return err
+	}
+	text := shown.GetSummary()
+	if request.GetAction() == weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
+		text += " Replicas: " + describeReplicas(shown.GetDeployment()) + "."
+	}
+	_, err = fmt.Fprintln(out, text)
+	return err
+}
+
+func describeReplicas(d *weirv1.Deployment) string {
+	replicas := strconv.Itoa(int(d.GetReplicas()))
+	if d.GetLeastReplicas() != d.GetMostReplicas() {
+		replicas += fmt.Sprintf(" (autoscaling from %d to %d)", d.GetLeastReplicas(), d.GetMostReplicas())
+	}
+	return replicas
+}
+
+func listDeployments(deployments []*weirv1.Deployment) listing {
+	l := listing{
+		value: messages(deployments), empty: "no deployments; create one with 'weir deploy MODEL@VERSION' or a 'deploy' step",
+		head: []string{"DEPLOYMENT", "MODEL", "VERSION", "READY", "ADDRESS", "UPDATED", "CANDIDATE", "RUN"}, narrow: 7,
+	}
+	for _, d := range deployments {
+		ready, address := 0, "-"
+		for i, version := range d.GetReadyVersions() {
+			if version != d.GetVersion() {
+				continue
+			}
+			ready++
+			if address == "-" && i < len(d.GetTasks()) {
+				address = "http://" + d.GetTasks()[i].GetAddress()
+			}
+		}
+		if len(d.GetAddresses()) > 0 {
+			address = gatewayURL(d.GetAddresses()[0], d.GetClosed())
+		}
+		tries := "-"
+		if trial := d.GetTrial(); trial != nil {
+			tries = fmt.Sprintf("version %d", trial.GetVersion().GetVersion())
+		}
+		l.rows = append(l.rows, []string{
+			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()), address,
+			formatAge(d.GetUpdatedAt(), time.Now()), tries, d.GetRunId(),
+		})
+	}
+	return l
+}

@@ -1,0 +1,325 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/proposal"
+)
+
+func newInspectCommand() *cobra.Command {
+	var label string
+	var look look
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use:   "inspect FILE...",
+		Short: "Show column statistics and suggest a train/test split step",
+		Long: `Show the type and statistics of each column, and suggest a 'split' step, the workflow step
+that divides the data into a training set and a test set. To generate a complete workflow,
+use 'weir init'.
+
+FILE is a file, directory or glob, either local or in a bucket, or a dataset registered
+in the cluster. The command reads all records once and uses little memory regardless of
+the data size. For very large data, use --records to read only the first records.`,
+		Example: `  weir data inspect flights.parquet --label delay
+  weir data inspect flights@latest
+  weir data inspect 's3://bucket/days/*.csv.gz' -o json`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			data := args[0]
+			if isStoredData(args) {
+				return inspectStored(cmd.Context(), data, label, format, cmd.OutOrStdout())
+			}
+			if len(args) > 1 { // A shell has replaced a glob by what it means.
+				data = source.CommonDirectory(args)
+			}
+			files, profile, err := inspectFiles(cmd.Context(), args, look, cmd.ErrOrStderr())
+			if err != nil {
+				return err
+			}
+			i := inspection{Files: files, Profile: profile}
+			i.proposal, i.problem = proposal.New(data, profile, label)
+			if i.problem == nil {
+				i.proposal.Read = look.read
+				i.Split = i.proposal.Settings()
+			} else if label != "" {
+				return exitError{exitUsage, i.problem}
+			}
+			return format.write(cmd.OutOrStdout(), i, i.print)
+		},
+	}
+	cmd.Flags().StringVar(&label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	look.addFlags(cmd)
+	addOutputFlag(cmd, &format)
+	return cmd
+}
+
+// look says how to look at files: how many records to read, 0 for all, and what names the columns have if the first line is a record.
+type look struct {
+	records  int
+	header   []string
+	noHeader bool
+	read     dataloader.ReadOptions
+}
+
+func (l *look) addFlags(cmd *cobra.Command) {
+	cmd.Flags().IntVar(&l.records, "records", 0, "read only the first `N` records (default: all)")
+	cmd.Flags().StringSliceVar(&l.header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
+	cmd.Flags().BoolVar(&l.noHeader, "no-header", false, "read CSV files without a header row, and name the columns column1, column2 and so on")
+	cmd.Flags().StringVar(&l.read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
+	cmd.Flags().Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
+		rows, err := strconv.Atoi(value)
+		l.read.SkipRows = &rows
+		return err
+	})
+}
+
+// asFlags rewrites the advice to use the setting read, for commands that have a flag for each option.
+func asFlags(text string) string {
+	return regexp.MustCompile(`read: \{(\w+): ([^}]+)\}`).ReplaceAllStringFunc(text, func(setting string) string {
+		name, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(setting, "read: {"), "}"), ": ")
+		return "--" + strings.ReplaceAll(name, "_", "-") + " " + value
+	})
+}
+
+// inspectFiles reads the files that names mean, and says on a terminal how far it is.
+func inspectFiles(ctx context.Context, names []string, look look, out io.Writer) (files []string, profile *dataloader.Profile, err error) {
+	if look.records < 0 {
+		return nil, nil, usageError("--records must be at least 0, got %d", look.records)
+	}
+	if look.noHeader && look.header != nil {
+		return nil, nil, usageError("--header and --no-header are mutually exclusive")
+	}
+	if look.noHeader {
+		look.header = []string{}
+	}
+	table, err := source.New(nil, nil).Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: look.read, Header: look.header}, names...)
+	if err != nil && strings.Contains(err.Error(), "read: {") {
+		err = errors.New(asFlags(err.Error()))
+	}
+	if err != nil {
+		return nil, nil, exitError{exitUsage, err}
+	}
+	for _, f := range table.Files {
+		files = append(files, f.Path)
+	}
+	for _, note := range table.Notes {
+		fmt.Fprintf(out, "warning: %s\n", asFlags(note))
+	}
+	progress := &readProgress{out: out, files: len(files)}
+	profile, err = dataloader.Look{Records: look.records, Header: look.header}.InspectFiles(ctx, progress.open, table.Files, table.Notes)
+	progress.clear()
+	if err != nil {
+		return nil, nil, exitError{exitUsage, err}
+	}
+	for _, note := range profile.Notes[len(table.Notes):] {
+		fmt.Fprintf(out, "warning: %s\n", note)
+	}
+	return files, profile, nil
+}
+
+// seen says how many records a profile is about.
+func seen(p *dataloader.Profile) string {
+	if p.Partial {
+		return "the first " + plural(p.Records, "record", "records")
+	}
+	return plural(p.Records, "record", "records")
+}
+
+// passedOver names the files that hold nothing.
+func passedOver(p *dataloader.Profile) string {
+	return fmt.Sprintf("skipped %s with no content, such as %s", plural(len(p.Empty), "file", "files"), p.Empty[0])
+}
+
+// inspection is what 'weir data inspect' prints.
+type inspection struct {
+	Files []string `json:"files"`
+	*dataloader.Profile
+	// Split has the settings that would fit, if there are any.
+	Split map[string]any `json:"split,omitempty"`
+
+	proposal *proposal.Proposal
+	problem  error // why there is no proposal
+}
+
+var inspectionHead = []string{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}
+
+// maxListedColumns keeps a table of pixels readable.
+const maxListedColumns = 40
+
+func (i inspection) print(w io.Writer) error {
+	name := i.Files[0]
+	if len(i.Files) > 1 {
+		name = plural(len(i.Files), "file", "files")
+	}
+	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, seen(i.Profile), plural(len(i.Columns), "column", "columns"))
+	rows := [][]string{inspectionHead}
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		rows = append(rows, columnRow(c, i.Records))
+	}
+	if err := table(w, rows); err != nil {
+		return err
+	}
+	if more := len(i.Columns) - maxListedColumns; more > 0 {
+		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", plural(more, "more", "more"))
+	}
+	if i.Unreadable > 0 {
+		fmt.Fprintf(w, "\n%s cannot be parsed:\n", plural(i.Unreadable, "record", "records"))
+		for _, text := range i.Errors {
+			fmt.Fprintf(w, "  %s\n", text)
+		}
+	}
+	if len(i.Empty) > 0 {
+		fmt.Fprintf(w, "\n%s\n", passedOver(i.Profile))
+	}
+	i.printOdd(w)
+	i.printSpellings(w)
+	if text := proposal.Doubt(i.Profile); text != "" {
+		fmt.Fprintf(w, "\n%s\n", text)
+	}
+	if i.problem != nil {
+		_, err := fmt.Fprintf(w, "\nCannot suggest a split step: %v\n", i.problem)
+		return err
+	}
+	for _, warning := range i.proposal.Warnings {
+		fmt.Fprintf(w, "\n%s\n", warning)
+	}
+	fmt.Fprint(w, "\nSuggested split step:\n\n")
+	_, err := io.WriteString(w, i.proposal.Split())
+	return err
+}
+
+// printOdd names the first odd value of each column that has any.
+func (i inspection) printOdd(w io.Writer) {
+	head := "\nunexpected values:\n"
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		if c.Odd > 0 {
+			fmt.Fprintf(w, "%s  %s\n", head, asFlags(proposal.OddValues(c, i.Records)))
+			head = ""
+		}
+	}
+}
+
+// printSpellings tells which values are one although they are written differently, and which are not.
+func (i inspection) printSpellings(w io.Writer) {
+	head := "\nspelling variants:\n"
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		for _, text := range proposal.Spellings(c) {
+			fmt.Fprintf(w, "%s  %s: %s\n", head, oneLine(c.Name), text)
+			head = ""
+		}
+	}
+}
+
+func columnRow(c dataloader.Column, records int) []string {
+	distinct := strconv.Itoa(c.Distinct)
+	if c.Estimated {
+		distinct = "≈ " + threeDigits(float64(c.Distinct))
+	}
+	row := []string{oneLine(c.Name), c.Type, strconv.Itoa(c.Missing), distinct, "", "", "", ""}
+	switch c.Type {
+	case "":
+		row[1] = "-"
+	case dataloader.TypeStructure:
+		row[2], row[3] = "", ""
+	}
+	if n := c.Numbers; n != nil {
+		row = append(row[:4], shortNumber(n.Min), shortNumber(n.Mean), shortNumber(n.Max), shortNumber(n.Deviation))
+	}
+	var frequent []string
+	for _, value := range c.Frequent[:min(len(c.Frequent), 3)] {
+		if share := 100 * float64(value.Records) / float64(records); share >= 5 { // Others say little.
+			frequent = append(frequent, fmt.Sprintf("%s (%.0f%%)", oneLine(value.Value), share))
+		}
+	}
+	return append(row, strings.Join(frequent, ", "))
+}
+
+// shortNumber writes whole numbers as they are, and others with four digits that count.
+func shortNumber(x float64) string {
+	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	if size := math.Abs(x); size >= 1000 && size < 1e15 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(x, 'g', 4, 64)
+}
+
+// readProgress says on a terminal how far the reading is.
+type readProgress struct {
+	out   io.Writer
+	files int
+	file  int // the one that is read, from 1
+	shown time.Time
+}
+
+// open opens a file whose reading is shown.
+func (p *readProgress) open(ctx context.Context, path string) (dataloader.Input, error) {
+	in, err := source.Open(ctx, path)
+	if out, ok := p.out.(*os.File); err != nil || !ok || !term.IsTerminal(int(out.Fd())) {
+		return in, err
+	}
+	p.file++
+	if p.shown.IsZero() {
+		p.shown = time.Now() // What takes no time needs no words.
+	}
+	return &shownInput{Input: in, progress: p}, nil
+}
+
+func (p *readProgress) show(share float64) {
+	if now := time.Now(); now.Sub(p.shown) > 200*time.Millisecond {
+		p.shown = now
+		fmt.Fprintf(p.out, "\r\x1b[Kreading file %d of %d: %.0f%%", p.file, p.files, 100*min(share, 1))
+	}
+}
+
+// clear removes the line.
+func (p *readProgress) clear() {
+	if p.file > 0 {
+		fmt.Fprint(p.out, "\r\x1b[K")
+	}
+}
+
+// shownInput shows how much of a file was read.
+type shownInput struct {
+	dataloader.Input
+	progress *readProgress
+	read     int64
+}
+
+func (s *shownInput) count(n int) {
+	s.read += int64(n)
+	s.progress.show(float64(s.read) / float64(max(s.Size(), 1)))
+}
+
+// Read implements io.Reader.
+func (s *shownInput) Read(p []byte) (int, error) {
+	n, err := s.Input.Read(p)
+	s.count(n)
+	return n, err
+}
+
+// ReadAt implements io.ReaderAt.
+func (s *shownInput) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := s.Input.ReadAt(p, offset)
+	s.count(n)
+	return n, err
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// The test runs itself as a child, because it needs a real command line.
+func TestJoinTokenIsRemovedFromTheProcessList(t *testing.T) {
+	const child, invitation = "WEIR_TEST_JOIN_CHILD", "secret@c1:7070"
+	if _, err := exec.LookPath("ps"); err != nil {
+		t.Skip(err)
+	}
+	if os.Getenv(child) == "" {
+		for _, arguments := range [][]string{{"agent", "--join", invitation}, {"coordinator", "--join=" + invitation}} {
+			command := exec.Command(os.Args[0], append([]string{"-test.run=^" + t.Name() + "$"}, arguments...)...)
+			command.Env = append(os.Environ(), child+"=1")
+			if output, err := command.CombinedOutput(); err != nil {
+				t.Errorf("%s: %v\n%s", arguments[0], err, output)
+			}
+		}
+		return
+	}
+	root := newRootCommand()
+	cmd, flags, err := root.Find(os.Args[2:])
+	if err == nil {
+		err = cmd.ParseFlags(flags)
+	}
+	if err == nil {
+		cmd.SetContext(t.Context())
+		err = root.PersistentPreRunE(cmd, nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if value := cmd.Flags().Lookup("join").Value.String(); value != invitation {
+		t.Errorf("the flag has %q", value)
+	}
+	line, err := exec.Command("ps", "-ww", "-o", "args=", "-p", strconv.Itoa(os.Getpid())).Output()
+	if err != nil || !strings.Contains(string(line), "xxxxxx@c1:7070") {
+		t.Errorf("ps shows %q: %v", line, err)
+	}
+}

@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// newListCommand is the common shape of the commands that ask the cluster for a list.
+func newListCommand(use, short string, args cobra.PositionalArgs, list func(ctx context.Context, client weirv1.ControlClient, args []string) (listing, error)) *cobra.Command {
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use: use, Short: short, Args: args,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				l, err := list(ctx, client, args)
+				if err != nil {
+					return err
+				}
+				return l.write(cmd.OutOrStdout(), format)
+			})
+		},
+	}
+	addListFlag(cmd, &format)
+	return cmd
+}
+
+func newGroupCommand(use, short string, children ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: use, Short: short, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(children...)
+	return cmd
+}
+
+// optional returns the first argument or "".
+func optional(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}

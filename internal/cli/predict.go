@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/shell"
+)
+
+func newPredictCommand() *cobra.Command {
+	var from questions
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use:   "predict DEPLOYMENT|MODEL@VERSION [VALUES...]",
+		Short: "Get predictions from a deployment or a model version",
+		Long: `Send records to a model and print one prediction per record. Pass a deployment name, or
+MODEL@VERSION for any registered version, deployed or not. VERSION is a number, an alias
+or a digest.
+
+On the command line, pass each record as comma-separated values: first the numeric features,
+in the column order of the training data, then the raw categorical values.
+'weir model show' lists the inputs in this order.
+
+--file accepts the same formats as training data, of any size. Columns are matched by name,
+in any order, and extra columns are ignored. A file without a header must use the order
+above.
+
+If a record is invalid, the command prints the predictions for the preceding records and
+exits with a non-zero code.`,
+		Example: `  weir predict flights "ORD,2001-01-14 21:55"
+
+  # Use a specific version, even if it is not deployed
+  weir predict flights@3 "ORD,2001-01-14 21:55"
+
+  # Batch prediction
+  weir predict digits --file records.csv`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from.values, from.stdin, from.out = args[1:], cmd.InOrStdin(), cmd.OutOrStdout()
+			if from.file == "" && len(from.values) == 0 {
+				return usageError("no records; pass them as arguments or with --file")
+			}
+			if from.file != "" && len(from.values) > 0 {
+				return usageError("pass records either as arguments or with --file, not both")
+			}
+			from.progress.out, from.progress.files = cmd.ErrOrStderr(), 1
+			if err := format.check(); err != nil {
+				return err
+			}
+			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				inquiry, err := inquire(ctx, client, args[0])
+				if err != nil {
+					return err
+				}
+				return from.ask(ctx, inquiry, &answers{out: cmd.OutOrStdout(), format: format})
+			})
+		},
+	}
+	cmd.Flags().StringVarP(&from.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
+	addOutputFlag(cmd, &format)
+	return cmd
+}
+
+// questions are records to ask about: values of the command line, or a file.
+type questions struct {
+	values   []string
+	file     string
+	stdin    io.Reader
+	out      io.Writer
+	progress readProgress
+}
+
+// ask sends the records in portions, in their order, and writes the answers as they come.
+func (q *questions) ask(ctx context.Context, inquiry *inquiry, to *answers) error {
+	next := inquiry.newPortion()
+	send := func() error {
+		answer, err := inquiry.ask(ctx, next)
+		switch {
+		case err != nil:
+		case answer.records() != next.records:
+			err = fmt.Errorf("sent %d records but received %d predictions", next.records, answer.records())
+		default:
+			next = inquiry.newPortion()
+			q.progress.clear()
+			return to.add(answer)
+		}
+		if to.records > 0 {
+			err = fmt.Errorf("after the first %s: %w", plural(to.records, "record", "records"), err)
+		}
+		return err
+	}
+	unsent := error(nil) // the error of a request, and not of the file
+	err := q.read(ctx, inquiry.columns(), func(fields []string, wrong func(int, error) error) error {
+		if field, err := next.add(fields); err != nil {
+			return wrong(field, err)
+		}
+		if inquiry.isFull(next) {
+			unsent = send()
+		}
+		return unsent
+	})
+	q.progress.clear()
+	if unsent != nil {
+		return unsent
+	}
+	if next.records > 0 { // Those before a wrong one have answers, too.
+		if unsent = send(); unsent != nil {
+			return errors.Join(err, unsent)
+		}
+	}
+	if err != nil {
+		if len(q.values) == 1 {
+			if info, missing := os.Stat(q.values[0]); missing == nil && info.Mode().IsRegular() {
+				err = fmt.Errorf("%s is a file; to read records from a file, use --file %s", q.values[0], shell.Quote(q.values[0]))
+			}
+		}
+		return exitError{exitUsage, err}
+	}
+	if to.records == 0 {
+		return usageError("%s: no records", q.file)
+	}
+	return to.end()
+}
+
+// read visits the records. Those of the command line have no header.
+func (q *questions) read(ctx context.Context, columns []string, visit func(fields []string, wrong func(int, error) error) error) error {
+	path, open := q.file, q.open
+	if q.values != nil && q.file == "" {
+		path, open = "values", func(context.Context, string) (dataloader.Input, error) {
+			return newStream(strings.NewReader(strings.Join(q.values, "\n"))), nil
+		}
+	}
+	warn := func(note string) { fmt.Fprintln(q.progress.out, "warning:", note) }
+	return dataloader.ReadRecordsWithNotes(ctx, open, path, columns, q.file == "", warn, visit)
+}
+
+// open opens the file. Its progress is shown where the answers do not show it.
+func (q *questions) open(ctx context.Context, path string) (dataloader.Input, error) {
+	if path == "-" {
+		return newStream(q.stdin), nil
+	}
+	if !bucket.IsURL(path) {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() { // such as <(a command)
+			file, err := os.Open(path)
+			return newStream(file), err
+		}
+	}
+	if out, ok := q.out.(*os.File); ok && term.IsTerminal(int(out.Fd())) {
+		return source.Open(ctx, path)
+	}
+	return q.progress.open(ctx, path)
+}
+
+// stream is an input that can only be read from front to back.
+type stream struct{ *bufio.Reader }
+
+func newStream(r io.Reader) stream { return stream{bufio.NewReader(r)} }
+
+// ReadAt implements io.ReaderAt.
+func (stream) ReadAt([]byte, int64) (int, error) {
+	return 0, errors.New("this format must be read from a file, not from a stream")
+}
+
+// Size implements dataloader.Input. Nothing knows it.
+func (stream) Size() int64 { return -1 }
+
+// Close implements io.Closer.
+func (stream) Close() error { return nil }

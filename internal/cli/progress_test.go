@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// faultyRun returns a run whose training job lost a server a second after it started.
+func faultyRun(start time.Time) *weirv1.Run {
+	lost := timestamppb.New(start.Add(time.Second))
+	return &weirv1.Run{
+		Workflow: "digits", Number: 1, State: weirv1.RunState_RUN_STATE_RUNNING, StartedAt: timestamppb.New(start),
+		Steps: []*weirv1.Step{{Name: "train", Operator: "train", State: weirv1.StepState_STEP_STATE_RUNNING, StartedAt: timestamppb.New(start)}},
+		Events: []*weirv1.Event{
+			{Index: 1, Time: timestamppb.New(start), Step: "train", Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Message: "routine"},
+			{Index: 2, Time: lost, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Message: "ps 0 was killed"},
+			{Index: 2, Time: lost, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Version: 50},
+		},
+	}
+}
+
+// The validation score is next to the loss, within the 80 columns of a plain terminal.
+func TestProgressShowsTheScoreBesideTheLoss(t *testing.T) {
+	now := time.Now()
+	p := &weirv1.Progress{Step: "train", Version: 300, TotalVersions: 4400, Loss: 0.25, ScoreName: "log_loss", Score: 0.3, ExamplesPerSecond: 70_000}
+	lines := drawRun(faultyRun(now.Add(-time.Minute)), []*weirv1.Progress{p}, make(meters), 80, now)
+	if !strings.Contains(clip(lines[1], 80), "step 300/4400  loss 0.2500  val_log_loss 0.3000") {
+		t.Errorf("%q", lines[1])
+	}
+	if want := []string{"      ! ps 0 was killed", "      ↻ recovered: resumed from the checkpoint at step 50"}; !slices.Equal(lines[2:], want) {
+		t.Errorf("got %q, want %q", lines[2:], want)
+	}
+}
+
+func TestProgressLinesPrintEachMilestoneOnce(t *testing.T) {
+	var out strings.Builder
+	view, start := newProgressLines(&out), time.Now().Add(-time.Minute)
+	run := faultyRun(start)
+	for range 2 {
+		view.show(run, []*weirv1.Progress{{Step: "train", Version: 72, TotalVersions: 144}}, "")
+	}
+	step := run.Steps[0]
+	step.State, step.EndedAt, step.Outputs = weirv1.StepState_STEP_STATE_SUCCEEDED, timestamppb.New(start.Add(2*time.Second)), map[string]string{"versions": "144"}
+	run.State, run.EndedAt = weirv1.RunState_RUN_STATE_SUCCEEDED, step.EndedAt
+	view.show(run, nil, "")
+	want := []string{
+		"train      started", "train      ps 0 was killed", "train      recovered", "train      step 72/144",
+		"train      succeeded after 2.0s: 144 steps", "run succeeded after 2.0s",
+	}
+	if !slices.EqualFunc(slices.Collect(strings.Lines(out.String())), want, strings.Contains) {
+		t.Errorf("got\n%swant %q", &out, want)
+	}
+}
+
+func TestTallRunsKeepTheirRunningSteps(t *testing.T) {
+	lines := []string{"head", "  ✓ a", "  ✓ b", "  ▶ c", "  · d"}
+	if got, want := fitHeight(lines, 4), []string{"head", "  ▶ c", "  · d", "  … 2 more lines"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

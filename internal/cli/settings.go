@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Every flag of every command can also be set by the environment and by a file. A flag wins over the environment, the
+// environment over the file, the file over the default.
+
+// settingsPath is $WEIR_CONFIG or a file in the user's configuration folder.
+func settingsPath() (string, error) {
+	if path := os.Getenv("WEIR_CONFIG"); path != "" {
+		return path, nil
+	}
+	folder, err := os.UserConfigDir()
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(folder, "weir", "config.yaml"), nil
+}
+
+// settingsFile maps commands ("dev", "run logs") to their flags.
+type settingsFile struct {
+	path   string
+	values map[string]map[string]any
+}
+
+func readSettings() (settingsFile, error) {
+	path, err := settingsPath()
+	if err != nil {
+		return settingsFile{}, nil // without a home there is no file
+	}
+	file := settingsFile{path: path}
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) && os.Getenv("WEIR_CONFIG") == "" {
+		return file, nil
+	}
+	if err != nil {
+		return file, exitError{exitUsage, err}
+	}
+	if err := yaml.UnmarshalWithOptions(content, &file.values, yaml.Strict()); err != nil {
+		return file, usageError("%s: %s", path, yaml.FormatError(err, false, true))
+	}
+	return file, nil
+}
+
+// commandName is the command's path without the program.
+func commandName(cmd *cobra.Command) string {
+	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
+	return name
+}
+
+// variable names the environment variable of a flag: "--serve-port" of "weir dev" is WEIR_DEV_SERVE_PORT.
+func variable(cmd *cobra.Command, flag string) string {
+	return "WEIR_" + strings.ToUpper(strings.NewReplacer(" ", "_", "-", "_").Replace(commandName(cmd)+" "+flag))
+}
+
+// setting finds a value for a flag in the environment or the file, under the flag's name or an alias. It returns the
+// name that was used and where it was found.
+func (f settingsFile) setting(cmd *cobra.Command, flag *pflag.Flag) (values []string, name, origin string) {
+	for _, name := range flagNames(flag) {
+		if origin := variable(cmd, name); os.Getenv(origin) != "" {
+			return []string{os.Getenv(origin)}, name, origin
+		}
+	}
+	for _, name := range flagNames(flag) {
+		value, ok := f.values[commandName(cmd)][name]
+		if !ok {
+			continue
+		}
+		list, ok := value.([]any)
+		if !ok {
+			list = []any{value}
+		}
+		for _, item := range list {
+			values = append(values, fmt.Sprint(item))
+		}
+		return values, name, f.path
+	}
+	return nil, "", ""
+}
+
+// applySettings gives the flags that were not typed their values.
+func applySettings(cmd *cobra.Command) error {
+	file, err := readSettings()
+	if err != nil {
+		return err
+	}
+	if err := file.check(cmd.Root()); err != nil {
+		return err
+	}
+	var failed error
+	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed || flag.Name == "help" || failed != nil {
+			return
+		}
+		values, _, origin := file.setting(cmd, flag)
+		for _, value := range values {
+			if err := cmd.Flags().Set(flag.Name, value); err != nil {
+				failed = usageError("%s: %w", origin, err)
+			}
+		}
+	})
+	return failed
+}
+
+// check finds commands and flags that do not exist.
+func (f settingsFile) check(root *cobra.Command) error {
+	for name, flags := range f.values {
+		cmd, rest, err := root.Find(strings.Fields(name))
+		if err != nil || len(rest) > 0 || cmd == root {
+			return usageError("%s: unknown command %q", f.path, name)
+		}
+		for flag := range flags {
+			if cmd.Flags().Lookup(flag) == nil {
+				return usageError("%s: 'weir %s' has no flag --%s", f.path, name, flag)
+			}
+		}
+	}
+	return nil
+}
+
+// effectiveSetting is a row of 'weir config'.
+type effectiveSetting struct {
+	Command string `json:"command"`
+	Flag    string `json:"flag"`
+	Value   string `json:"value"`
+	Origin  string `json:"origin"`
+}
+
+func newConfigCommand() *cobra.Command {
+	var (
+		format    outputFormat
+		effective bool
+	)
+	show := &cobra.Command{
+		Use:   "print [COMMAND...]",
+		Short: "Print the flags set by environment variables and the config file",
+		Long: `Print each flag that is set by a WEIR_* environment variable or the configuration file,
+with its value and its source. If you specify a command, only its flags are printed.`,
+		Example: `  weir config print
+  weir config print dev --effective`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			file, err := readSettings()
+			if err != nil {
+				return err
+			}
+			settings := file.effective(cmd.Root(), strings.Join(args, " "), effective)
+			return format.write(cmd.OutOrStdout(), settings, func(w io.Writer) error {
+				rows := [][]string{{"COMMAND", "FLAG", "VALUE", "ORIGIN"}}
+				for _, s := range settings {
+					rows = append(rows, []string{s.Command, "--" + s.Flag, s.Value, s.Origin})
+				}
+				if len(rows) == 1 {
+					_, err := fmt.Fprintf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
+					return err
+				}
+				return table(w, rows)
+			})
+		},
+	}
+	show.Flags().BoolVar(&effective, "effective", false, "also show flags that have their default value")
+	addOutputFlag(show, &format)
+	group := newGroupCommand("config", "Show configuration from the environment and the config file", show)
+	group.Long = `Show configuration from environment variables and the configuration file.
+
+Every flag takes its value from the first of these sources that sets it:
+
+  1. The command line: 'weir dev --port 7070'
+  2. An environment variable: WEIR_DEV_PORT=7070
+  3. The file $WEIR_CONFIG, by default ~/.config/weir/config.yaml:
+       dev:
+         port: 7070
+  4. The flag's default`
+	return group
+}
+
+func (f settingsFile) effective(root *cobra.Command, only string, defaults bool) []effectiveSetting {
+	settings := []effectiveSetting{}
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		name := commandName(cmd)
+		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Name == "help" || only != "" && name != only {
+				return
+			}
+			values, used, origin := f.setting(cmd, flag)
+			switch {
+			case origin != "":
+				settings = append(settings, effectiveSetting{name, used, strings.Join(values, " "), origin})
+			case defaults:
+				settings = append(settings, effectiveSetting{name, flag.Name, flag.DefValue, "default"})
+			}
+		})
+		for _, child := range commandsByName(cmd) {
+			if !slices.Contains([]string{"help", "completion"}, child.Name()) {
+				visit(child)
+			}
+		}
+	}
+	for _, child := range commandsByName(root) {
+		visit(child)
+	}
+	return settings
+}
+
+// commandsByName returns the subcommands of cmd in alphabetical order.
+func commandsByName(cmd *cobra.Command) []*cobra.Command {
+	return slices.SortedFunc(slices.Values(cmd.Commands()), func(a, b *cobra.Command) int { return strings.Compare(a.Name(), b.Name()) })
+}

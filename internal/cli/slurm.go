@@ -1,0 +1,212 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/slurm"
+)
+
+// slurmCommands are called as 'weir squeue', or as 'squeue' through a link. They read options, complain and exit as Slurm's do, so neither
+// cobra's flags nor Weir's exit codes apply to them.
+func slurmCommands() []slurmCommand {
+	return []slurmCommand{
+		sbatchCommand(),
+		srunCommand(),
+		sallocCommand(),
+		squeueCommand(),
+		sinfoCommand(),
+		sacctCommand(),
+		sacctmgrCommand(),
+		scancelCommand(),
+		scontrolCommand(),
+	}
+}
+
+// slurmCommand is one of Slurm's programs.
+type slurmCommand struct {
+	name string
+	// usage follows the name in the help, such as "[OPTIONS] SCRIPT [ARGS]".
+	usage string
+	// short is a line in 'weir --help', and about the rest of the command's own help.
+	short, about string
+	// examples are command lines for the help.
+	examples []string
+	// options are without --help, --usage and --version, which all commands have.
+	options slurm.Options
+	// launches is for commands that start a program: its name ends the options, and a mistake in them exits with 255.
+	launches bool
+	// run does the work. An error is printed as "name: error: …", line by line, and exits with 1; one of slurmExit has its own code.
+	run func(ctx context.Context, call *slurmCall) error
+}
+
+// slurmCall is a command line that has been read. Settings of the environment come first in it.
+type slurmCall struct {
+	slurm.Line
+	name           string
+	stdin          io.Reader
+	stdout, stderr io.Writer
+}
+
+// notef tells the user something on stderr.
+func (c *slurmCall) notef(format string, args ...any) {
+	fmt.Fprintf(c.stderr, "%s: %s\n", c.name, fmt.Sprintf(format, args...))
+}
+
+// errorf reports an error after which the command goes on.
+func (c *slurmCall) errorf(format string, args ...any) {
+	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
+		c.notef("error: %s", line)
+	}
+}
+
+// failf prints a message without the command's name, as Slurm does with some, and returns the error that exits with 1.
+func (c *slurmCall) failf(format string, args ...any) error {
+	fmt.Fprintf(c.stderr, format+"\n", args...)
+	return slurmExit(exitFailed)
+}
+
+// slurmExit ends a command that has said all with a code.
+func slurmExit(code int) error { return exitError{code, nil} }
+
+// withJobs connects one of these commands to the cluster. Within a job it calls as that job's owner.
+func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
+	if ticket, ok := ownTicket(); ok && ticket.Token != "" && os.Getenv("WEIR_TOKEN") == "" {
+		return withTicket(ctx, ticket, f)
+	}
+	return withCluster(ctx, f)
+}
+
+// findSlurmCommand returns the command that a program of this path stands for.
+func findSlurmCommand(path string) (slurmCommand, bool) {
+	commands := slurmCommands()
+	at := slices.IndexFunc(commands, func(c slurmCommand) bool { return c.name == filepath.Base(path) })
+	if at < 0 {
+		return slurmCommand{}, false
+	}
+	return commands[at], true
+}
+
+// execute runs the command with the streams of the process, and prints what goes wrong. The error carries the exit code alone.
+func (c slurmCommand) execute(ctx context.Context, words []string) error {
+	call := &slurmCall{name: c.name, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
+	err := c.dispatch(control.For(control.Whole(ctx), os.Getenv("WEIR_TEAM")), call, words)
+	var exit exitError
+	var mistake slurm.OptionError
+	switch {
+	case err == nil || errors.As(err, &exit) && exit.err == nil:
+		return err
+	case errors.As(err, &mistake):
+		call.notef("%v\nTry \"%s --help\" for more information", err, c.name)
+		if c.launches {
+			return slurmExit(255)
+		}
+	default:
+		call.errorf("%v", err)
+	}
+	return slurmExit(exitFailed)
+}
+
+func (c slurmCommand) dispatch(ctx context.Context, call *slurmCall, words []string) (err error) {
+	options := c.allOptions()
+	parse := options.Parse
+	if c.launches {
+		parse = options.ParseLeading
+	}
+	if call.Line, err = parse(words); err != nil {
+		return err
+	}
+	switch {
+	case call.Has("help") || call.Has("usage"):
+		_, err = fmt.Fprintf(call.stdout, "Usage: %s %s\n\n%s", c.name, c.usage, c.help())
+	case call.Has("version"): // Programs read the second word to learn what they may ask for.
+		_, err = fmt.Fprintf(call.stdout, "slurm %s\n", slurm.Release)
+	default:
+		call.Settings = append(options.FromEnvironment(os.LookupEnv), call.Settings...)
+		err = c.run(ctx, call)
+	}
+	return err
+}
+
+// allOptions adds those that every command has. -h is --help unless the command has another use for it.
+func (c slurmCommand) allOptions() slurm.Options {
+	help := slurm.Option{Long: "help", Help: "show this help"}
+	if !slices.ContainsFunc(c.options, func(o slurm.Option) bool { return o.Short == 'h' }) {
+		help.Short = 'h'
+	}
+	return append(slices.Clip(c.options), help, slurm.Option{Long: "usage"},
+		slurm.Option{Long: "version", Short: 'V', Help: "show the Slurm version that the command is compatible with"})
+}
+
+func (c slurmCommand) help() string {
+	return strings.TrimSpace(c.short+".\n\n"+c.about) + "\n\nExamples:\n  " + strings.Join(c.examples, "\n  ") +
+		"\n\nOptions:\n" + c.allOptions().Help()
+}
+
+// newSlurmCommands returns them as commands of weir, and the one that links them.
+func newSlurmCommands() []*cobra.Command {
+	var commands []*cobra.Command
+	for _, c := range slurmCommands() {
+		cmd := &cobra.Command{
+			Use: c.name + " " + c.usage, Short: c.short, Long: c.help(), DisableFlagParsing: true, DisableFlagsInUseLine: true,
+			RunE: func(cmd *cobra.Command, words []string) error { return c.execute(cmd.Context(), words) },
+		}
+		cmd.SetHelpTemplate("Usage: {{.UseLine}}\n\n{{.Long}}")
+		commands = append(commands, cmd)
+	}
+	return append(commands, &cobra.Command{
+		Use:   "slurm-links DIR",
+		Short: "Create symlinks named sbatch, squeue and so on in a directory",
+		Long: `Create symlinks to weir named sbatch, squeue and so on. With DIR first in PATH, scripts and
+tools written for Slurm use Weir instead. Existing files that are not links to weir are
+never overwritten.`,
+		Example: `  weir slurm-links ~/.local/bin`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			names, err := linkSlurmCommands(args[0])
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "created links in %s: %s\n", args[0], strings.Join(names, " "))
+			return err
+		},
+	})
+}
+
+// linkSlurmCommands makes all links or, if a name is taken, none. It replaces links to another copy of weir.
+func linkSlurmCommands(folder string) (names []string, err error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range slurmCommands() {
+		path := filepath.Join(folder, c.name)
+		target, err := os.Readlink(path)
+		if !errors.Is(err, fs.ErrNotExist) && target != program && filepath.Base(target) != "weir" {
+			return nil, usageError("%s already exists and is not a link to weir; remove it, or use another directory", path)
+		}
+		names = append(names, c.name)
+	}
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		path := filepath.Join(folder, name)
+		_ = os.Remove(path) // Symlink fails if it stays.
+		if err := os.Symlink(program, path); err != nil {
+			return nil, err
+		}
+	}
+	return names, nil
+}

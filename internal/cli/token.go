@@ -1,0 +1,253 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+func newTokenCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, args []string) (listing, error) {
+		response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: optional(args)})
+		return listTokens(response.GetTokens(), time.Now()), err
+	}
+	return newGroupCommand("token", "Manage access tokens for users and service accounts",
+		newTokenCreateCommand(),
+		addExamples(newListCommand("ls [USER]", "List your tokens and other tokens that you can revoke", cobra.MaximumNArgs(1), list),
+			"weir token ls", "weir token ls anna"),
+		newTokenRemoveCommand())
+}
+
+// lifetime is the value of a flag such as 30d, 12h or never.
+type lifetime struct {
+	time.Duration
+	given bool
+}
+
+func (l *lifetime) String() string {
+	switch {
+	case !l.given:
+		return "90d"
+	case l.Duration == 0:
+		return "never"
+	default:
+		return l.Duration.String()
+	}
+}
+
+// Set implements pflag.Value.
+func (l *lifetime) Set(text string) error {
+	l.given = true
+	if text == "never" {
+		l.Duration = 0
+		return nil
+	}
+	var err error
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		var n int
+		n, err = strconv.Atoi(days)
+		l.Duration = time.Duration(n) * 24 * time.Hour
+	} else {
+		l.Duration, err = time.ParseDuration(text)
+	}
+	if err != nil || l.Duration <= 0 {
+		return fmt.Errorf("must be a duration such as 30d or 12h, or never")
+	}
+	return nil
+}
+
+// Type implements pflag.Value.
+func (*lifetime) Type() string { return "time" }
+
+func (l *lifetime) message() *durationpb.Duration {
+	if !l.given {
+		return nil
+	}
+	return durationpb.New(l.Duration)
+}
+
+func newTokenCreateCommand() *cobra.Command {
+	var request weirv1.CreateTokenRequest
+	var right string
+	var life lifetime
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Create a token for yourself, another user or a service account",
+		Long: `Create a token and print a 'weir login' command that contains it. The token is shown only
+once. Programs pass the token in the environment variable WEIR_TOKEN.
+
+If the user does not exist yet, the command creates the user and adds them to the team given
+by --team, with the role given by --role. For an existing user, these flags limit the token's
+scope. Cluster admins can create tokens for anyone. Team admins can create tokens for the
+members of their team.
+
+The roles are viewer (read), submitter (run workflows), operator (deploy, and modify other
+users' runs) and admin. '--team ` + rbac.Cluster + `' grants the role cluster-wide, including node
+and user management.`,
+		Example: `  # Add a user to a team
+  weir token create --user anna --team vision
+
+  # Create a service account whose token never expires
+  weir token create --user nightly --role submitter --ttl never --note "nightly build"
+
+  # Add a cluster admin
+  weir token create --user eve --team ` + rbac.Cluster + ` --role admin
+
+  # Create a read-only token for yourself
+  weir token create --role viewer --note dashboard`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := format.check(); err != nil {
+				return err
+			}
+			if right != "" {
+				parsed, err := rbac.ParseRight(right)
+				if err != nil {
+					return usageError("--role: %w", err)
+				}
+				request.Right = weirv1.Right(parsed)
+			}
+			request.Lifetime = life.message()
+			c, err := loadContext()
+			if err != nil {
+				return err
+			}
+			return c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				response, err := client.CreateToken(ctx, &request)
+				if err != nil {
+					return err
+				}
+				command, err := loginCommand(ctx, client, c, response.GetToken())
+				if err != nil {
+					return err
+				}
+				out := cmd.OutOrStdout()
+				return format.write(out, response, func(w io.Writer) error {
+					about := response.GetAbout()
+					_, err := fmt.Fprintf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
+						about.GetPerson(), command, about.GetId(), formatExpiry(about.GetExpiresAt()))
+					return err
+				})
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&request.Person, "user", "", "user or service account that owns the token (default: you)")
+	aliasFlag(flags, "user", "for")
+	flags.StringVar(&right, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
+	aliasFlag(flags, "role", "right")
+	flags.StringVar(&request.Team, "team", "", "team in which the role applies")
+	flags.StringVar(&request.Note, "note", "", "description of the token's purpose")
+	flags.Var(&life, "ttl", "how long the token is valid, such as 30d, 12h or never")
+	addOutputFlag(cmd, &format)
+	return cmd
+}
+
+// loginCommand returns the line with which the holder of a token logs in.
+func loginCommand(ctx context.Context, client weirv1.ControlClient, c clusterContext, token string) (string, error) {
+	cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
+	if err != nil {
+		return "", err
+	}
+	return "weir login " + token + "@" + strings.Join(addressesOf(c, cluster), ","), nil
+}
+
+// addressesOf returns where the coordinators are, first the one that this command has used: others reach it by that name, too. Loopback
+// addresses may be tunnels, which the cluster does not know, so all of those are kept.
+func addressesOf(c clusterContext, cluster *weirv1.GetClusterResponse) []string {
+	addresses := slices.Clone(c.Addresses[:1])
+	host, _, _ := net.SplitHostPort(addresses[0])
+	if ip := net.ParseIP(host); ip.IsLoopback() || host == "localhost" {
+		addresses = slices.Clone(c.Addresses)
+	}
+	for _, coordinator := range cluster.GetCoordinators() {
+		if !slices.Contains(addresses, coordinator.GetAddress()) {
+			addresses = append(addresses, coordinator.GetAddress())
+		}
+	}
+	return addresses
+}
+
+func formatExpiry(at *timestamppb.Timestamp) string {
+	if at == nil {
+		return "until revoked"
+	}
+	return "until " + at.AsTime().Local().Format("2 January 2006, 15:04")
+}
+
+func listTokens(tokens []*weirv1.PersonToken, now time.Time) listing {
+	l := listing{
+		value: messages(tokens), empty: "no tokens; create one with 'weir token create --user NAME'",
+		head: []string{"TOKEN", "USER", "EXPIRES IN", "SCOPE", "NOTE", "AGE", "BY"}, narrow: 5,
+	}
+	for _, token := range tokens {
+		good, most := "never", "all roles"
+		if token.GetExpiresAt() != nil {
+			good = formatDuration(token.ExpiresAt.AsTime().Sub(now))
+		}
+		if token.GetAtMost() > 0 {
+			most = rbac.Right(token.GetAtMost()).String()
+		}
+		if token.GetTeam() != "" {
+			most += " in " + token.GetTeam()
+		}
+		l.rows = append(l.rows, []string{token.GetId(), token.GetPerson(), good, most, orDash(token.GetNote()), formatAge(token.GetCreatedAt(), now), orDash(token.GetCreatedBy())})
+	}
+	return l
+}
+
+func newTokenRemoveCommand() *cobra.Command {
+	var person string
+	cmd := &cobra.Command{
+		Use:   "rm [TOKEN...]",
+		Short: "Revoke tokens",
+		Long: `Revoke tokens by the IDs that 'weir token ls' shows. Clients that use them are disconnected
+immediately, even from open log streams. Runs that they started continue.`,
+		Example: `  weir token rm k3j2h1g4
+
+  # Revoke all tokens of a user
+  weir token rm --user anna`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && person == "" {
+				return usageError("missing token ID; list tokens with 'weir token ls'")
+			}
+			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+				if person != "" {
+					response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: person})
+					if err != nil {
+						return err
+					}
+					if len(response.GetTokens()) == 0 {
+						return fmt.Errorf("user %q has no tokens that you can revoke; list tokens with 'weir token ls'", person)
+					}
+					for _, token := range response.GetTokens() {
+						args = append(args, token.GetId())
+					}
+				}
+				for _, id := range args {
+					if _, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: id}); err != nil {
+						return err
+					}
+					fmt.Fprintf(cmd.OutOrStdout(), "revoked token %s\n", id)
+				}
+				return nil
+			})
+		},
+	}
+	cmd.Flags().StringVar(&person, "user", "", "revoke all tokens of this user or service account")
+	aliasFlag(cmd.Flags(), "user", "for")
+	return cmd
+}
