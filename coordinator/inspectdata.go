@@ -15,18 +15,19 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 	"github.com/weir-ml/weir/workflow/proposal"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // What a table holds is found out once for each content, by reading it as 'weir data inspect' does, and kept in the blob store. It may be lost
@@ -324,7 +325,7 @@ func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 func summarizeTable(p *tableProfile, remarkable int) string {
 	records := counted(p.Records, "record")
 	if p.Partial {
-		records = "The first " + records + " of about " + apijson.Count(roundedUp(float64(p.Records)/max(p.Share, 1e-6)))
+		records = "The first " + records + " of about " + humanize.Count(roundedUp(float64(p.Records)/max(p.Share, 1e-6)))
 	}
 	text := fmt.Sprintf("%s with %s", records, counted(len(p.Columns), "column"))
 	switch remarkable {
@@ -346,5 +347,5 @@ func counted(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}
-	return apijson.Count(n) + " " + thing + "s"
+	return humanize.Count(n) + " " + thing + "s"
 }

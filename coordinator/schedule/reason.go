@@ -8,7 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Sentences are made when somebody asks, from the floor as the pass has left it. They name work of the gang's own team alone, unless the plan is
@@ -95,7 +95,7 @@ func (p *Plan) Grounds(index int, shares []*weirv1.Share) (grounds []string) {
 	var before []string
 	for why, count := range counts {
 		if count > 0 {
-			before = append(before, apijson.Count(count)+" "+precedences[why])
+			before = append(before, humanize.Count(count)+" "+precedences[why])
 		}
 	}
 	if index == 0 {
@@ -156,7 +156,7 @@ func (p *Plan) Advice(w *Waiting) (advice []string) {
 	case weirv1.WaitCause_WAIT_CAUSE_TURN:
 		if r := w.Reservation; !w.Preemptible && !r.Imminent {
 			if left := r.Start.Sub(p.now); !r.Start.IsZero() && left > time.Minute {
-				advice = append(advice, fmt.Sprintf("With a timeout (sbatch --time) below %s, it could start now as backfill.", apijson.Duration(left)))
+				advice = append(advice, fmt.Sprintf("With a timeout (sbatch --time) below %s, it could start now as backfill.", humanize.Duration(left)))
 			}
 			advice = append(advice, preemptible)
 		}

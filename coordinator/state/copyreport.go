@@ -6,13 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // togetherWithin is the time within which the losses of a gang whose partitions have copies count as one: a node took them with it.
@@ -73,8 +75,8 @@ func amend(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *we
 // news says in words what a new assignment changes; empty if nobody has to know. What others do for a lost process for a moment was told with
 // its loss, and copies come and go one by one: only the end of it is told.
 func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
-	message := fmt.Sprintf("%s on %s, %s on %s", amount(int(next.Replicas), "replica"), amount(len(next.Workers), "worker"),
-		amount(int(next.Partitions), "partition"), amount(len(next.Servers), "server"))
+	message := fmt.Sprintf("%s on %s, %s on %s", humanize.Amount(int(next.Replicas), "replica"), humanize.Amount(len(next.Workers), "worker"),
+		humanize.Amount(int(next.Partitions), "partition"), humanize.Amount(len(next.Servers), "server"))
 	if c.Parallel.Shards > 1 {
 		message = fmt.Sprintf("%d shards of %s", c.Parallel.Shards, message)
 	}
@@ -87,13 +89,6 @@ func (c carried) news(old, next *weirv1.Assignment, anew bool) string {
 		message += fmt.Sprintf(", %d copies of each", next.CopiesWanted)
 	}
 	return message
-}
-
-func amount(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }
 
 // lackingCopies returns how many partitions have fewer copies than they shall have.

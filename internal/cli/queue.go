@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -44,7 +44,7 @@ the step is waiting behind a job whose end time cannot be estimated.`,
 					return err
 				}
 				if shown := len(response.Gangs); shown < int(response.Matching) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n", apijson.Count(shown), apijson.Count(int(response.Matching)))
+					fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n", humanize.Count(shown), humanize.Count(int(response.Matching)))
 				}
 				return nil
 			})
@@ -77,7 +77,7 @@ func listQueue(response *weirv1.ListQueueResponse, wide bool, now time.Time) lis
 		head: []string{"RUN", "STEP", "#", "WORKFLOW", "USER", "TEAM", "PRIORITY", "NEEDS", "WAITED", "START", "REASON"},
 	}
 	if response.Total > 0 {
-		l.empty = fmt.Sprintf("no matching steps in the queue; other queued steps: %s", apijson.Count(int(response.Total)))
+		l.empty = fmt.Sprintf("no matching steps in the queue; other queued steps: %s", humanize.Count(int(response.Total)))
 	}
 	for _, g := range response.Gangs {
 		run, step, reason := strconv.FormatUint(g.Run, 10), g.Step, waitCauses[g.Cause]
@@ -140,7 +140,7 @@ func newQueueWhyCommand() *cobra.Command {
 						tellWhy(w, g, response.Total, time.Now())
 					}
 					if more := int(response.Matching) - len(response.Gangs); more > 0 {
-						fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", apijson.Count(more))
+						fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", humanize.Count(more))
 					}
 					return nil
 				})
@@ -152,7 +152,7 @@ func newQueueWhyCommand() *cobra.Command {
 }
 
 func tellWhy(w io.Writer, g *weirv1.QueuedGang, total uint32, now time.Time) {
-	fmt.Fprintf(w, "%s is number %s of %s in the queue and has waited %s for %s.\n", g.Name, apijson.Count(int(g.Position)), apijson.Count(int(total)),
+	fmt.Fprintf(w, "%s is number %s of %s in the queue and has waited %s for %s.\n", g.Name, humanize.Count(int(g.Position)), humanize.Count(int(total)),
 		formatDuration(now.Sub(g.Since.AsTime())), describeNeeds(g))
 	start := "unknown"
 	if g.Expected != nil {

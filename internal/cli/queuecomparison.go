@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/schedule/trace"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // comparison is what 'weir queue simulate' prints.
@@ -86,7 +86,7 @@ func strangersTo(owners []trace.Owner, allowances map[string]*weirv1.Allowance, 
 func omissions(leftOut map[trace.Omission]int) string {
 	var parts []string
 	for _, why := range slices.Sorted(maps.Keys(leftOut)) {
-		parts = append(parts, fmt.Sprintf("%s %s", apijson.Count(leftOut[why]), why))
+		parts = append(parts, fmt.Sprintf("%s %s", humanize.Count(leftOut[why]), why))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -164,8 +164,8 @@ func (c *comparison) figureRows() [][]string {
 	add(c.GPUs > 0, "GPU utilization", func(r policyResult) string { return fmt.Sprintf("%.1f %%", 100*r.Figures.GPUs) })
 	add(len(first.People) > 1, "fairness among users", func(r policyResult) string { return fmt.Sprintf("%.2f", r.AmongPeople) })
 	add(len(first.Teams) > 1, "fairness among teams", func(r policyResult) string { return fmt.Sprintf("%.2f", r.AmongTeams) })
-	add(c.Preemptible > 0, "preemptions", func(r policyResult) string { return apijson.Count(r.Preemptions) })
-	add(anyHas(func(r policyResult) int { return r.NeverRan }), "jobs that can never run", func(r policyResult) string { return apijson.Count(r.NeverRan) })
+	add(c.Preemptible > 0, "preemptions", func(r policyResult) string { return humanize.Count(r.Preemptions) })
+	add(anyHas(func(r policyResult) int { return r.NeverRan }), "jobs that can never run", func(r policyResult) string { return humanize.Count(r.NeverRan) })
 	return rows
 }
 
@@ -179,7 +179,7 @@ func (c *comparison) ownerRows(by string) [][]string {
 	rows := [][]string{c.row(policyName, strings.ToUpper(by), "JOBS", "WORK")}
 	for i, owner := range owners(c.Results[0]) {
 		wait := func(r policyResult) string { return formatWait(owners(r)[i].Waits, owners(r)[i].Waits.Mean) }
-		rows = append(rows, c.row(wait, cut(oneLine(owner.Name), maxTitle), apijson.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
+		rows = append(rows, c.row(wait, cut(oneLine(owner.Name), maxTitle), humanize.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
 	}
 	return rows
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Report is what programs read of a drill. Its names stay as they are.
@@ -96,7 +98,7 @@ func (r *Result) Write(out io.Writer) error {
 		for _, recovery := range v.Recoveries {
 			note, took, own, repeated := "", "-", "-", "-"
 			if recovery.Known {
-				took, own, repeated = round(recovery.Took), round(recovery.Own), amount(recovery.Repeated, "step")
+				took, own, repeated = round(recovery.Took), round(recovery.Own), humanize.Amount(recovery.Repeated, "step")
 			}
 			if recovery.LastCopy {
 				note = "the last copy of a partition was lost"
@@ -113,12 +115,12 @@ func (r *Result) Write(out io.Writer) error {
 		return err
 	}
 	took, own := r.recoveries()
-	fmt.Fprintf(out, "\n%s in %s\n", amount(report.Faults, "fault"), amount(len(r.Observed), "training job"))
+	fmt.Fprintf(out, "\n%s in %s\n", humanize.Amount(report.Faults, "fault"), humanize.Amount(len(r.Observed), "training job"))
 	if len(took) > 0 {
 		fmt.Fprintf(out, "recovery time  p50 %s, p99 %s; excluding host stalls, p50 %s, p99 %s\n",
 			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(own, 0.5)), round(quantile(own, 0.99)))
 	}
-	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", amount(report.MaxStepsRepeated, "step"), amount(report.Rollbacks, "rollback"))
+	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", humanize.Amount(report.MaxStepsRepeated, "step"), humanize.Amount(report.Rollbacks, "rollback"))
 	counted := uint64(0)
 	for _, o := range r.Observed {
 		counted += o.Count.Counted
@@ -145,13 +147,6 @@ func (r *Result) Write(out io.Writer) error {
 		fmt.Fprintf(out, "\nskipped:\n  %s\n", strings.Join(report.Skipped, "\n  "))
 	}
 	return nil
-}
-
-func amount(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }
 
 func round(d time.Duration) string {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -35,7 +35,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		}
 	case late:
 		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		list = append(list, f.with(c, "timeout", longer.String(), "Retry with a timeout of "+apijson.Duration(longer)))
+		list = append(list, f.with(c, "timeout", longer.String(), "Retry with a timeout of "+humanize.Duration(longer)))
 	case numbers:
 		if rate, ok := rateOf(step); ok {
 			slower := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
@@ -96,7 +96,7 @@ func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, again *weirv1.Advic
 		anew("Resubmit with "+spaced(size), "--mem="+slurm.FormatSize(size))
 	case c.Kind == late:
 		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		anew("Resubmit with a time limit of "+apijson.Duration(longer), "--time="+slurm.FormatDuration(longer))
+		anew("Resubmit with a time limit of "+humanize.Duration(longer), "--time="+slurm.FormatDuration(longer))
 	case spec.Kind == weirv1.JobKind_JOB_KIND_BATCH && (spec.Requeue == nil || *spec.Requeue):
 		list = append(list, again)
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Facts are what Explain goes by. Only Run is needed.
@@ -68,7 +68,7 @@ func (f Facts) after() string {
 	if f.Run.GetStartedAt() == nil || f.Run.GetEndedAt() == nil {
 		return ""
 	}
-	return " after " + apijson.Duration(f.Run.EndedAt.AsTime().Sub(f.Run.StartedAt.AsTime()))
+	return " after " + humanize.Duration(f.Run.EndedAt.AsTime().Sub(f.Run.StartedAt.AsTime()))
 }
 
 // Child returns the run that a step of a failed one has started and that failed first, nil if the failure is its own. What went wrong is to
@@ -101,21 +101,13 @@ func Process(role weirv1.Role, index uint32) string {
 
 // usage writes two sizes in the unit that fits the second one, such as "4.1 of 4.0 GiB".
 func usage(used, limit uint64) string {
-	value, unit := inUnit(limit)
+	value, unit := humanize.BinaryUnit(limit)
 	return fmt.Sprintf("%.1f of %.1f %s", float64(used)*value/float64(limit), value, unit)
-}
-
-func inUnit(size uint64) (value float64, unit string) {
-	value, units := float64(size), []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	for value >= 1024 && len(units) > 1 {
-		value, units = value/1024, units[1:]
-	}
-	return value, units[0]
 }
 
 // Size writes a size as settings have it, such as "8GiB".
 func Size(size uint64) string {
-	value, unit := inUnit(size)
+	value, unit := humanize.BinaryUnit(size)
 	if value != float64(int64(value)) { // Settings are exact.
 		return fmt.Sprintf("%dB", size)
 	}

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"google.golang.org/protobuf/proto"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // The kinds of causes, see weirv1.Cause.
@@ -256,7 +258,7 @@ func (f Facts) tellCause(c *weirv1.Cause) string {
 }
 
 func spaced(size uint64) string {
-	value, unit := inUnit(size)
+	value, unit := humanize.BinaryUnit(size)
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + unit
 }
 

@@ -6,11 +6,12 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // waits returns the steps that should get on and do not.
@@ -80,16 +81,16 @@ func (f Facts) tellGoing(waits []*weirv1.Wait, headway []*weirv1.Headway) (step,
 		}
 		sentence = h.Step + " is running"
 		if started := stepNamed(f.Run, h.Step).GetStartedAt(); started != nil {
-			sentence += " (" + apijson.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
+			sentence += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
 		}
 		switch h.Unit {
 		case "runs":
 			sentence = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
 		case "training steps":
-			sentence = fmt.Sprintf("%s is at step %s of %s", h.Step, apijson.Count(h.Done), apijson.Count(h.Total))
+			sentence = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
 		}
 		if h.SecondsLeft > 0 {
-			sentence += fmt.Sprintf(", about %s left", apijson.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
+			sentence += fmt.Sprintf(", about %s left", humanize.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
 		}
 		for _, wait := range waits {
 			if wait.Step == h.Step {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // leakKills is how many out-of-memory kills in a row, with progress between them, indicate a leak.
@@ -26,7 +26,7 @@ func Leak(run *weirv1.Run, step *weirv1.Step) string {
 			return fmt.Sprintf("%s ran out of memory %d times, about every %s training steps, so its memory probably grows with each step; "+
 				"look for tensors that the model keeps between steps, such as in a list, a cache or a loss summed without "+
 				"detach() or item(); raising resources.memory only delays the next restart",
-				Process(task.Role, task.Index), len(versions), apijson.Count(steps))
+				Process(task.Role, task.Index), len(versions), humanize.Count(steps))
 		}
 	}
 	return ""

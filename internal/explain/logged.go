@@ -2,7 +2,7 @@ package explain
 
 import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // explainLogged says how a run is that a program logs. Weir has started no process of it and cannot start one again, so there is no advice.
@@ -22,7 +22,7 @@ func explainLogged(f Facts, r *weirv1.ExplainRunResponse) {
 	default:
 		r.Sentence = "Running in an external program"
 		if started := f.Run.GetStartedAt(); started != nil {
-			r.Sentence += " (" + apijson.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
+			r.Sentence += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
 		}
 	}
 }

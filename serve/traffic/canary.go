@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Action is what becomes of a trial.
@@ -85,7 +85,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	lasted := now.Sub(s.Since)
 	switch {
 	case s.Treatment.all() < uint64(c.Requests):
-		waits = fmt.Sprintf("it has served %s of the %s requests that each step requires", apijson.Count(s.Treatment.all()), apijson.Count(uint64(c.Requests)))
+		waits = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.all()), humanize.Count(uint64(c.Requests)))
 	case lasted < c.Pause.Duration():
 		waits = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - lasted).Round(time.Second))
 	}
@@ -102,7 +102,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	if c.Metric != "" && Share(next) == Whole && s.Share < Whole && !s.Verdict.Interval {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate stays at %s of requests until there is enough feedback on %s.", share, c.Metric)}
 	}
-	good := fmt.Sprintf("%s requests at %s passed all checks", apijson.Count(s.Treatment.all()), share)
+	good := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.all()), share)
 	if i >= 0 {
 		return Decision{Action: Advance, Share: Share(next), Why: fmt.Sprintf("The candidate advances to %s of requests: %s.", percent(next), good)}
 	}
@@ -128,7 +128,7 @@ func checkErrors(c Canary, s CanaryState) (broken, waiting string) {
 		return "", ""
 	}
 	before := rate(s.Control.Failed, s.Control.all())
-	words := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", apijson.Count(failed), apijson.Count(n), percent(rate(failed, n)), percent(before))
+	words := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), percent(rate(failed, n)), percent(before))
 	if excessEvidence(failed, n, highRate(s.Control.Failed, s.Control.all())+c.Errors) > 1/canaryAlpha {
 		return fmt.Sprintf("Too many errors: %s.", words), ""
 	}
@@ -150,7 +150,7 @@ func checkTimes(c Canary, s CanaryState) (broken, waiting string) {
 		return "", ""
 	}
 	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", apijson.Count(late), apijson.Count(n), limit.Round(10*time.Microsecond), reason)
+	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
 	if excessEvidence(late, n, 2*slowest) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", words), ""
 	}
@@ -169,7 +169,7 @@ func checkHalf(c Canary, s CanaryState) (broken, waiting string) {
 	before := s.Control.Times.Quantile(0.5)
 	limit := max(time.Duration(float64(before)*c.Slower), before+leastDelay)
 	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", apijson.Count(late), apijson.Count(n), limit.Round(10*time.Microsecond), before.Round(10*time.Microsecond))
+	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), before.Round(10*time.Microsecond))
 	if excessEvidence(late, n, 0.5) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", words), ""
 	}

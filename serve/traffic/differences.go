@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Differences says how two versions have answered the same requests.
@@ -48,7 +48,7 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 		d.Text = "No predictions have been compared yet."
 		return d
 	}
-	d.Text = fmt.Sprintf("Both versions served %s requests.", apijson.Count(sums.Requests))
+	d.Text = fmt.Sprintf("Both versions served %s requests.", humanize.Count(sums.Requests))
 	if sums.Classes > 0 {
 		d.Text += fmt.Sprintf(" The predicted class matches for %s of records.", percent(rate(sums.Same, sums.Classes)))
 	}
@@ -61,7 +61,7 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 		d.Text += "."
 	}
 	if sums.Failed > 0 {
-		d.Text += fmt.Sprintf(" The candidate failed on %s requests that the current version served.", apijson.Count(sums.Failed))
+		d.Text += fmt.Sprintf(" The candidate failed on %s requests that the current version served.", humanize.Count(sums.Failed))
 	}
 	var old, tried Times
 	old.Add(sums.ControlTimes)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // States of a condition.
@@ -67,7 +67,7 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 		add(text, state)
 	}
 	answered := s.Treatment.all()
-	add(fmt.Sprintf("%s of %s requests served in this step", apijson.Count(min(answered, uint64(c.Requests))), apijson.Count(uint64(c.Requests))), until(answered >= uint64(c.Requests)))
+	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(answered, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), until(answered >= uint64(c.Requests)))
 	if left := c.Pause.Duration() - now.Sub(s.Since); left > 0 {
 		add(fmt.Sprintf("%s of %s left", written(left.Round(time.Second)), written(c.Pause.Duration())), waits)
 	} else {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Outcome is what a test says.
@@ -107,7 +107,7 @@ func Judge(t Test, share uint32, s Sums) Verdict {
 		v.Outcome = WrongSplit
 		v.Text = fmt.Sprintf("No verdict: sample ratio mismatch. The candidate has %s of %s keys, but its share "+
 			"should be %s. Assignment is not random, for example because requests fail or are retried.",
-			apijson.Count(s.Treatment.Seen), apijson.Count(seen), percent(part))
+			humanize.Count(s.Treatment.Seen), humanize.Count(seen), percent(part))
 		return v
 	}
 	if missing := s.missing(t.Metric); missing != "" {
@@ -119,7 +119,7 @@ func Judge(t Test, share uint32, s Sums) Verdict {
 		// Capping changes what is compared, so it applies only while extreme values rule out an interval.
 		w := winsorize(s.Control.Histogram, s.Treatment.Histogram)
 		if w == nil || !nearlyNormal(w.Control, w.Treatment) {
-			v.Text = fmt.Sprintf("No verdict yet: a few outliers among the %s keys dominate the variance, so a confidence interval would be unreliable.", apijson.Count(a.Keys+b.Keys)) + s.meansSoFar(t.Metric)
+			v.Text = fmt.Sprintf("No verdict yet: a few outliers among the %s keys dominate the variance, so a confidence interval would be unreliable.", humanize.Count(a.Keys+b.Keys)) + s.meansSoFar(t.Metric)
 			return v
 		}
 		a, b = w.Control, w.Treatment
@@ -158,11 +158,11 @@ func (s *Sums) missing(metric string) string {
 		return "No verdict yet: no routing keys (users) have been counted. Gateways report new keys every 10 seconds."
 	case a.Keys+b.Keys == 0 && !s.Next.IsZero():
 		return fmt.Sprintf("No verdict yet: %s keys were served, but each is counted only after its feedback window closes. The first window closes at %s.",
-			apijson.Count(a.Seen+b.Seen), s.Next.UTC().Format("2 January 15:04:05 MST"))
+			humanize.Count(a.Seen+b.Seen), s.Next.UTC().Format("2 January 15:04:05 MST"))
 	case a.Keys+b.Keys > 0 && a.Replied+b.Replied == 0:
-		return fmt.Sprintf("No verdict yet: none of the %s keys has feedback for %s.", apijson.Count(a.Keys+b.Keys), metric)
+		return fmt.Sprintf("No verdict yet: none of the %s keys has feedback for %s.", humanize.Count(a.Keys+b.Keys), metric)
 	case min(a.Keys, b.Keys) < leastKeys:
-		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.", apijson.Count(a.Keys), apijson.Count(b.Keys), leastKeys)
+		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.", humanize.Count(a.Keys), humanize.Count(b.Keys), leastKeys)
 	}
 	return ""
 }
@@ -210,7 +210,7 @@ func (v *Verdict) cappingNotes(t Test) (notes []string) {
 		notes = append(notes, "The uncapped means do not support this verdict; check whether the extreme values are errors.")
 	}
 	if used, all := w.Control.Keys+w.Treatment.Keys, s.Control.Keys+s.Treatment.Keys; used < all {
-		notes = append(notes, fmt.Sprintf("The winsorized means leave out %s keys that an earlier release counted.", apijson.Count(all-used)))
+		notes = append(notes, fmt.Sprintf("The winsorized means leave out %s keys that an earlier release counted.", humanize.Count(all-used)))
 	}
 	return notes
 }
@@ -230,8 +230,8 @@ func (w *Winsorized) describe() string {
 func (v *Verdict) figures(t Test, half float64) string {
 	means := v.Sums.means(t.Metric, half)
 	if w := v.Winsorized; w != nil {
-		means += fmt.Sprintf(". Winsorized (%s of %s values %s), the means are %s and %s", apijson.Count(w.Capped),
-			apijson.Count(w.Control.Keys+w.Treatment.Keys), w.describe(), number(w.Treatment.Mean, half), number(w.Control.Mean, half))
+		means += fmt.Sprintf(". Winsorized (%s of %s values %s), the means are %s and %s", humanize.Count(w.Capped),
+			humanize.Count(w.Control.Keys+w.Treatment.Keys), w.describe(), number(w.Treatment.Mean, half), number(w.Control.Mean, half))
 	}
 	return means + fmt.Sprintf(", a difference of %s (from %s to %s)", signed(v.Difference, half), signed(v.Low, half), signed(v.High, half))
 }
@@ -254,13 +254,13 @@ func (s *Sums) notes(t Test) (notes []string) {
 		notes = append(notes, fmt.Sprintf("Feedback was received, but none for the metric %s. It contains these metrics: %s.", t.Metric, strings.Join(s.Misnamed, ", ")))
 	}
 	if s.Random > 0 {
-		notes = append(notes, fmt.Sprintf("%s of %s keys are single requests that were sent without a routing key, so "+"those users may see both versions. Send the Weir-Key header, or configure the 'by' setting.", apijson.Count(s.Random), apijson.Count(seen)))
+		notes = append(notes, fmt.Sprintf("%s of %s keys are single requests that were sent without a routing key, so "+"those users may see both versions. Send the Weir-Key header, or configure the 'by' setting.", humanize.Count(s.Random), humanize.Count(seen)))
 	}
 	if s.Late > 0 {
-		notes = append(notes, fmt.Sprintf("Data for %s keys arrived too late to be counted.", apijson.Count(s.Late)))
+		notes = append(notes, fmt.Sprintf("Data for %s keys arrived too late to be counted.", humanize.Count(s.Late)))
 	}
 	if s.Damaged > 0 {
-		notes = append(notes, fmt.Sprintf("%s journal segments, each covering a few seconds, are damaged and were skipped.", apijson.Count(s.Damaged)))
+		notes = append(notes, fmt.Sprintf("%s journal segments, each covering a few seconds, are damaged and were skipped.", humanize.Count(s.Damaged)))
 	}
 	for _, node := range s.Silent {
 		notes = append(notes, fmt.Sprintf("Node %s has not reported recently. If its disk has failed, its last 10 seconds of data are lost.", node))

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Report says where the time went, for people and programs.
@@ -80,12 +80,12 @@ func summarise(r *weirv1.Ledger) string {
 	if total <= 0 {
 		return ""
 	}
-	text := fmt.Sprintf("%.1f%% of %s was productive", 100*r.Ettr, apijson.Duration(seconds(total)))
+	text := fmt.Sprintf("%.1f%% of %s was productive", 100*r.Ettr, humanize.Duration(seconds(total)))
 	for _, part := range lost {
 		if part.seconds < total/1000 || part.seconds < 0.01 {
 			continue // Less is not worth a word.
 		}
-		text += fmt.Sprintf("; %s spent on %s", apijson.Duration(seconds(part.seconds)), part.text)
+		text += fmt.Sprintf("; %s spent on %s", humanize.Duration(seconds(part.seconds)), part.text)
 		if at := slices.IndexFunc(r.Causes, func(c *weirv1.LedgerCause) bool { return c.Part == part.part.String() }); at >= 0 && part.part != Checkpoint {
 			text += " (" + causeText(r.Causes[at]) + ")"
 		}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // The values of ShowRecordsResponse.drift.
@@ -54,7 +54,7 @@ func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summar
 	}
 	status = Drift
 	if len(findings) == 0 {
-		status, findings = NoDrift, []string{fmt.Sprintf("No drift detected in %s recent records%s.", apijson.Count(v.DriftRecords), window)}
+		status, findings = NoDrift, []string{fmt.Sprintf("No drift detected in %s recent records%s.", humanize.Count(v.DriftRecords), window)}
 	}
 	if len(v.UnmeasuredInputs) > 0 {
 		findings = append(findings, "Distribution drift is not measured for inputs such as "+strings.Join(v.UnmeasuredInputs, ", ")+".")

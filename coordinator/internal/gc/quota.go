@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // remeasureWithin bounds how long a submission waits for a measurement.
@@ -40,16 +40,16 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 	if len(usage.Largest) > 0 {
 		var runs []string
 		for _, run := range usage.Largest {
-			runs = append(runs, fmt.Sprintf("run %d has %s", run.Number, formatBytes(run.Bytes)))
+			runs = append(runs, fmt.Sprintf("run %d has %s", run.Number, humanize.Bytes(run.Bytes)))
 		}
 		largest = " (" + strings.Join(runs, ", ") + ")"
 	}
 	if since := time.Since(last.Started); since > measureEvery {
-		age = fmt.Sprintf(", measured %s ago", apijson.Duration(since))
+		age = fmt.Sprintf(", measured %s ago", humanize.Duration(since))
 	}
 	return fmt.Errorf("team %s: store quota exceeded, %s used of %s%s; free space with 'weir run rm'%s, 'weir model rm' or "+
 		"'weir data rm', or ask an admin to raise the quota with 'weir store quota %[1]s SIZE'",
-		team, formatBytes(usage.Bytes), formatBytes(limit), age, largest)
+		team, humanize.Bytes(usage.Bytes), humanize.Bytes(limit), age, largest)
 }
 
 func (u *Usage) bytes() uint64 {
@@ -57,15 +57,4 @@ func (u *Usage) bytes() uint64 {
 		return 0
 	}
 	return u.Bytes
-}
-
-func formatBytes(n uint64) string {
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, unit := float64(n)/1024, 0
-	for ; value >= 1024 && unit < 3; unit++ {
-		value /= 1024
-	}
-	return fmt.Sprintf("%.1f %ciB", value, "KMGT"[unit])
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // TestMemoryDoesNotGrowWithTheStore measures a directory with N and 10 N keys: half are logs of a retained run, and half
@@ -80,6 +81,6 @@ func measure(t *testing.T, keys int, name string, f func()) (peak uint64) {
 	})
 	func() { defer close(done); f() }()
 	sampling.Wait()
-	t.Logf("%d keys, %s: %s, live heap %s", keys, name, time.Since(began).Round(10*time.Millisecond), formatBytes(peak))
+	t.Logf("%d keys, %s: %s, live heap %s", keys, name, time.Since(began).Round(10*time.Millisecond), humanize.Bytes(peak))
 	return peak
 }

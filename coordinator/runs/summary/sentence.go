@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 const (
@@ -31,10 +32,10 @@ func sentence(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric s
 		parts = append(parts, winner(c, scoresOf(c), metric))
 	}
 	if c.Metric != "" && missing > 0 {
-		parts = append(parts, fmt.Sprintf("%s no %s.", count(missing, "run has", "runs have"), metric))
+		parts = append(parts, fmt.Sprintf("%s no %s.", humanize.Plural(missing, "run has", "runs have"), metric))
 	}
 	if diverged > 0 {
-		parts = append(parts, fmt.Sprintf("The %s of %s is NaN or infinite.", metric, count(diverged, "run", "runs")))
+		parts = append(parts, fmt.Sprintf("The %s of %s is NaN or infinite.", metric, humanize.Plural(diverged, "run", "runs")))
 	}
 	var told []string
 	differing := c.Settings[:0:0]
@@ -94,7 +95,7 @@ func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string
 	value := Digits(scores[first])
 	switch {
 	case len(m.Best) > 1:
-		return fmt.Sprintf("%s the best %s, %s.", count(len(m.Best), "run has", "runs have"), name, value)
+		return fmt.Sprintf("%s the best %s, %s.", humanize.Plural(len(m.Best), "run has", "runs have"), name, value)
 	case len(c.Runs) == 2:
 		return fmt.Sprintf("Run %d is better: %s %s vs. %s.", c.Runs[first].GetNumber(), name, value, Digits(scores[1-first]))
 	}
@@ -108,13 +109,6 @@ func differ(rows []*weirv1.ComparedSetting) bool {
 		}
 	}
 	return false
-}
-
-func count(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }
 
 func orNone(value string) string {

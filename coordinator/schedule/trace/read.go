@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 const (
@@ -42,7 +42,7 @@ func Read(name string, content io.Reader) (*Trace, error) {
 	for ; lines.Scan() && lines.Err() == nil; number++ { // The last line before an error is cut short.
 		switch line := strings.Trim(lines.Text(), " \ufeff"); {
 		case number > maxLines:
-			err = fmt.Errorf("the trace has more than %s lines; export a shorter period", apijson.Count(maxLines))
+			err = fmt.Errorf("the trace has more than %s lines; export a shorter period", humanize.Count(maxLines))
 		case strings.TrimSpace(line) == "":
 		case f == nil:
 			f, err = begin(line)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/schedule/replay"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // Limits of a trace.
@@ -70,7 +70,7 @@ type collector struct {
 
 func (c *collector) add(job replay.Job, waited time.Duration) error {
 	if len(c.waits) == MaxJobs {
-		return fmt.Errorf("the trace has more than %s jobs; export a shorter period", apijson.Count(MaxJobs))
+		return fmt.Errorf("the trace has more than %s jobs; export a shorter period", humanize.Count(MaxJobs))
 	}
 	if job.Limit > maxTime {
 		job.Limit = 0

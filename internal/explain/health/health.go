@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // States of a finding.
@@ -48,14 +49,14 @@ func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting i
 			used, has = used+uint64(n.GetUsed().GetCpuMillis()), has+uint64(n.GetCapacity().GetCpuMillis())
 		}
 	}
-	text := plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(has, 1)), cores(has))
+	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(has, 1)), cores(has))
 	switch {
 	case runs == 0 && waiting == 0:
 		text += "No runs are active"
 	case waiting == 0:
-		text += plural(runs, "run is", "runs are") + " active, and nothing is queued"
+		text += humanize.Plural(runs, "run is", "runs are") + " active, and nothing is queued"
 	default:
-		text += plural(runs, "run is", "runs are") + " active, and the queue has " + plural(waiting, "entry", "entries")
+		text += humanize.Plural(runs, "run is", "runs are") + " active, and the queue has " + humanize.Plural(waiting, "entry", "entries")
 	}
 	return text + "."
 }
@@ -90,7 +91,7 @@ func coordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 		}
 	}
 	f := &weirv1.Finding{About: aboutCoordinators, State: OK, Text: fmt.Sprintf("%s, leader %s, version %s",
-		plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), leader, cmp.Or(cluster.GetVersion(), "unknown"))}
+		humanize.Plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), leader, cmp.Or(cluster.GetVersion(), "unknown"))}
 	if cluster.GetTakesClear() {
 		f.State, f.Command = Warning, "weir admin require-tls"
 		f.Text += ". Unencrypted calls from other machines are accepted, so tokens can be intercepted; enforce TLS with 'weir admin require-tls'"
@@ -136,11 +137,11 @@ func Describe(n *weirv1.Node, now time.Time) string {
 	case state == "drained" && n.GetTasks() == 0:
 		return n.GetName() + " is drained and can be stopped"
 	case state == "drained":
-		return fmt.Sprintf("%s is drained but still has %s", n.GetName(), plural(int(n.GetTasks()), "task", "tasks"))
+		return fmt.Sprintf("%s is drained but still has %s", n.GetName(), humanize.Plural(int(n.GetTasks()), "task", "tasks"))
 	}
 	text := n.GetName() + " " + strings.NewReplacer("silent ", "has been unreachable for ", "silent", "is unreachable", "stopped", "is stopped").Replace(state)
 	if n.GetTasks() > 0 {
-		text += fmt.Sprintf(" and has %s, which will resume when the node returns or another node has capacity", plural(int(n.GetTasks()), "task", "tasks"))
+		text += fmt.Sprintf(" and has %s, which will resume when the node returns or another node has capacity", humanize.Plural(int(n.GetTasks()), "task", "tasks"))
 	}
 	return text
 }
@@ -158,7 +159,7 @@ func judgeNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 			ready++
 		}
 	}
-	f := &weirv1.Finding{About: aboutNodes, State: OK, Text: plural(ready, "node is", "nodes are") + " ready"}
+	f := &weirv1.Finding{About: aboutNodes, State: OK, Text: humanize.Plural(ready, "node is", "nodes are") + " ready"}
 	if len(away) > 0 {
 		f.State, f.Text = Warning, f.Text+"; "+shorten(away, "; ")
 	}
@@ -217,11 +218,4 @@ func shorten(texts []string, separator string) string {
 		texts = append(slices.Clone(texts[:mostNamed]), fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(texts, separator)
-}
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }

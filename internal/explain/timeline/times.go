@@ -9,11 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // What a span has in its field of that name.
@@ -195,18 +196,18 @@ func summarise(times *weirv1.ShowTimesResponse) string {
 		if idle == 0 {
 			return ""
 		}
-		return apijson.Duration(idle) + " of waiting so far"
+		return humanize.Duration(idle) + " of waiting so far"
 	}
-	text := apijson.Duration(total) + " in total"
+	text := humanize.Duration(total) + " in total"
 	if len(times.Steps) > 1 {
-		text += fmt.Sprintf(", of which %s took %s", name, apijson.Duration(longest))
+		text += fmt.Sprintf(", of which %s took %s", name, humanize.Duration(longest))
 	}
 	for _, part := range []struct {
 		took time.Duration
 		text string
 	}{{repeated, "in failed attempts"}, {idle, "waiting"}} {
 		if part.took*20 >= total && part.took >= time.Second { // Less is not worth a word.
-			text += fmt.Sprintf("; %s %s", apijson.Duration(part.took), part.text)
+			text += fmt.Sprintf("; %s %s", humanize.Duration(part.took), part.text)
 		}
 	}
 	return text

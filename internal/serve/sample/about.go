@@ -3,7 +3,7 @@ package sample
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -13,7 +13,7 @@ func About(spec model.Spec, schema model.Schema) string {
 	if err != nil { // It is of a later release.
 		return ""
 	}
-	size := apijson.Count(m.NumParameters()) + " parameters"
+	size := humanize.Count(m.NumParameters()) + " parameters"
 	p := spec.Program
 	switch {
 	case p != nil && p.Layout.Network != "" && p.Class != "":

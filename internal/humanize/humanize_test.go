@@ -1,4 +1,4 @@
-package apijson
+package humanize
 
 import (
 	"testing"
@@ -20,6 +20,24 @@ func TestLargeNumbersAreReadable(t *testing.T) {
 	for n, want := range map[int]string{7: "7", 1234: "1,234", 123456: "123,456", 1234567: "1,234,567", -123456: "-123,456"} {
 		if got := Count(n); got != want {
 			t.Errorf("%d: %s", n, got)
+		}
+	}
+}
+
+func TestSizesPluralsAndSuggestions(t *testing.T) {
+	for _, c := range [][2]string{
+		{Bytes(1023), "1023 B"},
+		{Bytes(1536), "1.5 KiB"},
+		{Bytes(2048 << 40), "2048.0 TiB"},
+		{Plural(1, "copy", "copies"), "1 copy"},
+		{Amount(0, "node"), "0 nodes"},
+		{Suggest("wrokers", []string{"servers", "workers"}), ` (did you mean "workers"?)`},
+		{Suggest("zzz", []string{"a", "b"}), " (available: a, b)"},
+		{Closest("gpu", []string{"cpu", "gpus"}), "gpus"},
+		{FirstClosest("gpu", []string{"cpu", "gpus"}), "cpu"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("got %q, want %q", c[0], c[1])
 		}
 	}
 }
