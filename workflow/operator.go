@@ -18,6 +18,10 @@ import (
 type Operator struct {
 	Name string
 	Doc  string
+	Traits
+	// Summary lists the phrases that the CLI prints for a step that has succeeded. Each names one output in braces, as in
+	// "loss {loss}", and is omitted if that output is not set.
+	Summary []string
 	// Settings are what a spec writes below "with".
 	Settings Type
 	Outputs  []Output
@@ -80,6 +84,8 @@ var worker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
 var operators = []Operator{
 	{
 		Name:     "split",
+		Traits:   Traits{ReadsTables: true, Splits: true},
+		Summary:  []string{"{records} records"},
 		Computes: true,
 		Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
 		Settings: object(
@@ -115,6 +121,8 @@ var operators = []Operator{
 	},
 	{
 		Name:     "train",
+		Traits:   Traits{Trains: true},
+		Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
 		Computes: true,
 		Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
 		Settings: object(
@@ -165,6 +173,8 @@ var operators = []Operator{
 	},
 	{
 		Name:     "evaluate",
+		Traits:   Traits{ReadsTables: true, Scores: true},
+		Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
 		Computes: true,
 		Doc:      "Compute metrics for a trained model on held-out data.",
 		Settings: object(
@@ -187,8 +197,9 @@ var operators = []Operator{
 		Gang: worker, Retries: 1, rule: categoryRule("slices"),
 	},
 	{
-		Name: "export",
-		Doc:  "Convert a trained model to the serving format and add it to the model registry as a new version.",
+		Name:   "export",
+		Traits: Traits{Exports: true, SideEffects: true},
+		Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
 		Settings: object(
 			Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
 			Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
@@ -199,8 +210,9 @@ var operators = []Operator{
 	},
 	deployOperator,
 	{
-		Name: "command",
-		Doc:  "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
+		Name:   "command",
+		Traits: Traits{RunsCommand: true},
+		Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
 		Settings: object(
 			Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
 			Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
@@ -542,11 +554,12 @@ func (o *Operator) lacks(output string) string {
 }
 
 func operatorNamed(name string) *Operator {
-	i := slices.IndexFunc(operators, func(o Operator) bool { return o.Name == name })
-	if i < 0 {
-		return nil
+	for i := range operators { // Without copying: the state machine calls this for every step that it visits.
+		if operators[i].Name == name {
+			return &operators[i]
+		}
 	}
-	return &operators[i]
+	return nil
 }
 
 // output returns the kind of an output.

@@ -189,8 +189,10 @@ func (c *checker) share(t Type, n *node, p place) (any, bool) {
 }
 
 var deployOperator = Operator{
-	Name: "deploy",
-	Doc:  "Serve a registered model version. A new version either replaces the current version without failing any request, or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",
+	Name:    "deploy",
+	Traits:  Traits{Deploys: true, SideEffects: true},
+	Summary: []string{"endpoint {endpoint}"},
+	Doc:     "Serve a registered model version. A new version either replaces the current version without failing any request, or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",
 	Settings: withHints(map[string]string{
 		"min_replicas": "; write a range such as 'replicas: 1..4'", "max_replicas": "; write a range such as 'replicas: 1..4'", "strategy": "; write 'canary: {}' for a gradual rollout",
 	},

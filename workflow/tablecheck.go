@@ -27,6 +27,7 @@ type CheckConfig struct {
 
 var checkOperator = Operator{
 	Name:     "check",
+	Traits:   Traits{ReadsTables: true},
 	Doc:      "Validate a table against data quality expectations before it is used for training.",
 	Since:    edition.Tables,
 	Computes: true,

@@ -116,6 +116,7 @@ var joinType = object(
 
 var transformOperator = Operator{
 	Name:     "transform",
+	Traits:   Traits{ReadsTables: true},
 	Doc:      "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
 	Since:    edition.Tables,
 	Computes: true,
