@@ -315,7 +315,7 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
 	for _, step := range steps {
 		var config struct{ Data, Test any }
-		if !slices.Contains([]string{"split", "predict", "check", "transform"}, step.GetOperator()) {
+		if traits := workflow.TraitsOf(step.GetOperator()); !traits.ReadsTables || traits.Scores {
 			continue
 		}
 		if err := json.Unmarshal([]byte(step.GetConfig()), &config); err != nil {

@@ -3,9 +3,9 @@ package client
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // findings is what the search for input files reports besides the files.
@@ -25,7 +25,7 @@ type tableSettings struct {
 
 // tablesOf returns the names of the tables that a step reads.
 func tablesOf(step *weirv1.Step) (names []string) {
-	if !slices.Contains([]string{"split", "predict", "check", "transform", "evaluate", "compare"}, step.GetOperator()) {
+	if !workflow.TraitsOf(step.GetOperator()).ReadsTables {
 		return nil
 	}
 	var settings tableSettings

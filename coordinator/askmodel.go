@@ -191,9 +191,13 @@ func (t *term) exampleRecord(ctx context.Context, runID string, signature *model
 
 // dataOf returns the data sets with a label that the steps of a run have read: those first on which a model was scored.
 func (t *term) dataOf(ctx context.Context, run *weirv1.Run, label string) (found []dataloader.Dataset) {
-	for _, operator := range []string{"evaluate", "compare", "train"} {
+	for _, matches := range []func(workflow.Traits) bool{
+		func(traits workflow.Traits) bool { return traits.Scores && !traits.Compares },
+		func(traits workflow.Traits) bool { return traits.Compares },
+		workflow.Traits.BuiltInLoop,
+	} {
 		for _, step := range run.Steps {
-			if step.Operator != operator {
+			if !matches(workflow.TraitsOf(step.Operator)) {
 				continue
 			}
 			config, err := cas.In(t.storeOfRun(run)).Resolve(ctx, step.Config)

@@ -107,7 +107,7 @@ func (d *drawing) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 			continue
 		}
 		a.Steps = append(a.Steps, step.GetName())
-		if a.Step == "" || step.GetOperator() == "train" && !d.isTraining(a.Step) {
+		if a.Step == "" || workflow.TraitsOf(step.GetOperator()).Trains && !d.isTraining(a.Step) {
 			a.Step = step.GetName()
 		}
 	}
@@ -136,7 +136,7 @@ func (d *drawing) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 }
 
 func (d *drawing) isTraining(step string) bool {
-	return slices.ContainsFunc(d.run.GetSteps(), func(s *weirv1.Step) bool { return s.GetName() == step && s.GetOperator() == "train" })
+	return slices.ContainsFunc(d.run.GetSteps(), func(s *weirv1.Step) bool { return s.GetName() == step && workflow.TraitsOf(s.GetOperator()).Trains })
 }
 
 // nothingTold says why there are no curves of a step, or of a whole run if it is empty.
@@ -187,7 +187,7 @@ func marksOf(from teller, s *series.Series, first, last uint64) []*weirv1.CurveM
 	perVersion := uint64(1)
 	for _, step := range from.run.GetSteps() {
 		var config workflow.TrainConfig
-		if step.GetName() == from.step && step.GetOperator() == "train" && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
+		if step.GetName() == from.step && workflow.TraitsOf(step.GetOperator()).BuiltInLoop() && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
 			perVersion = config.PerVersion()
 		}
 	}

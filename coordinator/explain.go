@@ -132,7 +132,7 @@ func (t *term) madeModels(run *weirv1.Run) (made []*weirv1.MadeModel) {
 			Name    string
 			Version uint64
 		}
-		if step.Operator != "export" || json.Unmarshal([]byte(step.Outputs["model"]), &model) != nil || model.Name == "" {
+		if !workflow.TraitsOf(step.Operator).Exports || json.Unmarshal([]byte(step.Outputs["model"]), &model) != nil || model.Name == "" {
 			continue
 		}
 		if given, ok := workflow.AliasedVersion(step.Config); ok && given.Version == model.Version {

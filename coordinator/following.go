@@ -29,13 +29,21 @@ func (t *term) followedTraining(ctx context.Context, text string) (settings, tra
 	if err != nil {
 		return "", "", fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
 	}
-	var steps []string
+	var steps, customLoops []string
 	for _, s := range run.Steps {
-		if s.Operator == "train" && (step == "" || s.Name == step) {
+		switch traits := workflow.TraitsOf(s.Operator); {
+		case step != "" && s.Name != step:
+		case traits.CustomLoop:
+			customLoops = append(customLoops, s.Name)
+		case traits.Trains:
 			steps = append(steps, s.Name)
 		}
 	}
 	switch {
+	case len(steps) == 0 && len(customLoops) > 0:
+		return "", "", fmt.Errorf("follow_run: step %s of run %d has a custom training loop, whose checkpoints hold parameters "+
+			"but no network to serve; write an ONNX file in the script, register it in an export step, and deploy it with 'follow'",
+			customLoops[0], run.Number)
 	case len(steps) == 0 && step != "":
 		return "", "", fmt.Errorf("follow_run: run %d has no training job %q", run.Number, step)
 	case len(steps) == 0:

@@ -6,12 +6,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/training/ledger"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // addLedgers says where the time of the trainings of a run went: by what their workers have just told, or have stored last.
 func (t *term) addLedgers(ctx context.Context, run *weirv1.Run, told []*weirv1.Progress) {
 	for _, step := range run.GetSteps() {
-		if step.GetOperator() != "train" || step.GetStartedAt() == nil || step.GetReusedFrom() != "" {
+		if !workflow.TraitsOf(step.GetOperator()).Trains || step.GetStartedAt() == nil || step.GetReusedFrom() != "" {
 			continue
 		}
 		for _, p := range told {

@@ -115,7 +115,8 @@ func resultsOf(run *weirv1.Run, about *weirv1.RunSummary) map[string]float64 {
 		isResult := name == about.MainMetric
 		for _, step := range run.Steps {
 			output, ofStep := strings.CutPrefix(name, step.Name+".")
-			isResult = isResult || ofStep && (step.Operator == "command" || step.Operator == "evaluate" && output != "records")
+			traits := workflow.TraitsOf(step.Operator)
+			isResult = isResult || ofStep && (traits.RunsCommand || traits.Scores && !traits.Compares && output != "records")
 		}
 		if isResult {
 			results[name] = value

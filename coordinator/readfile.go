@@ -80,7 +80,7 @@ func (s *controlService) openOutput(ctx context.Context, request *weirv1.ReadFil
 func valueOfOutput(run *weirv1.Run, name string) string {
 	for _, step := range run.GetSteps() {
 		output, ok := strings.CutPrefix(name, step.Name+".")
-		if value := step.Outputs[output]; ok && value != "" && (step.Operator == "command" || workflow.IsStored(value)) {
+		if value := step.Outputs[output]; ok && value != "" && (workflow.TraitsOf(step.Operator).RunsCommand || workflow.IsStored(value)) {
 			return value
 		}
 	}

@@ -116,7 +116,7 @@ func (t *term) mayDeploy(request *weirv1.SubmitRunRequest) error {
 func deployingStep(request *weirv1.SubmitRunRequest) string {
 	texts := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
 	for _, text := range texts {
-		deploys := func(s workflow.DraftStep) bool { return s.Operator == "deploy" }
+		deploys := func(s workflow.DraftStep) bool { return workflow.TraitsOf(s.Operator).Deploys }
 		units := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows()}).Units
 		if i := slices.IndexFunc(units, deploys); i >= 0 {
 			return units[i].Name
@@ -286,7 +286,7 @@ func (t *term) possible(run *weirv1.Run) (warnings []string, err error) {
 		if len(gang.Places) == 0 {
 			continue
 		}
-		if beyond := schedule.BeyondLimit(settings, &gang); beyond != "" && step.Operator != "deploy" {
+		if beyond := schedule.BeyondLimit(settings, &gang); beyond != "" && !workflow.TraitsOf(step.Operator).Deploys {
 			warnings = append(warnings, fmt.Sprintf("step %s will wait until an admin raises a limit: %s", step.Name, beyond))
 		}
 		err := schedule.Possible(nodes, gang)

@@ -25,7 +25,7 @@ type undescribed struct {
 
 // settingsOf returns those of a training. Where scripts train, they say some of them.
 func settingsOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (config workflow.TrainConfig, err error) {
-	if spec.GetOperator() == "replicate" {
+	if workflow.TraitsOf(spec.GetOperator()).CustomLoop {
 		if config, err = modelspec.Loop(ctx, store, spec); errors.Is(err, blob.ErrNotFound) {
 			return config, errUndescribed
 		}

@@ -36,12 +36,12 @@ func complete(ctx context.Context, step Step) (config string, err error) {
 			continue
 		}
 		if _, isFile := fileIn(step.Spec.GetConfig(), setting.Name); isFile {
-			if operator.Name == "export" {
+			if operator.Exports {
 				continue
 			}
 			return "", notTrained(setting.Name, "a file", operator.Name)
 		}
-		if v, aliased := workflow.AliasedVersion(step.Spec.GetConfig()); aliased && v.Runtime != "" && operator.Name == "export" {
+		if v, aliased := workflow.AliasedVersion(step.Spec.GetConfig()); aliased && v.Runtime != "" && operator.Exports {
 			continue
 		}
 		var exported model.Exported

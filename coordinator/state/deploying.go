@@ -32,7 +32,7 @@ type Question struct {
 }
 
 func queuedDeploy(step *weirv1.Step) bool {
-	return step.Operator == operatorDeploy && step.State == weirv1.StepState_STEP_STATE_QUEUED
+	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
 }
 
 // asks reports whether a queued deploy step has to wait for the leader: to compare versions, to look for the columns of metrics, or for the secret of

@@ -241,7 +241,7 @@ func (m *Machine) previous(name string) *weirv1.Deployment {
 // deployingStep returns the running deploy step that changed the deployment last, or nil if it has ended.
 func (m *Machine) deployingStep(deployment *weirv1.Deployment) *weirv1.Step {
 	for _, step := range m.run(deployment.RunId).GetSteps() {
-		if step.Operator != operatorDeploy || step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if !deploys(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			continue
 		}
 		if config, err := deployConfig(step); err == nil && config.Name == deployment.Name {

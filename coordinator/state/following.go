@@ -38,7 +38,7 @@ func (m *Machine) Freshest(training, name string) (found model.Exported, ok bool
 	}
 	p := model.Point{Run: run.Number, Lineage: newest.Lineage, Version: newest.Version}
 	for _, other := range run.Steps {
-		if other.Operator == operatorTrain && other.Name != step.Name {
+		if workflow.TraitsOf(other.Operator).BuiltInLoop() && other.Name != step.Name {
 			p.Step = step.Name
 		}
 	}

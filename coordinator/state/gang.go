@@ -6,22 +6,17 @@ import (
 	"fmt"
 	"slices"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"google.golang.org/protobuf/proto"
-)
 
-// Operators whose end has an effect beyond their own step.
-const (
-	operatorTrain     = "train"
-	operatorReplicate = "replicate"
-	operatorExport    = "export"
-	operatorDeploy    = "deploy"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // trains reports whether a step is a gang of workers and parameter servers.
-func trains(step *weirv1.Step) bool {
-	return step.Operator == operatorTrain || step.Operator == operatorReplicate
-}
+func trains(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Trains }
+
+// deploys reports whether a step creates or updates a deployment.
+func deploys(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Deploys }
 
 // assign says who carries what, once all processes of a training have joined and whenever that has changed. The fence is the index of the
 // entry that did so.

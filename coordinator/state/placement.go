@@ -52,7 +52,7 @@ func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
 	}
 	for _, step := range run.Steps {
 		// The processes of a deploy step are those of its deployment.
-		if step.Operator == operatorDeploy || !active(step) {
+		if deploys(step) || !active(step) {
 			continue
 		}
 		g := waitingGang{behind: behind(step)}

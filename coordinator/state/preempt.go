@@ -25,7 +25,7 @@ const reasonPreempted = "it was preempted"
 
 // preemptible reports whether the scheduler may take all room from a step.
 func (m *Machine) preemptible(step *weirv1.Step) bool {
-	if !m.Has(RulePreempt) || step.Operator == operatorDeploy || step.Children != nil || trains(step) && !knowsCopies(step) {
+	if !m.Has(RulePreempt) || deploys(step) || step.Children != nil || trains(step) && !knowsCopies(step) {
 		return false
 	}
 	if step.Preemptible != nil {

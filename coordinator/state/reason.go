@@ -37,7 +37,7 @@ func (m *Machine) Explain(run *weirv1.Run, o Obstacles) {
 			continue
 		}
 		gang := run.Id + "/" + step.Name
-		if config, err := deployConfig(step); step.Operator == operatorDeploy && err == nil {
+		if config, err := deployConfig(step); deploys(step) && err == nil {
 			gang = servingGang(config.Name, m.deployment(config.Name))
 		}
 		step.Reason = cmp.Or(o.room(gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)

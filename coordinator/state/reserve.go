@@ -29,7 +29,7 @@ func (m *Machine) PossiblyIdle(stated func(runID, deployment string) bool) []Dep
 		}
 		run := m.run(deployment.RunId)
 		for _, step := range run.GetSteps() {
-			if step.Operator != operatorDeploy {
+			if !deploys(step) {
 				continue
 			}
 			if config, err := deployConfig(step); err == nil && config.Name == deployment.Name {

@@ -41,7 +41,7 @@ func (m *Machine) Unbegun(gangs []schedule.Gang, known map[string]bool) (ids map
 			continue
 		}
 		if r := m.result(run, step); r != nil {
-			if step.Operator == "command" {
+			if workflow.TraitsOf(step.Operator).RunsCommand {
 				r.Inline = m.lookedAt(m.lookup.runs[run].run)
 			}
 			results = append(results, *r)

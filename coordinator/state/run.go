@@ -82,7 +82,7 @@ func checkGang(step *weirv1.Step) error {
 		roles[group.GetRole()] = true
 		processes += group.GetCount()
 	}
-	if processes == 0 && step.Operator != operatorDeploy && step.Children == nil {
+	if processes == 0 && !deploys(step) && step.Children == nil {
 		return fmt.Errorf("step %s has no process to run it", step.Name)
 	}
 	return nil
@@ -197,7 +197,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			continue
 		}
 		c.releasePlaced(step)
-		if step.Operator == operatorDeploy && step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if deploys(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
 			c.settleTrial(run, step)
 			c.settleDeployment(run, step)

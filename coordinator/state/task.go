@@ -289,7 +289,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 
 // succeed ends a step with its outputs.
 func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
-	if step.Operator == operatorExport {
+	if workflow.TraitsOf(step.Operator).Exports {
 		if err := c.register(run, step, outputs); err != nil {
 			return workflow.FailStep(run, step.Name, &weirv1.Failure{
 				Step: step.Name, Attempt: step.Attempt, Message: err.Error(),

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Runs, deployments, schedules and names belong to teams. A name is that of the first team that uses it. An entry that is made for a team
@@ -221,10 +222,10 @@ func (c change) claim(kind, name string, run *weirv1.Run) (team string, err erro
 func (m *Machine) Claims(steps []*weirv1.Step, team string) error {
 	for _, step := range steps {
 		thing := Thing{Made: true}
-		switch step.Operator {
-		case operatorDeploy:
+		switch traits := workflow.TraitsOf(step.Operator); {
+		case traits.Deploys:
 			thing.Kind = KindDeployment
-		case operatorExport:
+		case traits.Exports:
 			thing.Kind = KindModel
 		default:
 			continue

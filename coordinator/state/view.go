@@ -233,7 +233,7 @@ func (o owned) spec() *weirv1.TaskSpec {
 		TaskId: o.task.Id, Role: o.task.Role, Resources: proto.CloneOf(o.task.Resources), Node: o.task.Node,
 	}
 	if o.deployment != nil {
-		spec.Operator = operatorDeploy
+		spec.Operator = "deploy"
 		return spec
 	}
 	for _, group := range o.step.Groups { // A task that holds a whole node has only the resources that are reserved.

@@ -23,12 +23,12 @@ func FromWorkflow(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 		if step == nil {
 			break
 		}
-		switch step.GetOperator() {
-		case "split":
+		switch traits := workflow.TraitsOf(step.GetOperator()); {
+		case traits.Splits:
 			if err := split(ctx, run, step); err != nil {
 				return nil, err
 			}
-		case "train":
+		case traits.BuiltInLoop():
 			workload := Workload{Name: w.Name + "/" + step.GetName(), Seed: w.Seed}
 			if err := json.Unmarshal([]byte(step.GetConfig()), &workload.Config); err != nil {
 				return nil, fmt.Errorf("settings of step %s: %w", step.GetName(), err)

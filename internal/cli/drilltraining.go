@@ -15,14 +15,14 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // gap is the shortest pause between two versions of which workers tell.
@@ -87,17 +87,17 @@ func text(value any) string {
 func (d *driller) training(steps []*weirv1.Step) (string, error) {
 	var names []string
 	for _, step := range steps {
-		if step.GetOperator() == "train" {
+		if workflow.TraitsOf(step.GetOperator()).Trains {
 			names = append(names, step.GetName())
 		}
 	}
 	switch {
 	case len(names) == 0:
-		return "", usageError("%s: no 'train' step", d.plan.Workflow)
+		return "", usageError("%s: no step trains a model; a drill needs a training job, such as a train or replicate step", d.plan.Workflow)
 	case d.plan.Step == "" && len(names) > 1:
-		return "", usageError("%s: the workflow has several 'train' steps; set 'step' in the plan to one of: %s", d.plan.Workflow, strings.Join(names, ", "))
+		return "", usageError("%s: the workflow has several training jobs; set 'step' in the plan to one of: %s", d.plan.Workflow, strings.Join(names, ", "))
 	case d.plan.Step != "" && !slices.Contains(names, d.plan.Step):
-		return "", usageError("%s: no 'train' step named %q; use one of: %s", d.plan.Workflow, d.plan.Step, strings.Join(names, ", "))
+		return "", usageError("%s: no training job named %q; use one of: %s", d.plan.Workflow, d.plan.Step, strings.Join(names, ", "))
 	}
 	return cmp.Or(d.plan.Step, names[0]), nil
 }

@@ -194,10 +194,10 @@ func (t *tour) describe(ctx context.Context, w *workflow.Workflow, files []*weir
 	)
 	for _, step := range w.Steps() {
 		var err error
-		switch step.GetOperator() {
-		case "split":
+		switch traits := workflow.TraitsOf(step.GetOperator()); {
+		case traits.Splits:
 			err = json.Unmarshal([]byte(step.GetConfig()), &split)
-		case "train":
+		case traits.BuiltInLoop():
 			err = json.Unmarshal([]byte(step.GetConfig()), &train)
 		}
 		if err != nil {

@@ -99,10 +99,10 @@ var (
 	planType = object(
 		workflow.Setting{Name: "apiVersion", Required: true, Type: workflow.Type{Kind: workflow.Text, Choices: []string{workflow.APIVersion}}, Doc: "Version of this format."},
 		workflow.Setting{Name: "kind", Required: true, Type: workflow.Type{Kind: workflow.Text, Choices: []string{"Drill"}}, Doc: "Kind of object."},
-		workflow.Setting{Name: "workflow", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Workflow file that contains the 'train' step, relative to this file."},
+		workflow.Setting{Name: "workflow", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Workflow file that contains the training job, relative to this file."},
 		workflow.Setting{Name: "with", Type: anyValue, Doc: "Values of the workflow's inputs."},
 		workflow.Setting{Name: "set", Type: anyValue, Doc: "Overrides for step settings, such as {train.copies: 2}."},
-		workflow.Setting{Name: "step", Type: workflow.Type{Kind: workflow.Text}, Doc: "Name of the 'train' step; required if the workflow has several."},
+		workflow.Setting{Name: "step", Type: workflow.Type{Kind: workflow.Text}, Doc: "Name of the step that trains; required if the workflow has several."},
 		workflow.Setting{Name: "nodes", Default: 1, Type: workflow.Type{Kind: workflow.Integer, Range: workflow.Range{Low: 1, High: 16, HasLow: true, HasHigh: true}}, Doc: "Number of nodes, if the drill starts its own cluster."},
 		workflow.Setting{Name: "faults", Type: workflow.Type{Kind: workflow.List, Items: &faultType, AtMost: maxFaults}, Doc: "Faults to inject, once each."},
 		workflow.Setting{Name: "each_point", Type: kindType, Doc: "Kind of fault to inject once at every point that the training job reaches."},

@@ -54,7 +54,7 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 		return limits, nil
 	}
 	g := grants{r, limits, run}
-	if task.Spec.GetOperator() == "export" {
+	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
 		g.export(settings["name"])
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())

@@ -11,8 +11,10 @@ import (
 	"strconv"
 	"strings"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // row is a setting or a file with its value in each run; "" is that of a run that lacks it.
@@ -392,7 +394,7 @@ func dataOf(run *weirv1.Run) map[string]string {
 	}
 	for _, step := range run.GetSteps() {
 		var config struct{ Data json.RawMessage }
-		if (step.GetOperator() == "evaluate" || step.GetOperator() == "compare") && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
+		if workflow.TraitsOf(step.GetOperator()).Scores && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
 			if records := recordsOf(config.Data); records != "" {
 				data[evaluated+step.GetName()] = records
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Notice is an event that a user who waits for a run needs to know about.
@@ -36,7 +37,7 @@ func Notices(run *weirv1.Run) []Notice {
 			// A retried run also has earlier ends, which directly follow the end of a step.
 			keep = !isStartOrEnd(run, event) && (i == 0 || run.GetEvents()[i-1].GetIndex() != event.GetIndex())
 		case weirv1.EventKind_EVENT_KIND_STEP:
-			keep = h.step.GetOperator() == "train" && precedesStateChange(event, run.GetEvents()[i+1:])
+			keep = workflow.TraitsOf(h.step.GetOperator()).Trains && precedesStateChange(event, run.GetEvents()[i+1:])
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			keep, h.lost = true, append(h.lost, parseTask(event.GetTaskId()))
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
@@ -98,7 +99,7 @@ func parseTask(id string) task {
 func (h *history) started(event *weirv1.Event) (text string, recovered bool) {
 	started := parseTask(event.GetTaskId())
 	for i, lost := range h.lost {
-		if lost == started && h.step.GetOperator() != "train" {
+		if lost == started && !workflow.TraitsOf(h.step.GetOperator()).Trains {
 			h.lost = append(h.lost[:i], h.lost[i+1:]...)
 			return fmt.Sprintf("recovered: restarted %s %s", lost.role, lost.index), true
 		}
@@ -127,25 +128,19 @@ func (h *history) assigned(event *weirv1.Event) (text string, recovered bool) {
 
 // Result summarizes the main outputs of a built-in step that has succeeded. It returns "" for other steps.
 func Result(step *weirv1.Step) string {
-	outputs := step.GetOutputs()
+	outputs, operator := step.GetOutputs(), workflow.OperatorNamed(step.GetOperator())
+	if operator == nil {
+		return ""
+	}
 	var parts []string
-	add := func(format, name string) {
+	for _, phrase := range operator.Summary {
+		before, rest, _ := strings.Cut(phrase, "{")
+		name, after, _ := strings.Cut(rest, "}")
 		if value := outputs[name]; value != "" && !strings.ContainsAny(value[:1], "{[") {
-			parts = append(parts, fmt.Sprintf(format, strings.Trim(Round(value), `"`)))
+			parts = append(parts, before+strings.Trim(Round(value), `"`)+after)
 		}
 	}
-	switch step.GetOperator() {
-	case "split":
-		add("%s records", "records")
-	case "train":
-		add("%s steps", "versions")
-		add("loss %s", "loss")
-		add("best model at step %s", "best")
-	case "evaluate":
-		for _, metric := range []string{"accuracy", "auc", "log_loss", "rmse"} {
-			add(metric+" %s", metric)
-		}
-	case "export":
+	if operator.Exports {
 		var model struct {
 			Name    string
 			Version uint64
@@ -153,8 +148,6 @@ func Result(step *weirv1.Step) string {
 		if json.Unmarshal([]byte(outputs["model"]), &model) == nil && model.Version > 0 {
 			parts = append(parts, fmt.Sprintf("model %s@%d", model.Name, model.Version))
 		}
-	case "deploy":
-		add("endpoint %s", "endpoint")
 	}
 	return strings.Join(parts, "  ")
 }
