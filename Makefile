@@ -111,4 +111,4 @@ generate: ## regenerate generated code and reference pages
 	go generate ./...
 
 check-generated: generate ## fail if generated files are stale
-	@git diff --exit-code -- api docs internal/kernel workflow python/weir/steps.py || { echo "make: generated code is not current: run 'make generate' and commit"; exit 1; }
+	@git diff --exit-code || { echo "make: generated code is not current: run 'make generate' and commit"; exit 1; }

@@ -6,7 +6,6 @@ go 1.26.0
 ignore ./web/node_modules
 
 require (
-	github.com/advancedclimatesystems/gonnx v1.1.0
 	github.com/armon/go-metrics v0.4.1
 	github.com/aws/aws-sdk-go-v2 v1.46.0
 	github.com/aws/aws-sdk-go-v2/config v1.33.3

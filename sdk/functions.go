@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/kernel"
@@ -267,10 +266,10 @@ func wholes(list ...int) tensor.Tensor {
 	return tensor.New(tensor.WithShape(len(list)), tensor.WithBacking(wide))
 }
 
-func integer(name string, value int) []*onnx.AttributeProto {
-	return []*onnx.AttributeProto{{Name: name, Type: onnx.AttributeProto_INT, I: int64(value)}}
+func integer(name string, value int) []*onnxpb.AttributeProto {
+	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INT, I: int64(value)}}
 }
 
-func integers(name string, values ...int64) []*onnx.AttributeProto {
-	return []*onnx.AttributeProto{{Name: name, Type: onnx.AttributeProto_INTS, Ints: values}}
+func integers(name string, values ...int64) []*onnxpb.AttributeProto {
+	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INTS, Ints: values}}
 }

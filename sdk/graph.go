@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
 	"gorgonia.org/tensor"
 
@@ -59,7 +58,7 @@ type Mistake string
 func (m Mistake) Error() string { return string(m) }
 
 // compute applies an operator of ONNX, and returns a value without a way back.
-func (g *Graph) compute(operator string, attributes []*onnx.AttributeProto, inputs ...*Value) *Value {
+func (g *Graph) compute(operator string, attributes []*onnxpb.AttributeProto, inputs ...*Value) *Value {
 	tensors := make([]tensor.Tensor, len(inputs))
 	for i, input := range inputs {
 		tensors[i] = input.tensor
@@ -72,8 +71,8 @@ func (g *Graph) compute(operator string, attributes []*onnx.AttributeProto, inpu
 	return v
 }
 
-func apply(operator string, attributes []*onnx.AttributeProto, inputs ...tensor.Tensor) tensor.Tensor {
-	outputs, err := modelonnx.Apply(&onnx.NodeProto{OpType: operator, Attribute: attributes, Output: []string{""}}, inputs...)
+func apply(operator string, attributes []*onnxpb.AttributeProto, inputs ...tensor.Tensor) tensor.Tensor {
+	outputs, err := modelonnx.Apply(&onnxpb.NodeProto{OpType: operator, Attribute: attributes, Output: []string{""}}, inputs...)
 	if err != nil {
 		panic(Mistake(err.Error()))
 	}

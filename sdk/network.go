@@ -6,14 +6,13 @@ import (
 	"math"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 )
 
 // network writes down what a model computes as ONNX, so that Weir can answer for it without the program.
 type network struct {
-	graph  onnx.GraphProto
+	graph  onnxpb.GraphProto
 	values int
 }
 
@@ -29,9 +28,9 @@ func (n *network) name() string {
 }
 
 // node adds one with a single output, and returns the name of that.
-func (n *network) node(operator string, attributes []*onnx.AttributeProto, inputs []*Value) string {
+func (n *network) node(operator string, attributes []*onnxpb.AttributeProto, inputs []*Value) string {
 	name := n.name()
-	written := &onnx.NodeProto{OpType: operator, Attribute: attributes, Output: []string{name}}
+	written := &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Output: []string{name}}
 	for _, input := range inputs {
 		written.Input = append(written.Input, input.name)
 	}
@@ -41,14 +40,14 @@ func (n *network) node(operator string, attributes []*onnx.AttributeProto, input
 
 // constant adds a tensor that is the same for all records and versions.
 func (n *network) constant(t tensor.Tensor) string {
-	written := &onnx.TensorProto{Name: n.name()}
+	written := &onnxpb.TensorProto{Name: n.name()}
 	for _, d := range t.Shape() {
 		written.Dims = append(written.Dims, int64(d))
 	}
 	if whole, ok := t.Data().([]int64); ok {
-		written.DataType, written.Int64Data = int32(onnx.TensorProto_INT64), whole
+		written.DataType, written.Int64Data = int32(onnxpb.TensorProto_INT64), whole
 	} else {
-		written.DataType = int32(onnx.TensorProto_FLOAT)
+		written.DataType = int32(onnxpb.TensorProto_FLOAT)
 		for _, x := range numbers(t) {
 			written.RawData = binary.LittleEndian.AppendUint32(written.RawData, math.Float32bits(x))
 		}
@@ -62,33 +61,33 @@ func (n *network) input(name string, shape []int) {
 	n.add(port(name, true, shape))
 }
 
-func (n *network) add(input *onnx.ValueInfoProto) {
-	if slices.ContainsFunc(n.graph.Input, func(other *onnx.ValueInfoProto) bool { return other.GetName() == input.GetName() }) {
+func (n *network) add(input *onnxpb.ValueInfoProto) {
+	if slices.ContainsFunc(n.graph.Input, func(other *onnxpb.ValueInfoProto) bool { return other.GetName() == input.GetName() }) {
 		panic(Mistake(fmt.Sprintf("parameter name %q conflicts with another name in the graph; rename the parameter", input.GetName())))
 	}
 	n.graph.Input = append(n.graph.Input, input)
 }
 
 // port describes an input or output. If it is one of records, their number is free.
-func port(name string, ofRecords bool, shape []int) *onnx.ValueInfoProto {
-	described := new(onnx.TensorShapeProto)
+func port(name string, ofRecords bool, shape []int) *onnxpb.ValueInfoProto {
+	described := new(onnxpb.TensorShapeProto)
 	for i, d := range shape {
-		dimension := &onnx.TensorShapeProto_Dimension{Value: &onnx.TensorShapeProto_Dimension_DimValue{DimValue: int64(d)}}
+		dimension := &onnxpb.TensorShapeProto_Dimension{Value: &onnxpb.TensorShapeProto_Dimension_DimValue{DimValue: int64(d)}}
 		if i == 0 && ofRecords {
-			dimension.Value = &onnx.TensorShapeProto_Dimension_DimParam{DimParam: "records"}
+			dimension.Value = &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}
 		}
 		described.Dim = append(described.Dim, dimension)
 	}
-	return &onnx.ValueInfoProto{Name: name, Type: &onnx.TypeProto{Value: &onnx.TypeProto_TensorType{TensorType: &onnx.TypeProto_Tensor{
-		ElemType: int32(onnx.TensorProto_FLOAT), Shape: described,
+	return &onnxpb.ValueInfoProto{Name: name, Type: &onnxpb.TypeProto{Value: &onnxpb.TypeProto_TensorType{TensorType: &onnxpb.TypeProto_Tensor{
+		ElemType: int32(onnxpb.TensorProto_FLOAT), Shape: described,
 	}}}}
 }
 
 // marshal ends the network with its output.
 func (n *network) marshal(output *Value) ([]byte, error) {
-	n.graph.Output = []*onnx.ValueInfoProto{port(output.name, true, output.tensor.Shape())}
-	return proto.Marshal(&onnx.ModelProto{
-		IrVersion: writtenFormat, ProducerName: "weir", Graph: &n.graph, OpsetImport: []*onnx.OperatorSetIdProto{{Version: writtenOpset}},
+	n.graph.Output = []*onnxpb.ValueInfoProto{port(output.name, true, output.tensor.Shape())}
+	return proto.Marshal(&onnxpb.ModelProto{
+		IrVersion: writtenFormat, ProducerName: "weir", Graph: &n.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: writtenOpset}},
 	})
 }
 

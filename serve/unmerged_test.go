@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	ir "github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -26,13 +25,13 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	input := &ir.TypeProto_Tensor{ElemType: int32(ir.TensorProto_FLOAT), Shape: &ir.TensorShapeProto{
-		Dim: []*ir.TensorShapeProto_Dimension{{Value: &ir.TensorShapeProto_Dimension_DimParam{DimParam: "n"}}},
+	input := &onnxpb.TypeProto_Tensor{ElemType: int32(onnxpb.TensorProto_FLOAT), Shape: &onnxpb.TensorShapeProto{
+		Dim: []*onnxpb.TensorShapeProto_Dimension{{Value: &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "n"}}},
 	}}
-	content, err := proto.Marshal(&ir.ModelProto{IrVersion: 9, OpsetImport: []*ir.OperatorSetIdProto{{Version: 19}}, Graph: &ir.GraphProto{
-		Node:   []*ir.NodeProto{{OpType: "Softmax", Input: []string{"x"}, Output: []string{"y"}}},
-		Input:  []*ir.ValueInfoProto{{Name: "x", Type: &ir.TypeProto{Value: &ir.TypeProto_TensorType{TensorType: input}}}},
-		Output: []*ir.ValueInfoProto{{Name: "y"}},
+	content, err := proto.Marshal(&onnxpb.ModelProto{IrVersion: 9, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: 19}}, Graph: &onnxpb.GraphProto{
+		Node:   []*onnxpb.NodeProto{{OpType: "Softmax", Input: []string{"x"}, Output: []string{"y"}}},
+		Input:  []*onnxpb.ValueInfoProto{{Name: "x", Type: &onnxpb.TypeProto{Value: &onnxpb.TypeProto_TensorType{TensorType: input}}}},
+		Output: []*onnxpb.ValueInfoProto{{Name: "y"}},
 	}})
 	check(err)
 	path := filepath.Join(t.TempDir(), "softmax.onnx")

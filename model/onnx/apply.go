@@ -3,13 +3,14 @@ package onnx
 import (
 	"fmt"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // Apply computes a single node, as models do that have one like it. So whoever writes a model node by node gets the numbers that it will
 // have as a file.
-func Apply(n *onnx.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tensor, err error) {
+func Apply(n *onnxpb.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tensor, err error) {
 	defer catch(&err)
 	operator := operatorNamed(n.GetDomain(), n.GetOpType())
 	if operator == nil {

@@ -5,25 +5,26 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
-func opNamed(name string) *onnx.NodeProto { return &onnx.NodeProto{OpType: name} }
+func opNamed(name string) *onnxpb.NodeProto { return &onnxpb.NodeProto{OpType: name} }
 
 // dtypeOf returns what a type of ONNX is here: whole numbers of all sizes are int64.
 func dtypeOf(kind int32) (tensor.Dtype, bool) {
-	switch onnx.TensorProto_DataType(kind) {
-	case onnx.TensorProto_FLOAT:
+	switch onnxpb.TensorProto_DataType(kind) {
+	case onnxpb.TensorProto_FLOAT:
 		return tensor.Float32, true
-	case onnx.TensorProto_DOUBLE:
+	case onnxpb.TensorProto_DOUBLE:
 		return tensor.Float64, true
-	case onnx.TensorProto_STRING:
+	case onnxpb.TensorProto_STRING:
 		return tensor.String, true
-	case onnx.TensorProto_BOOL:
+	case onnxpb.TensorProto_BOOL:
 		return tensor.Bool, true
-	case onnx.TensorProto_INT64, onnx.TensorProto_INT32, onnx.TensorProto_INT16, onnx.TensorProto_INT8,
-		onnx.TensorProto_UINT32, onnx.TensorProto_UINT16, onnx.TensorProto_UINT8:
+	case onnxpb.TensorProto_INT64, onnxpb.TensorProto_INT32, onnxpb.TensorProto_INT16, onnxpb.TensorProto_INT8,
+		onnxpb.TensorProto_UINT32, onnxpb.TensorProto_UINT16, onnxpb.TensorProto_UINT8:
 		return tensor.Int64, true
 	}
 	return tensor.Dtype{}, false
@@ -33,7 +34,7 @@ func castTo(n *node) apply {
 	kind := int32(n.int("to", 0))
 	to, known := dtypeOf(kind)
 	if !known {
-		fail("%w", &UnsupportedError{[]string{"values of the type " + onnx.TensorProto_DataType(kind).String()}})
+		fail("%w", &UnsupportedError{[]string{"values of the type " + onnxpb.TensorProto_DataType(kind).String()}})
 	}
 	convert := n.converter(n.inputType(0), elementType(kind))
 	return one(func(in []tensor.Tensor) tensor.Tensor { return convert(in[0], to) })
@@ -49,7 +50,7 @@ func (n *node) converter(from, to elementType) func(tensor.Tensor, tensor.Dtype)
 	if to == typeString && floatTypes.has(from) || from == typeString && to == typeBool {
 		n.unsupported("%v input and %v output", from, to)
 	}
-	if !floatTypes.has(from) || !integerTypes.has(to) || to == typeInt64 || to == onnx.TensorProto_UINT32 {
+	if !floatTypes.has(from) || !integerTypes.has(to) || to == typeInt64 || to == onnxpb.TensorProto_UINT32 {
 		return cast
 	}
 	// The standard leaves values out of range undefined. onnxruntime on x86-64 converts through int32.
@@ -73,17 +74,17 @@ func (n *node) wrapping(operator apply) apply {
 	}
 	var wrap func(int64) int64
 	switch t, _ := n.outputType(0); t {
-	case onnx.TensorProto_INT32:
+	case onnxpb.TensorProto_INT32:
 		wrap = wrapTo[int32]
-	case onnx.TensorProto_INT16:
+	case onnxpb.TensorProto_INT16:
 		wrap = wrapTo[int16]
-	case onnx.TensorProto_INT8:
+	case onnxpb.TensorProto_INT8:
 		wrap = wrapTo[int8]
-	case onnx.TensorProto_UINT32:
+	case onnxpb.TensorProto_UINT32:
 		wrap = wrapTo[uint32]
-	case onnx.TensorProto_UINT16:
+	case onnxpb.TensorProto_UINT16:
 		wrap = wrapTo[uint16]
-	case onnx.TensorProto_UINT8:
+	case onnxpb.TensorProto_UINT8:
 		wrap = wrapTo[uint8]
 	default:
 		return operator

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -100,7 +100,7 @@ func (c *nodeCase) run(t *testing.T) (outcome string, err error) {
 
 func decodeAll(t *testing.T, serialized [][]byte) (tensors []tensor.Tensor) {
 	for _, content := range serialized {
-		message := new(onnx.TensorProto)
+		message := new(onnxpb.TensorProto)
 		if err := proto.Unmarshal(content, message); err != nil {
 			t.Fatal(err)
 		}

@@ -4,8 +4,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // Operators that run other graphs.
@@ -86,7 +87,7 @@ func loop(n *node) apply {
 }
 
 // emptyStack returns a stack of no tensors of the declared shape.
-func emptyStack(output *onnx.ValueInfoProto, t elementType) tensor.Tensor {
+func emptyStack(output *onnxpb.ValueInfoProto, t elementType) tensor.Tensor {
 	shape := []int{0}
 	for _, d := range output.GetType().GetTensorType().GetShape().GetDim() {
 		shape = append(shape, int(max(d.GetDimValue(), 0)))

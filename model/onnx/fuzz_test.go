@@ -7,22 +7,22 @@ import (
 	"strings"
 	"testing"
 
-	ir "github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/internal/test/allocs"
 	"github.com/weir-ml/weir/model/onnx"
 )
 
 // A few bytes of a file can ask for more memory than a machine has, which no caller could survive.
 func TestHugeConstantsAreRefused(t *testing.T) {
-	shape := &ir.TensorProto{Name: "shape", DataType: int32(ir.TensorProto_INT64), Dims: []int64{2}, Int64Data: []int64{1 << 20, 1 << 20}}
-	content, err := proto.Marshal(&ir.ModelProto{
-		OpsetImport: []*ir.OperatorSetIdProto{{Version: 13}},
-		Graph: &ir.GraphProto{
-			Initializer: []*ir.TensorProto{shape},
-			Node:        []*ir.NodeProto{{OpType: "ConstantOfShape", Input: []string{"shape"}, Output: []string{"x"}}},
-			Output:      []*ir.ValueInfoProto{{Name: "x"}},
+	shape := &onnxpb.TensorProto{Name: "shape", DataType: int32(onnxpb.TensorProto_INT64), Dims: []int64{2}, Int64Data: []int64{1 << 20, 1 << 20}}
+	content, err := proto.Marshal(&onnxpb.ModelProto{
+		OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: 13}},
+		Graph: &onnxpb.GraphProto{
+			Initializer: []*onnxpb.TensorProto{shape},
+			Node:        []*onnxpb.NodeProto{{OpType: "ConstantOfShape", Input: []string{"shape"}, Output: []string{"x"}}},
+			Output:      []*onnxpb.ValueInfoProto{{Name: "x"}},
 		},
 	})
 	if err != nil {

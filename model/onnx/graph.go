@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // graph is a list of steps. Each value has a number, so that nobody looks for names while it runs.
@@ -55,14 +56,14 @@ type builder struct {
 	omitted map[string]string
 }
 
-func (b *builder) buildMain(content *onnx.GraphProto) (g *graph, err error) {
+func (b *builder) buildMain(content *onnxpb.GraphProto) (g *graph, err error) {
 	defer catch(&err)
 	return b.build(content, nil, nil), nil
 }
 
 // build prepares the nodes of a graph. Those that need nothing but constants are computed now. inputTypes applies to
 // inputs that declare no type.
-func (b *builder) build(content *onnx.GraphProto, outer *graph, inputTypes []elementType) *graph {
+func (b *builder) build(content *onnxpb.GraphProto, outer *graph, inputTypes []elementType) *graph {
 	if len(content.GetSparseInitializer()) > 0 {
 		fail("%w", &UnsupportedError{[]string{"sparse weights"}})
 	}
@@ -133,7 +134,7 @@ func (g *graph) find(name string) int {
 	return inner
 }
 
-func (b *builder) addNode(g *graph, n *onnx.NodeProto) {
+func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 	domain := domainOf(n.GetDomain())
 	operator := operatorNamed(domain, n.GetOpType())
 	if operator == nil {

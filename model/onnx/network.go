@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/advancedclimatesystems/gonnx"
-	"github.com/advancedclimatesystems/gonnx/onnx"
-	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/model"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model"
 )
 
 // The inputs of a network are the features of some records, and for each embedding its rows and its mask. One that has no use for an input may
@@ -27,7 +27,7 @@ type Network struct {
 
 // OpenNetwork gives a network the parameters of a model, which must not change any more.
 func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network, error) {
-	read, err := gonnx.ModelProtoFromBytes(content)
+	read, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", errNoModel)
 	}
@@ -49,21 +49,21 @@ func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network
 }
 
 // placeParameters makes weights of those inputs that are tensors of the model. Their values are in the flat vector, as if that were a file.
-func placeParameters(graph *onnx.GraphProto, tensors []model.Tensor) {
+func placeParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 	byName := make(map[string]*model.Tensor, len(tensors))
 	for i := range tensors {
 		byName[tensors[i].Name] = &tensors[i]
 	}
-	var inputs []*onnx.ValueInfoProto
+	var inputs []*onnxpb.ValueInfoProto
 	for _, input := range graph.GetInput() {
 		t := byName[input.GetName()]
 		if t == nil {
 			inputs = append(inputs, input)
 			continue
 		}
-		graph.Initializer = append(graph.Initializer, &onnx.TensorProto{
-			Name: t.Name, DataType: int32(onnx.TensorProto_FLOAT), Dims: wide(t.Shape), DataLocation: onnx.TensorProto_EXTERNAL,
-			ExternalData: []*onnx.StringStringEntryProto{{Key: "offset", Value: strconv.Itoa(4 * t.Offset)}, {Key: "length", Value: strconv.Itoa(4 * t.Size)}},
+		graph.Initializer = append(graph.Initializer, &onnxpb.TensorProto{
+			Name: t.Name, DataType: int32(onnxpb.TensorProto_FLOAT), Dims: wide(t.Shape), DataLocation: onnxpb.TensorProto_EXTERNAL,
+			ExternalData: []*onnxpb.StringStringEntryProto{{Key: "offset", Value: strconv.Itoa(4 * t.Offset)}, {Key: "length", Value: strconv.Itoa(4 * t.Size)}},
 		})
 	}
 	if graph != nil {

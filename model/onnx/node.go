@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // node is what an operator knows before it runs.
 type node struct {
-	*onnx.NodeProto
+	*onnxpb.NodeProto
 	version   int64 // of the operators of its domain
 	batch     int   // how many records the file was written for; 0 for any number
 	files     *files
@@ -30,8 +31,8 @@ func (n *node) String() string {
 	return fmt.Sprintf("%s %q", n.GetOpType(), n.GetName())
 }
 
-func (n *node) attribute(name string) *onnx.AttributeProto {
-	i := slices.IndexFunc(n.GetAttribute(), func(a *onnx.AttributeProto) bool { return a.GetName() == name })
+func (n *node) attribute(name string) *onnxpb.AttributeProto {
+	i := slices.IndexFunc(n.GetAttribute(), func(a *onnxpb.AttributeProto) bool { return a.GetName() == name })
 	if i < 0 {
 		return nil
 	}

@@ -2,7 +2,7 @@
 // operators a model needs beyond these, and never guesses: whatever else is in a file is an error of Open or of
 // Model.Check.
 //
-// gonnx reads the files, and what passes from one operator to the next are tensors of gorgonia. The operators are ours: products are those of
+// Operators exchange gorgonia tensors. The operators are ours: products are those of
 // package kernel, and weights are prepared once, when a model is opened. Start with Open, or with OpenNetwork for what Weir has trained.
 //
 // Results are within 1e-5 of those of onnxruntime; docs/guides/models.md has the exceptions. They have no promise beyond that: the same bits on every machine are for what Weir
@@ -16,10 +16,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/advancedclimatesystems/gonnx"
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // Model is a graph that is ready to run. Several goroutines may run it at once.
@@ -53,14 +53,14 @@ const (
 
 // Open reads a model. Weights may lie in files beside it, which open reads.
 func Open(content []byte, open func(name string) ([]byte, error)) (m *Model, err error) {
-	read, err := gonnx.ModelProtoFromBytes(content)
+	read, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, errors.Join(errNoModel, err)
 	}
 	return prepare(read, open)
 }
 
-func prepare(read *onnx.ModelProto, open func(name string) ([]byte, error)) (m *Model, err error) {
+func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m *Model, err error) {
 	defer catch(&err)
 	content := read.GetGraph()
 	if len(content.GetNode()) == 0 {
@@ -148,6 +148,3 @@ func catch(err *error) {
 		*err = fmt.Errorf("shape mismatch: %v", r)
 	}
 }
-
-// Opset is the version of the standard operators that the model was written for.
-func (m *Model) Opset() int64 { return m.opset }

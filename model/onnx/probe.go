@@ -1,15 +1,15 @@
 package onnx
 
 import (
-	"github.com/advancedclimatesystems/gonnx"
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // ForProbe returns a variant of a model that accepts synthetic inputs: its one-hot encoders ignore unknown categories
 // instead of rejecting them. Types and shapes stay the same. It returns nil if the model needs no change.
 func ForProbe(content []byte) ([]byte, error) {
-	read, err := gonnx.ModelProtoFromBytes(content)
+	read, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, errNoModel
 	}
@@ -22,7 +22,7 @@ func ForProbe(content []byte) ([]byte, error) {
 	return proto.Marshal(read)
 }
 
-func relax(g *onnx.GraphProto) (changed bool) {
+func relax(g *onnxpb.GraphProto) (changed bool) {
 	for _, n := range g.GetNode() {
 		for _, a := range n.GetAttribute() {
 			if n.GetOpType() == "OneHotEncoder" && a.GetName() == "zeros" && a.GetI() == 0 {

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"unsafe"
 
-	"github.com/advancedclimatesystems/gonnx"
-	"github.com/advancedclimatesystems/gonnx/onnx"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // files reads the tensors of a model, also those whose values lie in other files.
@@ -21,7 +21,7 @@ type files struct {
 
 // Files returns the names of the files that have the weights of a model, beside the model itself.
 func Files(content []byte) ([]string, error) {
-	read, err := gonnx.ModelProtoFromBytes(content)
+	read, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, errNoModel
 	}
@@ -34,7 +34,7 @@ func Files(content []byte) ([]string, error) {
 	var names []string
 	for _, t := range tensors {
 		for _, entry := range t.GetExternalData() {
-			if entry.GetKey() == "location" && t.GetDataLocation() == onnx.TensorProto_EXTERNAL && !slices.Contains(names, entry.GetValue()) {
+			if entry.GetKey() == "location" && t.GetDataLocation() == onnxpb.TensorProto_EXTERNAL && !slices.Contains(names, entry.GetValue()) {
 				names = append(names, entry.GetValue())
 			}
 		}
@@ -43,7 +43,7 @@ func Files(content []byte) ([]string, error) {
 }
 
 // tensor returns the values of one. Whole numbers of all types become int64.
-func (f *files) tensor(t *onnx.TensorProto) (tensor.Tensor, error) {
+func (f *files) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
 	content, err := f.content(t)
 	if err != nil {
 		return nil, fmt.Errorf("weight %q: %w", t.GetName(), err)
@@ -56,8 +56,8 @@ func (f *files) tensor(t *onnx.TensorProto) (tensor.Tensor, error) {
 }
 
 // content returns the bytes of a tensor that has them as such.
-func (f *files) content(t *onnx.TensorProto) ([]byte, error) {
-	if t.GetDataLocation() != onnx.TensorProto_EXTERNAL {
+func (f *files) content(t *onnxpb.TensorProto) ([]byte, error) {
+	if t.GetDataLocation() != onnxpb.TensorProto_EXTERNAL {
 		return t.GetRawData(), nil
 	}
 	name, offset, length := "", 0, -1
@@ -95,7 +95,7 @@ func (f *files) content(t *onnx.TensorProto) ([]byte, error) {
 	return content[offset : offset+length], nil
 }
 
-func decode(t *onnx.TensorProto, raw []byte) (tensor.Tensor, error) {
+func decode(t *onnxpb.TensorProto, raw []byte) (tensor.Tensor, error) {
 	shape, size := make([]int, len(t.GetDims())), 1
 	for i, n := range t.GetDims() {
 		if n < 0 || n > 0 && size > math.MaxInt32/int(n) {
@@ -107,25 +107,25 @@ func decode(t *onnx.TensorProto, raw []byte) (tensor.Tensor, error) {
 	var result tensor.Tensor
 	count := 0
 	switch t.GetDataType() {
-	case int32(onnx.TensorProto_FLOAT):
+	case int32(onnxpb.TensorProto_FLOAT):
 		list := t.GetFloatData()
 		if raw != nil {
 			list = numbers[float32](raw, 4, func(b []byte) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(b)) })
 		}
 		count, result = len(list), checked(shape, size, list)
-	case int32(onnx.TensorProto_DOUBLE):
+	case int32(onnxpb.TensorProto_DOUBLE):
 		list := t.GetDoubleData()
 		if raw != nil {
 			list = numbers[float64](raw, 8, func(b []byte) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(b)) })
 		}
 		count, result = len(list), checked(shape, size, list)
-	case int32(onnx.TensorProto_STRING):
+	case int32(onnxpb.TensorProto_STRING):
 		list := make([]string, len(t.GetStringData()))
 		for i, text := range t.GetStringData() {
 			list[i] = string(text)
 		}
 		count, result = len(list), checked(shape, size, list)
-	case int32(onnx.TensorProto_BOOL):
+	case int32(onnxpb.TensorProto_BOOL):
 		list := make([]bool, max(len(raw), len(t.GetInt32Data())))
 		for i := range list {
 			list[i] = raw != nil && raw[i] != 0 || raw == nil && t.GetInt32Data()[i] != 0
@@ -170,9 +170,9 @@ func numbers[T float32 | float64 | int64](raw []byte, width int, read func([]byt
 
 var littleEndian = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 
-func wholeNumbers(t *onnx.TensorProto, raw []byte) ([]int64, error) {
-	kind := onnx.TensorProto_DataType(t.GetDataType())
-	if kind == onnx.TensorProto_INT64 {
+func wholeNumbers(t *onnxpb.TensorProto, raw []byte) ([]int64, error) {
+	kind := onnxpb.TensorProto_DataType(t.GetDataType())
+	if kind == onnxpb.TensorProto_INT64 {
 		if raw != nil {
 			return numbers[int64](raw, 8, func(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b)) }), nil
 		}
@@ -181,17 +181,17 @@ func wholeNumbers(t *onnx.TensorProto, raw []byte) ([]int64, error) {
 	var width int
 	var read func([]byte) int64
 	switch kind {
-	case onnx.TensorProto_INT32:
+	case onnxpb.TensorProto_INT32:
 		width, read = 4, func(b []byte) int64 { return int64(int32(binary.LittleEndian.Uint32(b))) }
-	case onnx.TensorProto_UINT32:
+	case onnxpb.TensorProto_UINT32:
 		width, read = 4, func(b []byte) int64 { return int64(binary.LittleEndian.Uint32(b)) }
-	case onnx.TensorProto_INT16:
+	case onnxpb.TensorProto_INT16:
 		width, read = 2, func(b []byte) int64 { return int64(int16(binary.LittleEndian.Uint16(b))) }
-	case onnx.TensorProto_UINT16:
+	case onnxpb.TensorProto_UINT16:
 		width, read = 2, func(b []byte) int64 { return int64(binary.LittleEndian.Uint16(b)) }
-	case onnx.TensorProto_INT8:
+	case onnxpb.TensorProto_INT8:
 		width, read = 1, func(b []byte) int64 { return int64(int8(b[0])) }
-	case onnx.TensorProto_UINT8:
+	case onnxpb.TensorProto_UINT8:
 		width, read = 1, func(b []byte) int64 { return int64(b[0]) }
 	default:
 		return nil, &UnsupportedError{[]string{"values of the type " + kind.String()}}

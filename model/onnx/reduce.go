@@ -4,9 +4,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
-	"github.com/weir-ml/weir/internal/kernel"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // Operators that make one number of many.
@@ -61,13 +62,13 @@ func reduce(n *node) apply {
 
 func integerRange(t elementType) (least, most int64) {
 	switch t {
-	case onnx.TensorProto_INT32:
+	case onnxpb.TensorProto_INT32:
 		return math.MinInt32, math.MaxInt32
-	case onnx.TensorProto_UINT32:
+	case onnxpb.TensorProto_UINT32:
 		return 0, math.MaxUint32
-	case onnx.TensorProto_INT8:
+	case onnxpb.TensorProto_INT8:
 		return math.MinInt8, math.MaxInt8
-	case onnx.TensorProto_UINT8:
+	case onnxpb.TensorProto_UINT8:
 		return 0, math.MaxUint8
 	}
 	return math.MinInt64, math.MaxInt64 // Reductions are not defined for 16 bits.

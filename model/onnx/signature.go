@@ -5,16 +5,17 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
-	"github.com/weir-ml/weir/model"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model"
 )
 
 // ErrValue marks what is wrong with a value of a request, not with the model.
 var ErrValue = errors.New("invalid input value")
 
-func attributeOf(name string, value int) *onnx.NodeProto {
-	return &onnx.NodeProto{OpType: "Gather", Attribute: []*onnx.AttributeProto{{Name: name, I: int64(value)}}}
+func attributeOf(name string, value int) *onnxpb.NodeProto {
+	return &onnxpb.NodeProto{OpType: "Gather", Attribute: []*onnxpb.AttributeProto{{Name: name, I: int64(value)}}}
 }
 
 // port is an input or output of a graph.
@@ -27,22 +28,22 @@ type port struct {
 
 // datatypes are the names that the Open Inference Protocol has for the types.
 func datatypeOf(kind int32) string {
-	switch onnx.TensorProto_DataType(kind) {
-	case onnx.TensorProto_FLOAT:
+	switch onnxpb.TensorProto_DataType(kind) {
+	case onnxpb.TensorProto_FLOAT:
 		return "FP32"
-	case onnx.TensorProto_DOUBLE:
+	case onnxpb.TensorProto_DOUBLE:
 		return "FP64"
-	case onnx.TensorProto_STRING:
+	case onnxpb.TensorProto_STRING:
 		return "BYTES"
-	case onnx.TensorProto_BOOL, onnx.TensorProto_INT64, onnx.TensorProto_INT32, onnx.TensorProto_INT16, onnx.TensorProto_INT8,
-		onnx.TensorProto_UINT32, onnx.TensorProto_UINT16, onnx.TensorProto_UINT8:
-		return onnx.TensorProto_DataType(kind).String()
+	case onnxpb.TensorProto_BOOL, onnxpb.TensorProto_INT64, onnxpb.TensorProto_INT32, onnxpb.TensorProto_INT16, onnxpb.TensorProto_INT8,
+		onnxpb.TensorProto_UINT32, onnxpb.TensorProto_UINT16, onnxpb.TensorProto_UINT8:
+		return onnxpb.TensorProto_DataType(kind).String()
 	}
 	return ""
 }
 
 // portsOf describes inputs or outputs. Old files list weights among the inputs, too.
-func portsOf(infos []*onnx.ValueInfoProto, weights map[string]bool) ([]port, error) {
+func portsOf(infos []*onnxpb.ValueInfoProto, weights map[string]bool) ([]port, error) {
 	var ports []port
 	for _, info := range infos {
 		if weights[info.GetName()] {
@@ -51,7 +52,7 @@ func portsOf(infos []*onnx.ValueInfoProto, weights map[string]bool) ([]port, err
 		p := port{name: info.GetName()}
 		if t := info.GetType().GetTensorType(); t != nil {
 			if p.datatype = datatypeOf(t.GetElemType()); p.datatype == "" && t.GetElemType() != 0 {
-				return nil, &UnsupportedError{[]string{"values of the type " + onnx.TensorProto_DataType(t.GetElemType()).String()}}
+				return nil, &UnsupportedError{[]string{"values of the type " + onnxpb.TensorProto_DataType(t.GetElemType()).String()}}
 			}
 			for _, d := range t.GetShape().GetDim() {
 				if d.GetDimValue() > 0 {

@@ -5,22 +5,22 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // This file lists what each operator implements: attributes, element types and outputs. The lists are closed. A node
 // that uses anything else is reported by Model.Check, also if it is in a branch that sample inputs do not reach.
 
 // elementType is the type of a tensor as the file declares it. At run time, integers of all widths are int64.
-type elementType = onnx.TensorProto_DataType
+type elementType = onnxpb.TensorProto_DataType
 
 const (
-	typeUnknown = onnx.TensorProto_UNDEFINED
-	typeFloat   = onnx.TensorProto_FLOAT
-	typeDouble  = onnx.TensorProto_DOUBLE
-	typeInt64   = onnx.TensorProto_INT64
-	typeBool    = onnx.TensorProto_BOOL
-	typeString  = onnx.TensorProto_STRING
+	typeUnknown = onnxpb.TensorProto_UNDEFINED
+	typeFloat   = onnxpb.TensorProto_FLOAT
+	typeDouble  = onnxpb.TensorProto_DOUBLE
+	typeInt64   = onnxpb.TensorProto_INT64
+	typeBool    = onnxpb.TensorProto_BOOL
+	typeString  = onnxpb.TensorProto_STRING
 )
 
 // typeSet has a bit for each element type.
@@ -29,8 +29,8 @@ type typeSet uint64
 const (
 	onlyFloat    typeSet = 1 << typeFloat
 	floatTypes           = onlyFloat | 1<<typeDouble
-	integerTypes typeSet = 1<<typeInt64 | 1<<onnx.TensorProto_INT32 | 1<<onnx.TensorProto_INT16 | 1<<onnx.TensorProto_INT8 |
-		1<<onnx.TensorProto_UINT32 | 1<<onnx.TensorProto_UINT16 | 1<<onnx.TensorProto_UINT8
+	integerTypes typeSet = 1<<typeInt64 | 1<<onnxpb.TensorProto_INT32 | 1<<onnxpb.TensorProto_INT16 | 1<<onnxpb.TensorProto_INT8 |
+		1<<onnxpb.TensorProto_UINT32 | 1<<onnxpb.TensorProto_UINT16 | 1<<onnxpb.TensorProto_UINT8
 	numberTypes = floatTypes | integerTypes
 	allTypes    = numberTypes | 1<<typeBool | 1<<typeString
 )

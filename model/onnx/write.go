@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
-	"github.com/weir-ml/weir/model"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model"
 )
 
 // Versions of what Write writes: that of the operators, and of the format that has them.
@@ -24,7 +25,7 @@ const classesKey = "classes"
 // each column of categories as texts. It answers as a server of ours does.
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	defer catch(&err)
-	w := &writer{bundle: b, model: m, graph: &onnx.GraphProto{Name: b.Name}}
+	w := &writer{bundle: b, model: m, graph: &onnxpb.GraphProto{Name: b.Name}}
 	opset, format := int64(writtenOpset), int64(writtenFormat)
 	if x := w.features(); b.Spec.Program != nil {
 		x, opset, format = w.program(x)
@@ -46,9 +47,9 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return proto.Marshal(&onnx.ModelProto{
-		IrVersion: format, ProducerName: "weir", Graph: w.graph, OpsetImport: []*onnx.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: 2}},
-		MetadataProps: []*onnx.StringStringEntryProto{{Key: "model_digest", Value: b.Digest}, {Key: model.FeaturesInput, Value: string(columns)}, {Key: classesKey, Value: string(classes)}},
+	return proto.Marshal(&onnxpb.ModelProto{
+		IrVersion: format, ProducerName: "weir", Graph: w.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: 2}},
+		MetadataProps: []*onnxpb.StringStringEntryProto{{Key: "model_digest", Value: b.Digest}, {Key: model.FeaturesInput, Value: string(columns)}, {Key: classesKey, Value: string(classes)}},
 	})
 }
 
@@ -64,7 +65,7 @@ func featureNames(s model.Schema) []string {
 type writer struct {
 	bundle *model.Bundle
 	model  *model.Model
-	graph  *onnx.GraphProto
+	graph  *onnxpb.GraphProto
 	values int
 }
 
@@ -82,23 +83,23 @@ func present(x string) []string {
 }
 
 // node adds a node with a single output, and returns the name of that.
-func (w *writer) node(operator string, attributes []*onnx.AttributeProto, inputs ...string) string {
+func (w *writer) node(operator string, attributes []*onnxpb.AttributeProto, inputs ...string) string {
 	name := w.name()
-	w.graph.Node = append(w.graph.Node, &onnx.NodeProto{OpType: operator, Attribute: attributes, Input: inputs, Output: []string{name}})
+	w.graph.Node = append(w.graph.Node, &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Input: inputs, Output: []string{name}})
 	return name
 }
 
-func integer(name string, value int) []*onnx.AttributeProto {
-	return []*onnx.AttributeProto{{Name: name, Type: onnx.AttributeProto_INT, I: int64(value)}}
+func integer(name string, value int) []*onnxpb.AttributeProto {
+	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INT, I: int64(value)}}
 }
 
-func integers(name string, values ...int64) []*onnx.AttributeProto {
-	return []*onnx.AttributeProto{{Name: name, Type: onnx.AttributeProto_INTS, Ints: values}}
+func integers(name string, values ...int64) []*onnxpb.AttributeProto {
+	return []*onnxpb.AttributeProto{{Name: name, Type: onnxpb.AttributeProto_INTS, Ints: values}}
 }
 
 // floats adds a weight.
 func (w *writer) floats(shape []int, values []float32) string {
-	t := &onnx.TensorProto{Name: w.name(), DataType: int32(onnx.TensorProto_FLOAT), Dims: wide(shape)}
+	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_FLOAT), Dims: wide(shape)}
 	for _, x := range values {
 		t.RawData = binary.LittleEndian.AppendUint32(t.RawData, math.Float32bits(x))
 	}
@@ -107,13 +108,13 @@ func (w *writer) floats(shape []int, values []float32) string {
 }
 
 func (w *writer) ints(values ...int64) string {
-	t := &onnx.TensorProto{Name: w.name(), DataType: int32(onnx.TensorProto_INT64), Dims: []int64{int64(len(values))}, Int64Data: values}
+	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_INT64), Dims: []int64{int64(len(values))}, Int64Data: values}
 	w.graph.Initializer = append(w.graph.Initializer, t)
 	return t.Name
 }
 
 func (w *writer) texts(values []string) string {
-	t := &onnx.TensorProto{Name: w.name(), DataType: int32(onnx.TensorProto_STRING), Dims: []int64{int64(len(values))}}
+	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_STRING), Dims: []int64{int64(len(values))}}
 	for _, text := range values {
 		t.StringData = append(t.StringData, []byte(text))
 	}
@@ -130,13 +131,13 @@ func wide(shape []int) []int64 {
 }
 
 // port describes an input or output, whose first dimension is free.
-func portOf(name string, kind onnx.TensorProto_DataType, shape ...int64) *onnx.ValueInfoProto {
-	dims := []*onnx.TensorShapeProto_Dimension{{Value: &onnx.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
+func portOf(name string, kind onnxpb.TensorProto_DataType, shape ...int64) *onnxpb.ValueInfoProto {
+	dims := []*onnxpb.TensorShapeProto_Dimension{{Value: &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
 	for _, n := range shape {
-		dims = append(dims, &onnx.TensorShapeProto_Dimension{Value: &onnx.TensorShapeProto_Dimension_DimValue{DimValue: n}})
+		dims = append(dims, &onnxpb.TensorShapeProto_Dimension{Value: &onnxpb.TensorShapeProto_Dimension_DimValue{DimValue: n}})
 	}
-	return &onnx.ValueInfoProto{Name: name, Type: &onnx.TypeProto{Value: &onnx.TypeProto_TensorType{TensorType: &onnx.TypeProto_Tensor{
-		ElemType: int32(kind), Shape: &onnx.TensorShapeProto{Dim: dims},
+	return &onnxpb.ValueInfoProto{Name: name, Type: &onnxpb.TypeProto{Value: &onnxpb.TypeProto_TensorType{TensorType: &onnxpb.TypeProto_Tensor{
+		ElemType: int32(kind), Shape: &onnxpb.TensorShapeProto{Dim: dims},
 	}}}}
 }
 
@@ -147,7 +148,7 @@ func (w *writer) features() string {
 	if len(numeric) == 0 {
 		return ""
 	}
-	w.graph.Input = append(w.graph.Input, portOf(model.FeaturesInput, onnx.TensorProto_FLOAT, int64(len(numeric))))
+	w.graph.Input = append(w.graph.Input, portOf(model.FeaturesInput, onnxpb.TensorProto_FLOAT, int64(len(numeric))))
 	x := model.FeaturesInput
 	var offsets, scales, fills, lows, highs []float32
 	mayMiss, clips := false, false
@@ -180,7 +181,7 @@ func (w *writer) features() string {
 		return x
 	}
 	// Behind the numbers come the marks of missing ones; then each feature has its place.
-	both := w.node("Concat", integer("axis", 1), x, w.node("Cast", integer("to", int(onnx.TensorProto_FLOAT)), missing))
+	both := w.node("Concat", integer("axis", 1), x, w.node("Cast", integer("to", int(onnxpb.TensorProto_FLOAT)), missing))
 	var places []int64
 	column := -1
 	for _, f := range schema.Features {
@@ -304,14 +305,14 @@ func (w *writer) image(name, x string, in []int, l model.Layer) (string, []int) 
 // answer adds what a server makes of the outputs of the last layer. Two classes may have one: the logit of the second.
 func (w *writer) answer(x string, single bool) {
 	schema := w.bundle.Schema
-	output := func(name string, kind onnx.TensorProto_DataType, shape ...int64) {
+	output := func(name string, kind onnxpb.TensorProto_DataType, shape ...int64) {
 		w.graph.Node[len(w.graph.Node)-1].Output[0] = name
 		w.graph.Output = append(w.graph.Output, portOf(name, kind, shape...))
 	}
 	if schema.IsNumber() {
 		x = w.node("Reshape", nil, x, w.ints(-1))
 		w.node("Add", nil, w.node("Div", nil, x, w.floats(nil, []float32{schema.Target.Scale})), w.floats(nil, []float32{schema.Target.Offset}))
-		output(model.PredictionOutput, onnx.TensorProto_FLOAT)
+		output(model.PredictionOutput, onnxpb.TensorProto_FLOAT)
 		return
 	}
 	if single {
@@ -320,9 +321,9 @@ func (w *writer) answer(x string, single bool) {
 	} else {
 		w.node("Softmax", integer("axis", 1), x)
 	}
-	output(model.ProbabilitiesOutput, onnx.TensorProto_FLOAT, int64(len(schema.Classes)))
+	output(model.ProbabilitiesOutput, onnxpb.TensorProto_FLOAT, int64(len(schema.Classes)))
 	best := w.node("ArgMax", append(integer("axis", 1), integer("keepdims", 0)...), model.ProbabilitiesOutput)
 	w.node("Gather", nil, w.texts(schema.Classes), best)
-	output(model.LabelOutput, onnx.TensorProto_STRING)
+	output(model.LabelOutput, onnxpb.TensorProto_STRING)
 	w.graph.Output[0], w.graph.Output[1] = w.graph.Output[1], w.graph.Output[0]
 }

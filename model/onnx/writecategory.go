@@ -3,7 +3,7 @@ package onnx
 import (
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx/onnx"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -37,7 +37,7 @@ func (w *writer) categories() (all written) {
 			all.weights = append(all.weights, rows)
 			continue
 		}
-		parts := &onnx.NodeProto{OpType: "Split", Attribute: integer("axis", 1), Input: []string{rows, w.ints(int64(outputs), int64(factors))}, Output: []string{w.name(), w.name()}}
+		parts := &onnxpb.NodeProto{OpType: "Split", Attribute: integer("axis", 1), Input: []string{rows, w.ints(int64(outputs), int64(factors))}, Output: []string{w.name(), w.name()}}
 		w.graph.Node = append(w.graph.Node, parts)
 		all.weights, all.factors = append(all.weights, parts.Output[0]), append(all.factors, parts.Output[1])
 	}
@@ -50,14 +50,14 @@ func (w *writer) columns(categories []model.Category) map[string]string {
 	places := make(map[string]string)
 	for _, column := range model.Columns(categories) {
 		texts := w.textsOf(column)
-		w.graph.Input = append(w.graph.Input, portOf(column, onnx.TensorProto_STRING))
-		encoder := &onnx.NodeProto{OpType: "LabelEncoder", Domain: "ai.onnx.ml", Input: []string{column}, Output: []string{w.name()}}
-		keys := &onnx.AttributeProto{Name: "keys_strings", Type: onnx.AttributeProto_STRINGS}
-		numbers := &onnx.AttributeProto{Name: "values_int64s", Type: onnx.AttributeProto_INTS}
+		w.graph.Input = append(w.graph.Input, portOf(column, onnxpb.TensorProto_STRING))
+		encoder := &onnxpb.NodeProto{OpType: "LabelEncoder", Domain: "ai.onnx.ml", Input: []string{column}, Output: []string{w.name()}}
+		keys := &onnxpb.AttributeProto{Name: "keys_strings", Type: onnxpb.AttributeProto_STRINGS}
+		numbers := &onnxpb.AttributeProto{Name: "values_int64s", Type: onnxpb.AttributeProto_INTS}
 		for i, text := range texts {
 			keys.Strings, numbers.Ints = append(keys.Strings, []byte(text)), append(numbers.Ints, int64(i))
 		}
-		encoder.Attribute = append([]*onnx.AttributeProto{keys, numbers}, integer("default_int64", len(texts))...)
+		encoder.Attribute = append([]*onnxpb.AttributeProto{keys, numbers}, integer("default_int64", len(texts))...)
 		w.graph.Node = append(w.graph.Node, encoder)
 		places[column] = encoder.Output[0]
 	}

@@ -3,8 +3,7 @@ package onnx
 import (
 	"slices"
 
-	"github.com/advancedclimatesystems/gonnx"
-	"github.com/advancedclimatesystems/gonnx/onnx"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -16,7 +15,7 @@ func (w *writer) program(x string) (outputs string, opset, format int64) {
 	if w.bundle.Graph == nil {
 		fail("the model has no ONNX graph and runs only in its program: %s", w.bundle.Spec.Program.Layout.WhyNoNetwork())
 	}
-	read, err := gonnx.ModelProtoFromBytes(w.bundle.Graph)
+	read, err := onnxpb.Parse(w.bundle.Graph)
 	if err != nil {
 		fail("the model's ONNX graph: %w", errNoModel)
 	}
@@ -86,7 +85,7 @@ func (r *renamer) name(name string) string {
 	return networkPrefix + name
 }
 
-func (r *renamer) node(n *onnx.NodeProto) {
+func (r *renamer) node(n *onnxpb.NodeProto) {
 	n.Name = networkPrefix + n.GetName()
 	for _, list := range [][]string{n.Input, n.Output} {
 		for i := range list {
@@ -107,7 +106,7 @@ func (r *renamer) node(n *onnx.NodeProto) {
 	}
 }
 
-func (r *renamer) weights(list []*onnx.TensorProto) {
+func (r *renamer) weights(list []*onnxpb.TensorProto) {
 	for _, t := range list {
 		t.Name = r.name(t.Name)
 	}

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	ir "github.com/advancedclimatesystems/gonnx/onnx"
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -25,31 +25,31 @@ import (
 type attributes map[string]any
 
 // node returns a node. Inputs and outputs are names separated by spaces.
-func node(op, inputs, outputs string, all attributes) *ir.NodeProto {
-	n := &ir.NodeProto{OpType: strings.TrimPrefix(op, "ml."), Input: strings.Fields(inputs), Output: strings.Fields(outputs)}
+func node(op, inputs, outputs string, all attributes) *onnxpb.NodeProto {
+	n := &onnxpb.NodeProto{OpType: strings.TrimPrefix(op, "ml."), Input: strings.Fields(inputs), Output: strings.Fields(outputs)}
 	if n.OpType != op {
 		n.Domain = "ai.onnx.ml"
 	}
 	for name, value := range all {
-		a := &ir.AttributeProto{Name: name}
+		a := &onnxpb.AttributeProto{Name: name}
 		switch v := value.(type) {
 		case int:
-			a.Type, a.I = ir.AttributeProto_INT, int64(v)
+			a.Type, a.I = onnxpb.AttributeProto_INT, int64(v)
 		case float64:
-			a.Type, a.F = ir.AttributeProto_FLOAT, float32(v)
+			a.Type, a.F = onnxpb.AttributeProto_FLOAT, float32(v)
 		case string:
-			a.Type, a.S = ir.AttributeProto_STRING, []byte(v)
+			a.Type, a.S = onnxpb.AttributeProto_STRING, []byte(v)
 		case []int64:
-			a.Type, a.Ints = ir.AttributeProto_INTS, v
+			a.Type, a.Ints = onnxpb.AttributeProto_INTS, v
 		case []float32:
-			a.Type, a.Floats = ir.AttributeProto_FLOATS, v
+			a.Type, a.Floats = onnxpb.AttributeProto_FLOATS, v
 		case []string:
-			a.Type = ir.AttributeProto_STRINGS
+			a.Type = onnxpb.AttributeProto_STRINGS
 			for _, s := range v {
 				a.Strings = append(a.Strings, []byte(s))
 			}
-		case *ir.GraphProto:
-			a.Type, a.G = ir.AttributeProto_GRAPH, v
+		case *onnxpb.GraphProto:
+			a.Type, a.G = onnxpb.AttributeProto_GRAPH, v
 		}
 		n.Attribute = append(n.Attribute, a)
 	}
@@ -57,17 +57,17 @@ func node(op, inputs, outputs string, all attributes) *ir.NodeProto {
 }
 
 // writeModel writes a model with the input x, whose records have the shape, and the output y.
-func writeModel(t *testing.T, kind ir.TensorProto_DataType, shape []int, nodes ...*ir.NodeProto) string {
-	dimensions := []*ir.TensorShapeProto_Dimension{{Value: &ir.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
+func writeModel(t *testing.T, kind onnxpb.TensorProto_DataType, shape []int, nodes ...*onnxpb.NodeProto) string {
+	dimensions := []*onnxpb.TensorShapeProto_Dimension{{Value: &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}}}
 	for _, size := range shape {
-		dimensions = append(dimensions, &ir.TensorShapeProto_Dimension{Value: &ir.TensorShapeProto_Dimension_DimValue{DimValue: int64(size)}})
+		dimensions = append(dimensions, &onnxpb.TensorShapeProto_Dimension{Value: &onnxpb.TensorShapeProto_Dimension_DimValue{DimValue: int64(size)}})
 	}
-	input := &ir.TypeProto_Tensor{ElemType: int32(kind), Shape: &ir.TensorShapeProto{Dim: dimensions}}
-	content, err := proto.Marshal(&ir.ModelProto{
-		IrVersion: 9, OpsetImport: []*ir.OperatorSetIdProto{{Version: 19}, {Domain: "ai.onnx.ml", Version: 3}},
-		Graph: &ir.GraphProto{
-			Name: "test", Node: nodes, Output: []*ir.ValueInfoProto{{Name: "y"}},
-			Input: []*ir.ValueInfoProto{{Name: "x", Type: &ir.TypeProto{Value: &ir.TypeProto_TensorType{TensorType: input}}}},
+	input := &onnxpb.TypeProto_Tensor{ElemType: int32(kind), Shape: &onnxpb.TensorShapeProto{Dim: dimensions}}
+	content, err := proto.Marshal(&onnxpb.ModelProto{
+		IrVersion: 9, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: 19}, {Domain: "ai.onnx.ml", Version: 3}},
+		Graph: &onnxpb.GraphProto{
+			Name: "test", Node: nodes, Output: []*onnxpb.ValueInfoProto{{Name: "y"}},
+			Input: []*onnxpb.ValueInfoProto{{Name: "x", Type: &onnxpb.TypeProto{Value: &onnxpb.TypeProto_TensorType{TensorType: input}}}},
 		},
 	})
 	path := filepath.Join(t.TempDir(), "test.onnx")
@@ -110,7 +110,7 @@ func predict(t *testing.T, m Model, record any) (any, error) {
 }
 
 // tree returns a regressor whose nodes 0 and 1 test the first value for 3 and 5, and whose leaves 2 and 3 are 10 and 20.
-func tree(yes, no []int64) *ir.NodeProto {
+func tree(yes, no []int64) *onnxpb.NodeProto {
 	return node("ml.TreeEnsembleRegressor", "x", "y", attributes{
 		"n_targets": 1, "nodes_treeids": []int64{0, 0, 0, 0}, "nodes_nodeids": []int64{0, 1, 2, 3}, "nodes_featureids": []int64{0, 0, 0, 0},
 		"nodes_modes": []string{"BRANCH_EQ", "BRANCH_EQ", "LEAF", "LEAF"}, "nodes_values": []float32{3, 5, 0, 0},
@@ -119,21 +119,21 @@ func tree(yes, no []int64) *ir.NodeProto {
 	})
 }
 
-func nodes(all ...*ir.NodeProto) []*ir.NodeProto { return all }
+func nodes(all ...*onnxpb.NodeProto) []*onnxpb.NodeProto { return all }
 
-func constant(value any) *ir.NodeProto {
+func constant(value any) *onnxpb.NodeProto {
 	names := map[reflect.Kind]string{reflect.Int: "value_int", reflect.Float64: "value_float", reflect.Slice: "value_ints"}
 	return node("Constant", "", "c", attributes{names[reflect.TypeOf(value).Kind()]: value})
 }
 
-func cast(from, to string, kind ir.TensorProto_DataType) *ir.NodeProto {
+func cast(from, to string, kind onnxpb.TensorProto_DataType) *onnxpb.NodeProto {
 	return node("Cast", from, to, attributes{"to": int(kind)})
 }
 
 func TestBuiltInRuntimeIsExact(t *testing.T) {
 	ids := []int64{6057718024147749913, -(1<<53 + 1)}
 	for name, c := range map[string]struct {
-		nodes       []*ir.NodeProto
+		nodes       []*onnxpb.NodeProto
 		input, want any
 	}{
 		"remainder": {nodes(constant(1000), node("Mod", "x c", "y", nil)), ids, []int64{913, 7}},
@@ -143,8 +143,8 @@ func TestBuiltInRuntimeIsExact(t *testing.T) {
 		"sum":       {nodes(constant([]int64{1}), node("ReduceSum", "x c", "y", nil)), ids, []int64{ids[0] + ids[1]}},
 		"root":      {nodes(constant(0.5), node("Pow", "x c", "y", nil)), []int64{4, 9}, []int64{2, 3}},
 		"divisor":   {nodes(constant(12), node("Div", "c x", "y", nil)), []int64{4, 6}, []int64{3, 2}},
-		"parsing":   {nodes(cast("x", "y", ir.TensorProto_INT64)), []string{"6057718024147749913", "-9007199254740993"}, ids},
-		"narrowing": {nodes(cast("x", "b", ir.TensorProto_INT8), cast("b", "y", ir.TensorProto_INT64)), []int64{300, 200}, []int64{44, -56}},
+		"parsing":   {nodes(cast("x", "y", onnxpb.TensorProto_INT64)), []string{"6057718024147749913", "-9007199254740993"}, ids},
+		"narrowing": {nodes(cast("x", "b", onnxpb.TensorProto_INT8), cast("b", "y", onnxpb.TensorProto_INT64)), []int64{300, 200}, []int64{44, -56}},
 		"maximum":   {nodes(node("ml.Normalizer", "x", "y", attributes{"norm": "MAX"})), []float32{-1, -4}, []float32{1, 4}},
 		"cropping": {
 			nodes(constant([]int64{0, -1, 0, 1}), node("Pad", "x c", "y", attributes{"mode": "wrap"})), []float32{1, 2}, []float32{2, 2},
@@ -165,8 +165,8 @@ func TestBuiltInRuntimeIsExact(t *testing.T) {
 		"unused mask":       {nodes(node("Dropout", "x", "y mask", nil)), []float32{1, 2}, []float32{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			kinds := map[reflect.Kind]ir.TensorProto_DataType{
-				reflect.Int64: ir.TensorProto_INT64, reflect.Float32: ir.TensorProto_FLOAT, reflect.String: ir.TensorProto_STRING,
+			kinds := map[reflect.Kind]onnxpb.TensorProto_DataType{
+				reflect.Int64: onnxpb.TensorProto_INT64, reflect.Float32: onnxpb.TensorProto_FLOAT, reflect.String: onnxpb.TensorProto_STRING,
 			}
 			path := writeModel(t, kinds[reflect.TypeOf(c.input).Elem().Kind()], []int{2}, c.nodes...)
 			found, err := Inspect(t.Context(), path, foreign.ONNX)
@@ -181,28 +181,28 @@ func TestBuiltInRuntimeIsExact(t *testing.T) {
 }
 
 // trainingDropout has a ratio of 0, so that its result is defined.
-func trainingDropout() []*ir.NodeProto {
+func trainingDropout() []*onnxpb.NodeProto {
 	return nodes(constant(0.0), node("Equal", "c c", "training", nil), node("Dropout", "x c training", "y", nil))
 }
 
 // unsupportedModels returns valid models by what the built-in runtime reports about them.
 func unsupportedModels(t *testing.T) map[string]string {
-	branch := func(n *ir.NodeProto) *ir.GraphProto {
-		return &ir.GraphProto{Name: n.Output[0], Node: nodes(n), Output: []*ir.ValueInfoProto{{Name: n.Output[0]}}}
+	branch := func(n *onnxpb.NodeProto) *onnxpb.GraphProto {
+		return &onnxpb.GraphProto{Name: n.Output[0], Node: nodes(n), Output: []*onnxpb.ValueInfoProto{{Name: n.Output[0]}}}
 	}
-	row, float := []int{2}, ir.TensorProto_FLOAT
+	row, float := []int{2}, onnxpb.TensorProto_FLOAT
 	return map[string]string{
 		"MaxPool with 3 spatial dimensions":  writeModel(t, float, []int{1, 2, 2, 2}, node("MaxPool", "x", "y", attributes{"kernel_shape": []int64{2, 2, 2}})),
 		"MaxPool with its optional output 1": writeModel(t, float, []int{1, 2}, node("MaxPool", "x", "p y", attributes{"kernel_shape": []int64{2}})),
-		"TopK with INT64 input":              writeModel(t, ir.TensorProto_INT64, row, constant([]int64{1}), node("TopK", "x c", "y i", nil)),
+		"TopK with INT64 input":              writeModel(t, onnxpb.TensorProto_INT64, row, constant([]int64{1}), node("TopK", "x c", "y i", nil)),
 		"Dropout with training_mode":         writeModel(t, float, row, trainingDropout()...),
 		"unreachable nodes":                  writeModel(t, float, row, tree([]int64{2, 2}, []int64{3, 3})),
 		"LinearRegressor with post_transform=PROBIT": writeModel(t, float, row, node("ml.LinearRegressor", "x", "y", attributes{
 			"coefficients": []float32{1, 0, 0, 1}, "targets": 2, "post_transform": "PROBIT",
 		})),
 		// Synthetic records do not reach the first branch.
-		"Softmax with DOUBLE input": writeModel(t, ir.TensorProto_DOUBLE, row,
-			constant(100.0), cast("c", "limit", ir.TensorProto_DOUBLE), node("ReduceMax", "x", "most", nil), node("Greater", "most limit", "large", nil),
+		"Softmax with DOUBLE input": writeModel(t, onnxpb.TensorProto_DOUBLE, row,
+			constant(100.0), cast("c", "limit", onnxpb.TensorProto_DOUBLE), node("ReduceMax", "x", "most", nil), node("Greater", "most limit", "large", nil),
 			node("If", "large", "y", attributes{
 				"then_branch": branch(node("Softmax", "x", "a", nil)), "else_branch": branch(node("Identity", "x", "b", nil)),
 			})),
@@ -212,8 +212,8 @@ func unsupportedModels(t *testing.T) map[string]string {
 func TestUnsupportedModelsAreRefusedWithoutONNXRuntime(t *testing.T) {
 	t.Setenv("WEIR_PYTHON", filepath.Join(t.TempDir(), "missing"))
 	paths := unsupportedModels(t)
-	paths["Relu with the attribute future"] = writeModel(t, ir.TensorProto_FLOAT, []int{2}, node("Relu", "x", "y", attributes{"future": 1}))
-	paths["a tree has a cycle"] = writeModel(t, ir.TensorProto_FLOAT, []int{2}, tree([]int64{1, 1}, []int64{2, 3}))
+	paths["Relu with the attribute future"] = writeModel(t, onnxpb.TensorProto_FLOAT, []int{2}, node("Relu", "x", "y", attributes{"future": 1}))
+	paths["a tree has a cycle"] = writeModel(t, onnxpb.TensorProto_FLOAT, []int{2}, tree([]int64{1, 1}, []int64{2, 3}))
 	for want, path := range paths {
 		_, err := Inspect(t.Context(), path, "")
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "install numpy and onnxruntime") {
@@ -243,7 +243,7 @@ func TestStrictEncoderIsRegistered(t *testing.T) { checkStrictEncoder(t, foreign
 // checkStrictEncoder registers a model that would reject synthetic records. It must still reject unknown categories.
 func checkStrictEncoder(t *testing.T, runtime string) {
 	encoder := node("ml.OneHotEncoder", "x", "y", attributes{"cats_int64s": []int64{10, 20}, "zeros": 0})
-	found, err := Inspect(t.Context(), writeModel(t, ir.TensorProto_INT64, []int{2}, encoder), runtime)
+	found, err := Inspect(t.Context(), writeModel(t, onnxpb.TensorProto_INT64, []int{2}, encoder), runtime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +261,7 @@ func TestUnsupportedModelOfEarlierReleaseRunsWithWarning(t *testing.T) {
 	var log bytes.Buffer
 	m := load(t, &Found{
 		Description: foreign.Description{Runtime: foreign.ONNX, Signature: &model.Signature{Inputs: ports, Outputs: ports}},
-		Paths:       map[string]string{foreign.ONNXFile: writeModel(t, ir.TensorProto_FLOAT, []int{2}, trainingDropout()...)},
+		Paths:       map[string]string{foreign.ONNXFile: writeModel(t, onnxpb.TensorProto_FLOAT, []int{2}, trainingDropout()...)},
 	}, slog.New(slog.NewTextHandler(&log, nil)))
 	if _, err := predict(t, m, []float32{1, 2}); err != nil || !strings.Contains(log.String(), "Dropout with training_mode") {
 		t.Errorf("got %v and the log %q", err, log.String())
