@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Server is a process that can have copies of partitions.
+// Server is a parameter server process that can store copies of partitions.
 type Server struct {
 	Task, Node string
-	// Leaving: it goes as soon as nothing depends on it.
+	// Leaving means that the server exits as soon as no partition depends on it.
 	Leaving bool
-	// Full: it has no memory for more copies than it has.
+	// Full means that the server has no memory for additional copies.
 	Full bool
 }
 
-// CopiesWanted returns how many copies each partition has, as its servers are now. setting is what the training asks for; 0 means two where
-// the servers are on several nodes, since the loss of one then takes nothing with it.
+// DesiredCopies returns the replication factor for the given servers. setting is the configured value; 0 selects two
+// copies if the servers span several nodes, so that a node failure loses no state.
 func CopiesWanted(setting int, servers []Server) int {
 	if setting > 0 {
 		return min(setting, max(len(servers), 1))
@@ -28,25 +28,25 @@ func CopiesWanted(setting int, servers []Server) int {
 	return 1
 }
 
-// Arrange returns the next copies of all partitions: one step from what they are now towards as many as wanted, on different nodes and evenly
-// spread. Servers that are not named are lost, with all that they had. The result is equal to now when nothing is left to do; fences are
-// those of now, also where copies have changed.
+// Arrange returns the next copy lists of all partitions: one step from now toward the wanted number of copies, on
+// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals now when
+// placement has converged. Fences are copied from now, even for lists that changed.
 //
-// Where a partition has no listed copy left, no state is left with which the others would agree. Then all partitions begin anew, and all their
-// copies are listed at once.
+// If any partition has no listed copy left, the state of the others is unusable too. All partitions then start over,
+// with all their copies listed immediately.
 func Arrange(now []Copies, servers []Server, wanted int) []Copies {
 	if len(servers) == 0 {
 		return slices.Repeat([]Copies{{}}, len(now))
 	}
 	a := newArrangement(now, servers, wanted)
-	if slices.ContainsFunc(a.partitions, func(p arranged) bool { return len(p.listed) == 0 }) {
-		a.begin()
+	if slices.ContainsFunc(a.partitions, func(p placement) bool { return len(p.listed) == 0 }) {
+		a.placeInitial()
 	} else {
-		a.release()
-		a.fill()
-		a.level()
+		a.removeSurplus()
+		a.addMissing()
+		a.balanceCopies()
 	}
-	a.lead()
+	a.balancePrimaries()
 	next := slices.Clone(now)
 	for i, p := range a.partitions {
 		next[i].Listed, next[i].Joining = make([]string, len(p.listed)), ""
@@ -60,18 +60,19 @@ func Arrange(now []Copies, servers []Server, wanted int) []Copies {
 	return next
 }
 
-// Inherit makes the joining copy the primary of each partition that has lost all listed ones. It may have everything, and only that copy knows
-// (B9). If some partition has no copy at all, Inherit returns now: then all partitions begin anew.
+// Inherit promotes the joining copy of each partition that has lost all listed copies. Only that copy can determine
+// whether it is in sync (B9). If some partition has no copy at all, Inherit returns now unchanged, and all partitions
+// start over.
 func Inherit(now []Copies, servers []Server) []Copies {
-	lives := func(task string) bool {
+	alive := func(task string) bool {
 		return slices.ContainsFunc(servers, func(s Server) bool { return s.Task == task })
 	}
 	next := slices.Clone(now)
 	for i, c := range now {
-		if slices.ContainsFunc(c.Listed, lives) {
+		if slices.ContainsFunc(c.Listed, alive) {
 			continue
 		}
-		if !lives(c.Joining) {
+		if !alive(c.Joining) {
 			return now
 		}
 		next[i] = Copies{Fence: c.Fence, Listed: []string{c.Joining}, Inherited: c.Fence}
@@ -79,21 +80,22 @@ func Inherit(now []Copies, servers []Server) []Copies {
 	return next
 }
 
-// Same reports whether two partitions have the same copies, whatever their fences.
+// Same reports whether two copy lists name the same tasks, ignoring fences.
 func (c *Copies) Same(other *Copies) bool {
 	return c.Joining == other.Joining && slices.Equal(c.Listed, other.Listed)
 }
 
-// arrangement is what Arrange works on. Servers are named by their places.
+// arrangement is the working state of Arrange. It identifies servers by index.
 type arrangement struct {
 	servers    []Server
 	wanted     int
-	partitions []arranged
-	// load is the number of copies that each server has or will have, leads that of partitions whose primary it is.
-	load, leads []int
+	partitions []placement
+	// Per server, load counts the copies it has or will have, and primaries the partitions it leads.
+	load, primaries []int
 }
 
-type arranged struct {
+// placement is the copy list of one partition, as server indices.
+type placement struct {
 	listed  []int
 	joining int
 }
@@ -101,16 +103,16 @@ type arranged struct {
 const none = -1
 
 func newArrangement(now []Copies, servers []Server, wanted int) *arrangement {
-	a := &arrangement{servers: slices.Clone(servers), load: make([]int, len(servers)), leads: make([]int, len(servers))}
-	place := make(map[string]int, len(servers))
+	a := &arrangement{servers: slices.Clone(servers), load: make([]int, len(servers)), primaries: make([]int, len(servers))}
+	index := make(map[string]int, len(servers))
 	staying := 0
 	for i, server := range servers {
-		place[server.Task] = i
+		index[server.Task] = i
 		if !server.Leaving {
 			staying++
 		}
 	}
-	if staying == 0 { // There is nobody to whom they could leave anything.
+	if staying == 0 { // No server could take over, so none can leave.
 		staying = len(servers)
 		for i := range a.servers {
 			a.servers[i].Leaving = false
@@ -118,14 +120,14 @@ func newArrangement(now []Copies, servers []Server, wanted int) *arrangement {
 	}
 	a.wanted = max(min(wanted, staying), 1)
 	for _, copies := range now {
-		p := arranged{joining: none}
+		p := placement{joining: none}
 		for _, task := range copies.Listed {
-			if s, lives := place[task]; lives {
+			if s, alive := index[task]; alive {
 				p.listed = append(p.listed, s)
 				a.load[s]++
 			}
 		}
-		if s, lives := place[copies.Joining]; lives && !a.servers[s].Leaving {
+		if s, alive := index[copies.Joining]; alive && !a.servers[s].Leaving {
 			p.joining = s
 			a.load[s]++
 		}
@@ -134,8 +136,9 @@ func newArrangement(now []Copies, servers []Server, wanted int) *arrangement {
 	return a
 }
 
-// begin gives all partitions their first copies: neighbouring ones have the same primary, and what one server has is spread over the others.
-func (a *arrangement) begin() {
+// placeInitial places all copies from scratch. Adjacent partitions share a primary, and the backups of each server's
+// partitions are spread over the other servers.
+func (a *arrangement) placeInitial() {
 	var staying []int
 	for s, server := range a.servers {
 		a.load[s] = 0
@@ -145,7 +148,7 @@ func (a *arrangement) begin() {
 	}
 	for i := range a.partitions {
 		s := staying[i*len(staying)/len(a.partitions)]
-		a.partitions[i] = arranged{listed: []int{s}, joining: none}
+		a.partitions[i] = placement{listed: []int{s}, joining: none}
 		a.load[s]++
 	}
 	for range a.wanted - 1 {
@@ -159,16 +162,17 @@ func (a *arrangement) begin() {
 	}
 }
 
-// candidate returns the server that is best for another copy beside others: on another node than they are, with few copies, and the next behind
-// a place. It returns none if all have one, go, or lack memory.
-func (a *arrangement) candidate(beside []int, behind int) int {
+// candidate returns the best server for one more copy of a partition that is stored on existing. It prefers a different
+// node, then a low load, then the next index after the given one. It returns none if every server has a copy, is
+// leaving or is full.
+func (a *arrangement) candidate(existing []int, after int) int {
 	best, bestCost := none, [2]int{}
 	for step := range a.servers {
-		s := (behind + 1 + step) % len(a.servers)
-		if a.servers[s].Leaving || a.servers[s].Full || slices.Contains(beside, s) {
+		s := (after + 1 + step) % len(a.servers)
+		if a.servers[s].Leaving || a.servers[s].Full || slices.Contains(existing, s) {
 			continue
 		}
-		cost := [2]int{a.neighbours(s, beside), a.load[s]}
+		cost := [2]int{a.colocated(s, existing), a.load[s]}
 		if best == none || slices.Compare(cost[:], bestCost[:]) < 0 {
 			best, bestCost = s, cost
 		}
@@ -176,8 +180,8 @@ func (a *arrangement) candidate(beside []int, behind int) int {
 	return best
 }
 
-// neighbours returns how many other servers among these are on the node of s.
-func (a *arrangement) neighbours(s int, among []int) (n int) {
+// colocated counts the other servers in among that are on the same node as s.
+func (a *arrangement) colocated(s int, among []int) (n int) {
 	for _, other := range among {
 		if other != s && a.servers[other].Node == a.servers[s].Node {
 			n++
@@ -186,38 +190,39 @@ func (a *arrangement) neighbours(s int, among []int) (n int) {
 	return n
 }
 
-// release takes copies off that are no longer needed, since enough others are listed. Then it notes whose copies go when others have joined.
-func (a *arrangement) release() {
+// removeSurplus unlists copies in excess of the wanted number. It then discounts from load the copies that will become
+// surplus when pending joins complete.
+func (a *arrangement) removeSurplus() {
 	for i := range a.partitions {
 		p := &a.partitions[i]
 		for p.joining == none && len(p.listed) > a.wanted {
-			worst := a.dispensable(p.listed)
+			worst := a.firstToRemove(p.listed)
 			p.listed = slices.DeleteFunc(p.listed, func(s int) bool { return s == worst })
 			a.load[worst]--
 		}
 	}
 	for _, p := range a.partitions {
 		if p.joining != none && len(p.listed) >= a.wanted {
-			a.load[a.dispensable(append(slices.Clone(p.listed), p.joining))]--
+			a.load[a.firstToRemove(append(slices.Clone(p.listed), p.joining))]--
 		}
 	}
 }
 
-// dispensable returns whose copy goes first: that of a server that goes, then one beside another copy on its node, then that of the server
-// that has most.
-func (a *arrangement) dispensable(listed []int) int {
+// firstToRemove returns the server whose copy is least valuable: a leaving server, then one that shares a node with
+// another copy, then the most loaded one.
+func (a *arrangement) firstToRemove(listed []int) int {
 	return slices.MaxFunc(listed, func(s, t int) int {
 		return cmp.Or(
 			compareBool(a.servers[s].Leaving, a.servers[t].Leaving),
-			cmp.Compare(a.neighbours(s, listed), a.neighbours(t, listed)),
+			cmp.Compare(a.colocated(s, listed), a.colocated(t, listed)),
 			cmp.Compare(a.load[s], a.load[t]),
 			cmp.Compare(slices.Index(listed, s), slices.Index(listed, t)),
 		)
 	})
 }
 
-// stay returns how many of some servers do not go.
-func (a *arrangement) stay(listed []int) (n int) {
+// numStaying counts the listed servers that are not leaving.
+func (a *arrangement) numStaying(listed []int) (n int) {
 	for _, s := range listed {
 		if !a.servers[s].Leaving {
 			n++
@@ -226,8 +231,9 @@ func (a *arrangement) stay(listed []int) (n int) {
 	return n
 }
 
-// fill lets a copy join each partition that has too few which stay, or two on one node for no good reason.
-func (a *arrangement) fill() {
+// addMissing starts a join for each partition that has too few copies on staying servers, or that has two on one node
+// although another node is available.
+func (a *arrangement) addMissing() {
 	for i := range a.partitions {
 		p := &a.partitions[i]
 		if p.joining != none {
@@ -237,8 +243,8 @@ func (a *arrangement) fill() {
 		if s == none {
 			continue
 		}
-		lacking := a.stay(p.listed) < a.wanted
-		crowded := slices.ContainsFunc(p.listed, func(t int) bool { return a.neighbours(t, p.listed) > 0 }) && a.neighbours(s, p.listed) == 0
+		lacking := a.numStaying(p.listed) < a.wanted
+		crowded := slices.ContainsFunc(p.listed, func(t int) bool { return a.colocated(t, p.listed) > 0 }) && a.colocated(s, p.listed) == 0
 		if lacking || crowded {
 			p.joining = s
 			a.load[s]++
@@ -246,8 +252,9 @@ func (a *arrangement) fill() {
 	}
 }
 
-// level moves copies from servers with many to such with fewer, those with most first. The old copy goes when the new one is listed.
-func (a *arrangement) level() {
+// balanceCopies moves copies from more loaded to less loaded servers, starting with the most loaded. The old copy is
+// removed only after the new one is listed.
+func (a *arrangement) balanceCopies() {
 	for most := slices.Max(a.load); most >= slices.Min(a.load)+2; most-- {
 		for i := range a.partitions {
 			if p := &a.partitions[i]; p.joining == none && len(p.listed) == a.wanted {
@@ -257,8 +264,8 @@ func (a *arrangement) level() {
 	}
 }
 
-// move lets a copy join that takes the place of one whose server has as many as most.
-func (a *arrangement) move(p *arranged, most int) {
+// move starts a join that will replace a copy on a server with a load of at least most.
+func (a *arrangement) move(p *placement, most int) {
 	from := slices.MaxFunc(p.listed, func(s, t int) int { return cmp.Compare(a.load[s], a.load[t]) })
 	if a.load[from] < most {
 		return
@@ -266,7 +273,7 @@ func (a *arrangement) move(p *arranged, most int) {
 	others := slices.DeleteFunc(slices.Clone(p.listed), func(s int) bool { return s == from })
 	for to, server := range a.servers {
 		if server.Leaving || server.Full || slices.Contains(p.listed, to) || a.load[from]-a.load[to] < 2 ||
-			a.neighbours(to, others) > a.neighbours(from, others) {
+			a.colocated(to, others) > a.colocated(from, others) {
 			continue
 		}
 		if p.joining == none || a.load[to] < a.load[p.joining] {
@@ -279,23 +286,23 @@ func (a *arrangement) move(p *arranged, most int) {
 	}
 }
 
-// lead spreads the primaries. One that lives stays what it is, unless another copy's server has two fewer.
-func (a *arrangement) lead() {
+// balancePrimaries keeps each live primary unless a backup's server leads at least two partitions fewer.
+func (a *arrangement) balancePrimaries() {
 	for _, p := range a.partitions {
-		a.leads[p.listed[0]]++
+		a.primaries[p.listed[0]]++
 	}
 	for _, p := range a.partitions {
 		first := p.listed[0]
 		best := 0
 		for k, s := range p.listed {
-			if !a.servers[s].Leaving && a.leads[s] < a.leads[p.listed[best]] {
+			if !a.servers[s].Leaving && a.primaries[s] < a.primaries[p.listed[best]] {
 				best = k
 			}
 		}
-		if s := p.listed[best]; a.leads[first]-a.leads[s] >= 2 {
+		if s := p.listed[best]; a.primaries[first]-a.primaries[s] >= 2 {
 			p.listed[0], p.listed[best] = s, first
-			a.leads[first]--
-			a.leads[s]++
+			a.primaries[first]--
+			a.primaries[s]++
 		}
 	}
 }

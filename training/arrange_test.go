@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// gangHistory is a random history of servers and copies, as the state machine makes it.
+// gangHistory applies random server changes to a placement, as the state machine would.
 type gangHistory struct {
 	*rand.Rand
 	servers []Server
@@ -22,8 +22,8 @@ func (g *gangHistory) add(node string) {
 	g.servers = append(g.servers, Server{Task: fmt.Sprint("ps-", g.last), Node: node})
 }
 
-// listOne lets a copy that joins be whole. It returns false if there is none.
-func (g *gangHistory) listOne() bool {
+// completeJoin lists one joining copy. It returns false if there is none.
+func (g *gangHistory) completeJoin() bool {
 	for _, i := range g.Perm(len(g.copies)) {
 		if c := &g.copies[i]; c.Joining != "" {
 			c.Listed, c.Joining = append(slices.Clone(c.Listed), c.Joining), ""
@@ -42,7 +42,7 @@ func (g *gangHistory) server(task string) *Server {
 	return nil
 }
 
-// staying returns the servers that do not go; all if none stays.
+// staying returns the servers that are not leaving, or all servers if all are leaving.
 func (g *gangHistory) staying() []Server {
 	staying := slices.DeleteFunc(slices.Clone(g.servers), func(s Server) bool { return s.Leaving })
 	if len(staying) == 0 {
@@ -51,7 +51,7 @@ func (g *gangHistory) staying() []Server {
 	return staying
 }
 
-// advance arranges the copies anew, and checks what must hold after every single change.
+// advance calls Arrange and checks the invariants that must hold after every change.
 func (g *gangHistory) advance(t *testing.T) (changed bool) {
 	t.Helper()
 	before := g.copies
@@ -64,7 +64,7 @@ func (g *gangHistory) advance(t *testing.T) (changed bool) {
 		seen := make(map[string]bool)
 		for _, task := range append(slices.Clone(now.Listed), now.Joining) {
 			if task != "" && (seen[task] || g.server(task) == nil) {
-				t.Fatalf("partition %d has %+v: %s twice, or it does not live", i, *now, task)
+				t.Fatalf("partition %d has %+v: %s is a duplicate or dead", i, *now, task)
 			}
 			seen[task] = true
 		}
@@ -74,9 +74,9 @@ func (g *gangHistory) advance(t *testing.T) (changed bool) {
 		if empty {
 			continue
 		}
-		lived := slices.DeleteFunc(slices.Clone(old.Listed), func(task string) bool { return g.server(task) == nil })
-		if len(now.Listed) < min(len(lived), g.wanted, len(g.staying())) {
-			t.Fatalf("partition %d had %v and has %v, with %d wanted", i, lived, now.Listed, g.wanted)
+		survivors := slices.DeleteFunc(slices.Clone(old.Listed), func(task string) bool { return g.server(task) == nil })
+		if len(now.Listed) < min(len(survivors), g.wanted, len(g.staying())) {
+			t.Fatalf("partition %d had %v and has %v, with %d wanted", i, survivors, now.Listed, g.wanted)
 		}
 		for _, task := range now.Listed {
 			if !slices.Contains(old.Listed, task) {
@@ -87,19 +87,19 @@ func (g *gangHistory) advance(t *testing.T) (changed bool) {
 	return !reflect.DeepEqual(before, g.copies)
 }
 
-// settle lets everything join that shall, and returns after how many changes nothing is left to do.
+// settle completes joins until the placement converges, and returns the number of changes.
 func (g *gangHistory) settle(t *testing.T) (changes int) {
 	t.Helper()
-	for g.advance(t) || g.listOne() {
+	for g.advance(t) || g.completeJoin() {
 		if changes++; changes > 20*len(g.copies)+20 {
-			t.Fatalf("does not come to rest: %+v on %+v, %d wanted", g.copies, g.servers, g.wanted)
+			t.Fatalf("placement does not converge: %+v on %+v, want %d copies", g.copies, g.servers, g.wanted)
 		}
 	}
 	return changes
 }
 
-// checkRest checks what holds when nothing is left to do.
-func (g *gangHistory) checkRest(t *testing.T) {
+// checkConverged checks the invariants of a converged placement.
+func (g *gangHistory) checkConverged(t *testing.T) {
 	t.Helper()
 	staying := g.staying()
 	nodes := make(map[string]bool)
@@ -109,13 +109,13 @@ func (g *gangHistory) checkRest(t *testing.T) {
 	}
 	for i, c := range g.copies {
 		if want := max(min(g.wanted, len(staying)), 1); len(c.Listed) != want {
-			t.Fatalf("partition %d has %v at rest, want %d copies on %+v", i, c.Listed, want, g.servers)
+			t.Fatalf("partition %d converged to %v, want %d copies on %+v", i, c.Listed, want, g.servers)
 		}
 		on := make(map[string]bool)
 		for _, task := range c.Listed {
 			s := g.server(task)
 			if on[s.Node] = true; s.Leaving && len(staying) < len(g.servers) {
-				t.Fatalf("partition %d stays on %+v", i, *s)
+				t.Fatalf("partition %d remains on leaving server %+v", i, *s)
 			}
 			load[task]++
 		}
@@ -125,7 +125,7 @@ func (g *gangHistory) checkRest(t *testing.T) {
 		}
 	}
 	if len(nodes) < len(staying) {
-		return // One node may have to take more than the others.
+		return // With shared nodes, some servers may need more copies than others.
 	}
 	most, least, mostLeads, leastLeads := 0, len(g.copies), 0, len(g.copies)
 	for _, s := range staying {
@@ -137,7 +137,7 @@ func (g *gangHistory) checkRest(t *testing.T) {
 	}
 }
 
-func TestCopiesFollowTheirServers(t *testing.T) {
+func TestArrangeConvergesUnderRandomChanges(t *testing.T) {
 	for seed := range uint64(3000) {
 		g := &gangHistory{Rand: rand.New(rand.NewPCG(seed, 1)), wanted: 1}
 		g.copies = make([]Copies, 1+g.IntN(12))
@@ -162,19 +162,19 @@ func TestCopiesFollowTheirServers(t *testing.T) {
 					g.wanted = 1 + g.IntN(3)
 				case 5:
 					g.settle(t)
-					g.checkRest(t)
+					g.checkConverged(t)
 				default:
-					g.listOne()
+					g.completeJoin()
 				}
 				g.advance(t)
 			}
 			g.settle(t)
-			g.checkRest(t)
+			g.checkConverged(t)
 		})
 	}
 }
 
-func TestNewServersTakeTheirShare(t *testing.T) {
+func TestScaleUpMovesMinimalCopies(t *testing.T) {
 	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 16), wanted: 1}
 	g.add("a")
 	g.add("b")
@@ -184,7 +184,7 @@ func TestNewServersTakeTheirShare(t *testing.T) {
 	moves := 0
 	for {
 		changed := g.advance(t)
-		if !g.listOne() {
+		if !g.completeJoin() {
 			if !changed {
 				break
 			}
@@ -192,13 +192,13 @@ func TestNewServersTakeTheirShare(t *testing.T) {
 		}
 		moves++
 	}
-	g.checkRest(t)
+	g.checkConverged(t)
 	if moves != 8 {
 		t.Errorf("%d copies moved to give 8 of 16 partitions to two new servers", moves)
 	}
 }
 
-func TestLossOfAServerIsSharedByTheOthers(t *testing.T) {
+func TestFailoverSpreadsPrimariesEvenly(t *testing.T) {
 	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 12), wanted: 2}
 	for _, node := range []string{"a", "b", "c", "d"} {
 		g.add(node)
@@ -211,11 +211,11 @@ func TestLossOfAServerIsSharedByTheOthers(t *testing.T) {
 		leads[c.Listed[0]]++
 	}
 	if want := map[string]int{"ps-2": 4, "ps-3": 4, "ps-4": 4}; !reflect.DeepEqual(leads, want) {
-		t.Errorf("right after the loss of one of four servers they lead %v, want %v", leads, want)
+		t.Errorf("primaries after losing one of four servers: got %v, want %v", leads, want)
 	}
 }
 
-func TestServersWithoutMemoryGetNoMoreCopies(t *testing.T) {
+func TestFullServerGetsNoNewCopies(t *testing.T) {
 	servers := []Server{{Task: "a", Node: "1"}, {Task: "b", Node: "2", Full: true}}
 	now := []Copies{{Listed: []string{"a"}}, {Listed: []string{"b"}}}
 	want := []Copies{{Listed: []string{"a"}}, {Listed: []string{"b"}, Joining: "a"}}
@@ -224,7 +224,7 @@ func TestServersWithoutMemoryGetNoMoreCopies(t *testing.T) {
 	}
 }
 
-func TestTwoCopiesWhereServersAreOnSeveralNodes(t *testing.T) {
+func TestDefaultIsTwoCopiesAcrossNodes(t *testing.T) {
 	one := []Server{{Task: "a", Node: "1"}, {Task: "b", Node: "1"}}
 	two := append(slices.Clone(one), Server{Task: "c", Node: "2"})
 	for _, c := range []struct {

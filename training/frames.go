@@ -2,57 +2,58 @@ package training
 
 import "github.com/weir-ml/weir/internal/transport/wire"
 
-// The frames between workers and servers. A server begins, with a challenge. After the hello every frame of a worker carries a fence and a
-// lineage. Every request has one answer of the same request id; a push has none unless it is refused, since the answer to the pull of the
-// next version says more.
+// Frames between workers and servers. The server opens a connection with a challenge. After the hello, every frame from
+// a worker carries a fence and a lineage. Each request gets one response with the same request ID. A push gets none
+// unless it is refused, because the response to the next pull acknowledges it.
 const (
 	FrameChallenge = wire.Challenge + iota // server: payload is a nonce
 	FrameHello                             // worker: payload is a proof of the secret, then the worker's task id
-	FramePush                              // worker: a contribution to training step Version; payload is its gradient, see package paramserver
-	FramePull                              // worker: asks for the values of Version, and waits for them; payload are keys of rows
-	FrameNewest                            // worker: asks for the newest version of a partition
-	FrameDigest                            // worker: asks for the digests of the tables at Version, which must be the newest
-	FrameCounts                            // worker: asks how many leaves were counted by worker
-	FramePing                              // worker: asks whether the server lives
+	FramePush                              // worker: a contribution to training step Version; payload is the gradient, see package paramserver
+	FramePull                              // worker: waits for the values of Version; payload has the keys of the requested rows
+	FrameNewest                            // worker: requests the latest version of a partition
+	FrameDigest                            // worker: requests the table digests at Version, which must be the latest
+	FrameCounts                            // worker: requests the number of applied replica gradients per worker
+	FramePing                              // worker: liveness probe
 
-	FrameValues  // server: payload are the values of Version, then the rows asked for; Records and Loss are of the step that made it
-	FrameVersion // server: Version is the newest one, after Records training steps that changed nothing
+	FrameValues  // server: the values of Version, then the requested rows; Records and Loss describe the step that produced it
+	FrameVersion // server: Version is the latest version, Records the number of skipped training steps
 	FrameDigests // server: payload has a sparse.Digest for each table
 	FrameCounted // server: payload has pairs of worker index (uint32) and leaves (uint64)
-	FramePong    // server
-	FrameGone    // server: Version has left the window
-	FrameRefused // server: the frame's fence is old; payload is the newer assignment without its secret
+	FramePong    // server: response to FramePing
+	FrameGone    // server: Version is no longer retained (P3)
+	FrameRefused // server: the frame's fence is stale; payload is the newer assignment without its secret
 
 	FrameMissing // worker: asks which replicas have not contributed to training step Version
-	FrameLacking // server: payload has them, uint32
+	FrameLacking // server: payload lists those replicas as uint32
 
-	FrameNorm      // server to server: asks for the norm of the gradient that makes Version; Loss is Partition's squared part of it
-	FrameNormTotal // the answer: Loss is the squared norm over all partitions
+	FrameNorm      // server to server: requests the gradient norm for Version; Loss is the squared norm of Partition
+	FrameNormTotal // response: Loss is the squared norm over all partitions
 
-	// Of trainings whose replicas do not wait for each other (M1). There a push of replica r is applied at once, and the answer to a pull may
-	// be older than Version by the staleness of the training.
-	FrameMarks  // worker: asks how many training steps of each replica are in the partition; Records is the number of updates it saw disappear
-	FrameMarked // server: payload has that number for each replica, then what all workers saw disappear, uint64
-	FrameFrozen // worker: asks for Version as it goes into a checkpoint, and waits for it; the answer is FrameValues with the tables' digests
+	// The following frames are for ssp and async (M1). There a push is applied on arrival, and the response to a pull
+	// may lag behind Version by the staleness bound.
+	FrameMarks  // worker: requests the number of applied steps per replica; Records counts the updates that it saw rolled back
+	FrameMarked // server: payload has the mark of each replica, then the total of rolled-back updates, as uint64
+	FrameFrozen // worker: waits for the checkpoint snapshot of Version; the response is FrameValues with the table digests
 )
 
-// Frames of trainings whose model is divided. The shards of a model group are carried by any workers, which do not know each other:
-// what they have to say to each other goes through the server that the number of their replica chooses. A part is named by the
-// training step it belongs to (Version), the replica (Partition), the shard that posts it (Lo), a phase (Hi) and a round (Records).
+// Frames for model parallelism. The shards of a model group can run on any workers, which have no connections to each
+// other. They exchange activations through a server selected by their replica index. Each part is identified by the
+// training step (Version), the replica (Partition), the posting shard (Lo), a phase (Hi) and a round (Records).
 const (
-	FramePost   wire.Type = 0x40 + iota // worker: a part; payload are its values, and Digest is theirs, or 0 if a copy may have others
-	FramePosted                         // server: the answer to it
-	FrameTake                           // worker: asks for a part, and waits for it
-	FrameTaken                          // server: payload are its values
-	FrameRead                           // worker: asks for the values [Lo, Hi) of a partition at Version
-	FrameRange                          // server: payload has them
+	FramePost   wire.Type = 0x40 + iota // worker: payload has a part's values; Digest is their checksum, or 0 if a duplicate may differ
+	FramePosted                         // server: acknowledges FramePost
+	FrameTake                           // worker: waits for a part
+	FrameTaken                          // server: payload has the part's values
+	FrameRead                           // worker: requests the values [Lo, Hi) of a partition at Version
+	FrameRange                          // server: payload has those values
 )
 
-// The server with partition 0 keeps how the loss went since the lineage began. Whoever carries replica 0 writes that down now and then:
-// a worker that takes the place of another one misses nothing, and a lineage begins with a version up to which it was written.
+// The server with partition 0 keeps the loss curve of the current lineage, and the worker with replica 0 persists it
+// periodically. A replacement worker therefore misses no point, and a new lineage starts at a version up to which the
+// curve is persisted.
 const (
-	FramePoints  wire.Type = 0x60 + iota // worker: asks for the points behind Version, of partition 0
-	FramePointed                         // server: payload has them
+	FramePoints  wire.Type = 0x60 + iota // worker: requests the points after Version from partition 0
+	FramePointed                         // server: payload has those points
 )
 
 // Frames with an optim.Control, which only training jobs with the rule edition.TensorControl send.
@@ -61,37 +62,38 @@ const (
 	FrameUpdateControl                         // primary: payload is the control of the update to Version
 )
 
-// Frames between the copies of a partition, server to server. Their Version is a position in the partition's stream of updates: the version
-// that an update makes, or in the modes ssp and async the number of updates up to it.
+// Replication frames, from server to server. Version is a position in the partition's update stream: the version that
+// an update produces or, in ssp and async, the number of updates so far.
 const (
-	FrameFollow   wire.Type = 0x20 + iota // primary: the receiver follows from Version on; the update to that was made under the fence of entry Request
-	FrameSum                              // primary: payload are values of the summed gradient, from place Lo on
-	FrameRowSums                          // primary: payload is the sum for rows, as in a push without a codec
-	FrameUpdate                           // primary: the update is complete; payload has its norms and whose work it is
-	FrameHeld                             // follower: everything up to Version is in its memory; it can give every version from Digest on
-	FrameUnfit                            // follower: it cannot go on from Version, and needs a snapshot
-	FrameVouch                            // primary: under the frame's fence it answers nothing that the receiver, a joining copy, lacks
-	FrameHandOver                         // former primary: its stream ends here
+	FrameFollow   wire.Type = 0x20 + iota // primary: starts the stream after Version; Request is the fence index of the update at Version
+	FrameSum                              // primary: payload has values of the summed gradient, from offset Lo
+	FrameRowSums                          // primary: payload has the summed row gradients, as in a push without a codec
+	FrameUpdate                           // primary: ends an update; payload has its norms and per-worker counts
+	FrameHeld                             // follower: holds all updates up to Version, and can serve versions from Digest onward
+	FrameUnfit                            // follower: cannot continue from Version and needs a snapshot
+	FrameVouch                            // primary: the receiver, a joining copy, is in sync under the frame's fence (B9)
+	FrameHandOver                         // former primary: end of its stream
 
-	FrameSnapshot // primary: a snapshot of Version begins; payload has what is small of it
-	FrameSlot     // primary: payload are values of slot Hi, from place Lo on
-	FrameTable    // primary: payload are rows of table Lo
+	FrameSnapshot // primary: starts a snapshot of Version; payload has its metadata
+	FrameSlot     // primary: payload has values of slot Hi, from offset Lo
+	FrameTable    // primary: payload has rows of table Lo
 	FrameWhole    // primary: the snapshot is complete
 )
 
 const (
-	// FlagFreeze marks a push of replica 0: the version that its step makes is to become a checkpoint. It comes back with the values
-	// of that version.
+	// FlagFreeze on a push of replica 0 requests a checkpoint of the version that the step produces. The response with
+	// the values of that version echoes the flag.
 	FlagFreeze = 1
-	// FlagNamed marks a push of gradients for the rows that the sender has pulled last from the partition, all of them: their keys are
-	// left out.
+	// FlagReuseKeys marks a push with gradients for exactly the rows that the sender last pulled from the partition.
+	// The keys are omitted (W4).
 	FlagNamed = 4
-	// FlagLast marks a pull of a training's last version: it takes no staleness, and the version is to become a checkpoint.
+	// FlagLast marks a pull of the final version. It allows no staleness and requests a checkpoint.
 	FlagLast = 2
-	// FlagEmpty marks a pull of a partition whose values the worker does not need. It has to know that they are there (C3).
+	// FlagEmpty marks a pull that only waits for the version to be published (C3) and needs no values.
 	FlagEmpty = 8
-	// FlagFull marks FrameUnfit of a server that has no memory for copies.
+	// FlagFull marks a FrameNeedSnapshot from a server that has no memory for backups.
 	FlagFull = 16
-	// FlagPlaced marks a push or a pull whose rows lie in memory that the worker shares: it names their places, and no values of rows travel (W2).
+	// FlagSharedRows marks a push or pull whose rows are in shared memory. The frame carries their addresses instead of
+	// their values (W2).
 	FlagPlaced = 32
 )

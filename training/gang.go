@@ -1,6 +1,6 @@
 // Package training defines what servers, workers and coordinators share about a training job: its decoded settings
-// (Spec), the placement of partition copies (Gang), and the frame types. What a server and a worker do with a frame is
-// decided by the packages server and worker below it. None of them has a goroutine, a lock, a clock or a socket.
+// (Spec), the placement of partition copies (Gang), and the frame types. The subpackages server and worker implement
+// the two sides of the protocol. None of the three packages uses a goroutine, a lock, a clock or a socket.
 //
 // training/DESIGN.md defines the rules that comments cite, such as rules C2 and P3.
 package training
@@ -16,24 +16,26 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// Peer is a connection, as its shell numbers it from 1 on; whoever connects again is a new peer.
+// Peer identifies a connection. IDs start at 1, and a client that reconnects gets a new one.
 type Peer uint64
 
-// Copies of a partition, as the log has them.
+// Copies is the copy list of a partition, as recorded in the Raft log.
 type Copies struct {
-	// Fence is that of the entry that changed them last (B7).
+	// Fence identifies the entry that last changed the list (B7).
 	Fence wire.Fence
-	// Listed are the tasks that have a copy. The first is the primary, with which workers speak.
+	// Listed names the tasks that store a copy. The first is the primary, which serves the workers.
 	Listed []string
-	// Joining is a task that follows the primary until it has everything; empty if there is none.
+	// Joining is a task that is catching up with the primary, or empty.
 	Joining string
-	// Inherited is set if the primary was still joining when the last listed copy was lost: the fence at that time (B9).
+	// Inherited is set if the primary was still joining when the last listed copy was lost. It is the fence in force at
+	// that time (B9).
 	Inherited wire.Fence
-	// Promoted is the fence since which the primary is the same. Whoever has missed assignments sees by it that another one was in between.
+	// Promoted is the fence at which the primary last changed. It lets a process that missed assignments detect that
+	// the partition moved away and back.
 	Promoted wire.Fence
 }
 
-// Primary returns the task with which workers speak; empty if all copies are lost.
+// Primary returns the task that serves the workers, or "" if all copies are lost.
 func (c *Copies) Primary() string {
 	if len(c.Listed) == 0 {
 		return ""
@@ -41,25 +43,26 @@ func (c *Copies) Primary() string {
 	return c.Listed[0]
 }
 
-// Moved reports whether the partition has had another primary since it had some earlier copies, also if it is back where it was.
+// Moved reports whether the primary has changed since an earlier copy list, even if it has changed back.
 func (c *Copies) Moved(since *Copies) bool {
 	return c.Primary() != since.Primary() || c.Promoted != since.Promoted && !planted.Is(planted.MissesMoves)
 }
 
-// Has reports whether a task has a copy, or is getting one.
+// Has reports whether a task is listed or joining.
 func (c *Copies) Has(task string) bool { return c.Joining == task || slices.Contains(c.Listed, task) }
 
-// Gang is an assignment, as those who take part in the training see it.
+// Gang is a decoded assignment, as the workers and servers of a training job use it.
 type Gang struct {
 	*weirv1.Assignment
-	// Partitions has the copies of each.
+	// Partitions has the copy list of each partition.
 	Partitions []Copies
-	// Followed says that partitions have copies that follow each other, so that a change of one concerns no other. In the gangs of earlier
-	// releases each change of the servers is a new lineage, and all partitions have the fence of the assignment.
+	// Replicated reports that partitions have independent copy lists, so a change to one affects no other. In gangs of
+	// releases without replication, every change of servers starts a new lineage, and all partitions share the fence of
+	// the assignment.
 	Followed bool
 }
 
-// GangOf reads an assignment.
+// GangOf decodes an assignment.
 func GangOf(a *weirv1.Assignment) *Gang {
 	g := &Gang{Assignment: a, Partitions: make([]Copies, a.GetPartitions()), Followed: len(a.GetCopies()) > 0}
 	if !g.Followed {
@@ -72,17 +75,17 @@ func GangOf(a *weirv1.Assignment) *Gang {
 		}
 		return g
 	}
-	name := func(place uint32) string {
-		if int(place) >= len(a.GetServers()) {
+	name := func(index uint32) string {
+		if int(index) >= len(a.GetServers()) {
 			return ""
 		}
-		return a.GetServers()[place].GetTaskId()
+		return a.GetServers()[index].GetTaskId()
 	}
 	for i, copies := range a.GetCopies()[:min(len(a.GetCopies()), len(g.Partitions))] {
 		g.Partitions[i].Fence, g.Partitions[i].Inherited = FenceOf(copies.GetFence()), FenceOf(copies.GetInherited())
 		g.Partitions[i].Promoted = FenceOf(copies.GetPromoted())
-		for _, place := range copies.GetListed() {
-			g.Partitions[i].Listed = append(g.Partitions[i].Listed, name(place))
+		for _, index := range copies.GetListed() {
+			g.Partitions[i].Listed = append(g.Partitions[i].Listed, name(index))
 		}
 		if copies.Joining != nil {
 			g.Partitions[i].Joining = name(copies.GetJoining())
@@ -91,8 +94,8 @@ func GangOf(a *weirv1.Assignment) *Gang {
 	return g
 }
 
-// Moved reports whether some partition has moved since an earlier assignment. What only a primary holds may be lost then:
-// contributions to the step in hand, and a version that is frozen for a checkpoint.
+// Moved reports whether any partition has moved since an earlier assignment. State that only a primary holds may then
+// be lost: contributions to the current step, and a version frozen for a checkpoint.
 func (g *Gang) Moved(since *Gang) bool {
 	for p := range min(len(g.Partitions), len(since.Partitions)) {
 		if g.Partitions[p].Moved(&since.Partitions[p]) {
@@ -102,7 +105,7 @@ func (g *Gang) Moved(since *Gang) bool {
 	return false
 }
 
-// FenceOf reads a fence.
+// FenceOf converts a fence from its protobuf form.
 func FenceOf(f *weirv1.Fence) wire.Fence {
 	return wire.Fence{Incarnation: f.GetIncarnation(), Index: f.GetIndex()}
 }
@@ -112,8 +115,8 @@ func Newer(a, b *weirv1.Assignment) bool {
 	return a != nil && (b == nil || FenceOf(b.GetFence()).Less(FenceOf(a.GetFence())))
 }
 
-// TaskIndex returns the place of a task among those of its role: the last number but one in its id. It is called for every
-// version, so it allocates nothing.
+// TaskIndex returns the index of a task within its role, which is the second-to-last element of its ID. It is called
+// for every version and does not allocate.
 func TaskIndex(taskID string) (uint32, error) {
 	rest := taskID[:max(strings.LastIndexByte(taskID, '/'), 0)]
 	index, err := strconv.ParseUint(rest[strings.LastIndexByte(rest, '/')+1:], 10, 32)

@@ -11,45 +11,47 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Mode is how replicas work together.
+// Mode is the consistency mode of a training job.
 type Mode uint8
 
 const (
 	// Sync adds the gradients of all replicas in every training step.
 	Sync Mode = iota
-	// Local lets replicas train by themselves, and averages their parameters now and then.
+	// Local lets replicas train independently and averages their parameters periodically.
 	Local
-	// Async makes every gradient an update of its own. With a bound on the staleness it is the mode "ssp".
+	// Async applies each gradient on arrival. With a staleness bound it is the mode "ssp".
 	Async
 )
 
-// Unbounded is the staleness of a training whose replicas never wait.
+// Unbounded is the staleness of a training job whose replicas never wait.
 const Unbounded = 1 << 62
 
-// Spec is what the settings of a training mean, decoded once for all who take part in it.
+// Spec holds the decoded settings of a training job, shared by its workers and servers.
 type Spec struct {
-	// Config has the settings as they were given.
+	// Config has the settings as submitted.
 	Config workflow.TrainConfig
 	Seed   uint64
 	Mode   Mode
-	// Staleness is the number of training steps of others that a pull may lack; 0 unless the mode is Async.
+	// Staleness is the number of other replicas' training steps that a pull may lack; 0 unless Mode is Async.
 	Staleness uint64
 
 	Model    *model.Model
 	Division *model.Division
 	Codec    codec.Codec
 	Guard    shard.Guard
-	// Tables are those of the model, as the servers keep them.
+	// Tables describes the model's embedding tables.
 	Tables []shard.Table
-	// Optimizer is that of the servers. In the mode Local workers have one of their own, and this one makes the mean of their parameters.
+	// Optimizer runs on the servers. In Local mode the workers run the configured optimizer, and this one averages
+	// their parameters.
 	Optimizer optim.Optimizer
 	// Averages is the number of running averages at the end of the flat vector, see shard.Config.
 	Averages int
-	// PointEvery is the number of versions between two whose loss is kept; 0 keeps none.
+	// PointEvery is the number of versions between points of the loss curve; 0 records none.
 	PointEvery uint64
 }
 
-// Describe decodes settings. The optimizer has made some updates before version 0 if the training goes on from an earlier model.
+// NewSpec decodes the settings of a training job. After a warm start, updates is the number of optimizer updates that
+// preceded version 0.
 func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
@@ -69,7 +71,7 @@ func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) 
 	optimizer := config.Optimizer
 	switch config.Mode {
 	case workflow.ModeLocal:
-		s.Mode, s.Averages, optimizer = Local, 0, optim.Spec{Name: "sgd", Rate: 1} // The mean of all replicas is made of averages too.
+		s.Mode, s.Averages, optimizer = Local, 0, optim.Spec{Name: "sgd", Rate: 1} // Running averages are averaged across replicas like any parameter.
 	case workflow.ModeAsync:
 		s.Mode, s.Staleness = Async, Unbounded
 	case workflow.ModeSSP:
@@ -95,13 +97,14 @@ func Describe(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) 
 	return s, nil
 }
 
-// Repeatable reports whether a gradient has the same bits whenever it is computed. The program of a model may declare otherwise.
+// Deterministic reports whether recomputing a gradient yields the same bits. A user program may declare that it does
+// not.
 func (s *Spec) Repeatable() bool {
 	p := s.Config.Model.Program
 	return p == nil || p.Layout.Repeatable
 }
 
-// Shard returns what partition p of a gang has to know of itself.
+// Shard returns the configuration of partition p in an assignment.
 func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 	partitions := int(a.GetPartitions())
 	_, first, end := shard.Cut(s.Division.Ends(), partitions, p)
@@ -114,7 +117,7 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 	}
 }
 
-// Check says what cannot be combined.
+// Validate returns an error for settings that cannot be combined.
 func (s *Spec) Check() error {
 	switch {
 	case s.Division.NumShards() > 1 && (s.Mode != Sync || s.Config.DoubleAfter > 0):

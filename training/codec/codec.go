@@ -1,7 +1,7 @@
-// Package codec compresses gradients for transfer to the parameter servers. All that a codec gives follows from the
-// values and from draws that depend on seed, training step, replica and place alone: a gradient that is encoded again,
-// by whatever process, has the same bits. So a training with a codec is as repeatable as one without, as long as every
-// replica's gradient is encoded before anything is added to it (rule C5 in training/DESIGN.md).
+// Package codec compresses gradients for transfer to the parameter servers. Encoding is deterministic: it depends only
+// on the values and on random numbers derived from the seed, training step, replica and position. A codec therefore
+// keeps training reproducible, provided that each replica's gradient is encoded before any addition (rule C5 in
+// training/DESIGN.md).
 //
 // The package is pure. Start with Codec and Encoded.
 package codec
@@ -15,23 +15,23 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// Codec is a way to write float32 values.
+// Codec is an encoding of float32 values.
 type Codec uint8
 
-// The codecs. Values without a number in a codec are rounded to one beside them.
+// The codecs. A value that a codec cannot represent is rounded to an adjacent one.
 const (
-	None     Codec = iota // as they are
-	Float16               // 2 bytes: 11 significant bits up to 65504; what is larger becomes infinite
+	None     Codec = iota // uncompressed
+	Float16               // 2 bytes: 11 significant bits; values above 65504 become infinite
 	BFloat16              // 2 bytes: 8 significant bits with the range of float32
-	Int8                  // 1 byte: 255 even steps up to the largest magnitude of 256 values; rounded up or down by chance, so that the mean is right
-	TopK                  // 8 bytes for one value in 100: the largest ones, see Thinner
+	Int8                  // 1 byte: 255 levels, scaled per block of 256 values, with unbiased stochastic rounding
+	TopK                  // 8 bytes each for the largest 1% of the values, see Sparsifier
 )
 
 var names = [...]string{None: "none", Float16: "fp16", BFloat16: "bf16", Int8: "int8", TopK: "topk"}
 
 func (c Codec) String() string { return names[c] }
 
-// Parse returns the codec of a name; an empty one means None.
+// Parse returns the codec with the given name. An empty name means None.
 func Parse(name string) (Codec, error) {
 	for c, known := range names {
 		if name == known {
@@ -47,7 +47,7 @@ func Parse(name string) (Codec, error) {
 // blockValues is the number of values that share a scale in Int8.
 const blockValues = 256
 
-// Bytes is the size of n encoded values.
+// Bytes returns the encoded size of n values.
 func (c Codec) Bytes(n int) int {
 	switch c {
 	case Float16, BFloat16:
@@ -55,12 +55,12 @@ func (c Codec) Bytes(n int) int {
 	case Int8:
 		return n + 4*blocks(n)
 	case TopK:
-		return 8 * kept(n)
+		return 8 * topKCount(n)
 	}
 	return 4 * n
 }
 
-// ForRows returns the codec for the rows of sparse tables, which are few already.
+// ForRows returns the codec for embedding rows. They are already sparse, so TopK does not apply.
 func (c Codec) ForRows() Codec {
 	if c == TopK {
 		return None
@@ -70,18 +70,18 @@ func (c Codec) ForRows() Codec {
 
 func blocks(n int) int { return (n + blockValues - 1) / blockValues }
 
-// Encoded are values in a codec other than None. On the wire the fields follow one another, little-endian; a codec leaves
-// some of them empty. The memory is used again.
+// Encoded holds values in a codec other than None. On the wire the fields are concatenated, little-endian; each codec
+// leaves some of them empty. The buffers are reused between calls.
 type Encoded struct {
 	Halves []uint16
-	Scales []float32 // one for each block, or the values of TopK
-	Steps  []uint8   // of a block's scale, plus 128
-	Places []uint32  // of the values of TopK
+	Scales []float32 // one per Int8 block, or the values of TopK
+	Steps  []uint8   // multiples of the block's scale, plus 128
+	Places []uint32  // positions of the values of TopK
 
 	noise []float32
 }
 
-// Resize makes room for n values.
+// Resize sizes the buffers for n values.
 func (e *Encoded) Resize(c Codec, n int) {
 	e.Halves, e.Scales, e.Steps, e.Places = e.Halves[:0], e.Scales[:0], e.Steps[:0], e.Places[:0]
 	switch c {
@@ -90,11 +90,11 @@ func (e *Encoded) Resize(c Codec, n int) {
 	case Int8:
 		e.Scales, e.Steps = sparse.Resize(e.Scales, blocks(n)), sparse.Resize(e.Steps, n)
 	case TopK:
-		e.Scales, e.Places = sparse.Resize(e.Scales, kept(n)), sparse.Resize(e.Places, kept(n))
+		e.Scales, e.Places = sparse.Resize(e.Scales, topKCount(n)), sparse.Resize(e.Places, topKCount(n))
 	}
 }
 
-// Encode sets e to values. Chance is that of a key; value i has its draw number first+i.
+// Encode sets e to the encoding of values. Stochastic rounding of value i uses random number first+i of key.
 func (e *Encoded) Encode(c Codec, values []float32, key random.Key, first uint64) {
 	e.Resize(c, len(values))
 	switch c {
@@ -107,14 +107,14 @@ func (e *Encoded) Encode(c Codec, values []float32, key random.Key, first uint64
 		random.Uniform(e.noise, key, first)
 		for i := range e.Scales {
 			from, to := i*blockValues, min((i+1)*blockValues, len(values))
-			e.Scales[i] = quantise(e.Steps[from:to], values[from:to], e.noise[from:to])
+			e.Scales[i] = quantize(e.Steps[from:to], values[from:to], e.noise[from:to])
 		}
 	case TopK:
-		e.pick(values)
+		e.gatherNonzero(values)
 	}
 }
 
-// Decode writes the values to dst. Any bytes give some values.
+// Decode writes the values to dst. It accepts arbitrary buffer contents.
 func (e *Encoded) Decode(c Codec, dst []float32) {
 	switch c {
 	case Float16:
@@ -127,24 +127,24 @@ func (e *Encoded) Decode(c Codec, dst []float32) {
 			kernel.FromInt8(dst[from:to], e.Steps[from:to], scale)
 		}
 	case TopK:
-		e.put(dst)
+		e.scatter(dst)
 	}
 }
 
-// quantise writes values as multiples of a scale, which it returns, see kernel.ToInt8. A block with NaN or infinity in it gets the scale
-// NaN.
-func quantise(steps []uint8, values, draws []float32) (scale float32) {
+// quantize writes values as multiples of a scale, which it returns; see kernel.ToInt8. A block that contains NaN or
+// infinity gets the scale NaN.
+func quantize(steps []uint8, values, noise []float32) (scale float32) {
 	if kernel.Finite(values) {
 		scale = kernel.Magnitude(values) / 127
 	} else {
 		scale = float32(math.NaN())
 	}
-	if !(scale > 0) { // all values are 0, or nothing is known of them
+	if !(scale > 0) { // all values are 0, or the scale is NaN
 		for i := range steps {
 			steps[i] = 128
 		}
 		return scale
 	}
-	kernel.ToInt8(steps, values, draws, scale)
+	kernel.ToInt8(steps, values, noise, scale)
 	return scale
 }

@@ -10,13 +10,13 @@ import (
 
 var key = random.Key{Seed: 1, Purpose: random.Round, Stream: 5}
 
-// roundTrip returns what a server makes of values.
+// roundTrip encodes and decodes values.
 func roundTrip(t *testing.T, c Codec, values []float32, first uint64) []float32 {
 	t.Helper()
 	var e Encoded
 	e.Encode(c, values, key, first)
 	if size := 2*len(e.Halves) + 4*len(e.Scales) + len(e.Steps) + 4*len(e.Places); size != c.Bytes(len(values)) {
-		t.Fatalf("%v: %d values take %d bytes, promised were %d", c, len(values), size, c.Bytes(len(values)))
+		t.Fatalf("%v: %d values take %d bytes, want %d", c, len(values), size, c.Bytes(len(values)))
 	}
 	decoded := make([]float32, len(values))
 	e.Decode(c, decoded)
@@ -27,47 +27,46 @@ func TestErrorIsBounded(t *testing.T) {
 	values := make([]float32, 1000)
 	random.Uniform(values, random.Key{Seed: 2}, 0)
 	for c, bound := range map[Codec]float64{
-		Float16:  0x1p-12,      // half a step of numbers below 1
-		BFloat16: 0x1p-9,       // the same
-		Int8:     1.0001 / 127, // a whole step, and a few roundings
+		Float16:  0x1p-12,      // half an ulp below 1
+		BFloat16: 0x1p-9,       // likewise
+		Int8:     1.0001 / 127, // one quantization level, plus rounding errors
 	} {
 		for i, got := range roundTrip(t, c, values, 0) {
 			if d := math.Abs(float64(got) - float64(values[i])); d > bound {
-				t.Errorf("%v makes %v of %v", c, got, values[i])
+				t.Errorf("%v: got %v, want about %v", c, got, values[i])
 			}
 		}
 	}
 }
 
-// TestInt8IsRightOnAverage encodes one value with many draws.
-func TestInt8IsRightOnAverage(t *testing.T) {
+func TestInt8IsUnbiased(t *testing.T) {
 	sum, n := 0.0, 2000
 	for i := range n {
-		sum += float64(roundTrip(t, Int8, []float32{0.3, 127}, uint64(2*i))[0]) // a step is 1: it becomes 0 or 1
+		sum += float64(roundTrip(t, Int8, []float32{0.3, 127}, uint64(2*i))[0]) // The scale is 1, so 0.3 rounds to 0 or 1.
 	}
-	// Four standard deviations of a mean of draws with probability 0.3.
+	// The tolerance is four standard errors of a Bernoulli(0.3) mean.
 	if mean := sum / float64(n); math.Abs(mean-0.3) > 4*math.Sqrt(0.3*0.7/float64(n)) {
 		t.Errorf("mean %v, want 0.3", mean)
 	}
 }
 
-func TestSameDrawsGiveTheSameBits(t *testing.T) {
+func TestInt8IsDeterministic(t *testing.T) {
 	values := make([]float32, 700)
 	random.Uniform(values, random.Key{Seed: 3}, 0)
 	if !slices.Equal(roundTrip(t, Int8, values, 9), roundTrip(t, Int8, values, 9)) {
 		t.Error("two encodings differ")
 	}
 	if slices.Equal(roundTrip(t, Int8, values, 9), roundTrip(t, Int8, values, 10)) {
-		t.Error("other draws change nothing")
+		t.Error("different random numbers produce the same encoding")
 	}
 }
 
-func TestWhatIsNotFiniteStaysSo(t *testing.T) {
+func TestNonFiniteValuesArePreserved(t *testing.T) {
 	for _, x := range []float32{float32(math.NaN()), float32(math.Inf(1)), float32(math.Inf(-1))} {
 		for _, c := range []Codec{Float16, BFloat16, Int8} {
 			got := float64(roundTrip(t, c, []float32{1, x, 2}, 0)[1])
 			if !math.IsNaN(got) && !math.IsInf(got, 0) {
-				t.Errorf("%v makes %v of %v", c, got, x)
+				t.Errorf("%v: got finite %v from %v", c, got, x)
 			}
 		}
 	}
@@ -93,14 +92,14 @@ func TestParse(t *testing.T) {
 		}
 	}
 	if _, err := Parse("int4"); err == nil {
-		t.Error("int4 is known")
+		t.Error("Parse accepted int4")
 	}
 }
 
-// TestNothingOfAGradientIsLost adds up what arrives and what is still to come.
-func TestNothingOfAGradientIsLost(t *testing.T) {
+// The sent values plus the residual must equal the sum of all gradients.
+func TestTopKResidualConservesGradient(t *testing.T) {
 	const n, rounds = 1050, 40
-	var thinner Thinner
+	var sparsifier Thinner
 	values, residual := make([]float32, n), make([]float32, n)
 	sent, total := make([]float64, n), make([]float64, n)
 	for round := range uint64(rounds) {
@@ -108,7 +107,7 @@ func TestNothingOfAGradientIsLost(t *testing.T) {
 		for i, x := range values {
 			total[i] += float64(x)
 		}
-		thinner.Thin(values, residual)
+		sparsifier.Thin(values, residual)
 		count := 0
 		smallest := math.Inf(1)
 		for i, x := range roundTrip(t, TopK, values, 0) {
@@ -126,19 +125,19 @@ func TestNothingOfAGradientIsLost(t *testing.T) {
 		}
 		for i, x := range residual {
 			if math.Abs(float64(x)) > 1.01*smallest { // magnitudes are compared to 8 bits
-				t.Errorf("%v stays and %v goes", x, smallest)
+				t.Errorf("%v was withheld, but the smaller %v was sent", x, smallest)
 			}
-			if d := sent[i] + float64(x) - total[i]; math.Abs(d) > 1e-4 { // some float32 additions of numbers below 40
+			if d := sent[i] + float64(x) - total[i]; math.Abs(d) > 1e-4 { // rounding errors of float32 sums below 40
 				t.Fatalf("%v of value %d is lost", d, i)
 			}
 		}
 	}
 }
 
-func TestThinningShortAndEmptyGradients(t *testing.T) {
-	var thinner Thinner
+func TestSparsifyShortAndEmptyGradients(t *testing.T) {
+	var sparsifier Thinner
 	for _, values := range [][]float32{{}, {0}, {3}, {0, 0, 0}, {1, float32(math.NaN())}} {
-		thinner.Thin(values, make([]float32, len(values)))
+		sparsifier.Thin(values, make([]float32, len(values)))
 		if got := roundTrip(t, TopK, values, 0); len(values) == 2 && got[1] == got[1] {
 			t.Error("NaN was held back")
 		}

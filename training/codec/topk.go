@@ -6,18 +6,20 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// keptShare is the part of the values that TopK sends: one in so many.
-const keptShare = 100
+// TopK sends one value in every topKRatio.
+const topKRatio = 100
 
-// kept is the number of values that TopK sends of n.
-func kept(n int) int { return (n + keptShare - 1) / keptShare }
+// topKCount returns how many of n values TopK sends.
+func topKCount(n int) int { return (n + topKRatio - 1) / topKRatio }
 
-// Thinner prepares gradients for TopK. What it takes out is kept and added to the next gradient: so every part of it arrives, if
-// later. Source: Lin et al. 2018, "Deep Gradient Compression", without its corrections for momentum.
+// Sparsifier prepares gradients for TopK with error feedback: the values that it drops are added to the next gradient,
+// so they are delayed but not lost. Source: Lin et al. 2018, "Deep Gradient Compression", without its momentum
+// correction.
 type Thinner struct{ histogram []uint32 }
 
-// Thin adds residual to values, leaves only the largest magnitudes in values, as many as TopK sends, and puts the rest into
-// residual. Both are of equal length. Magnitudes that agree in sign-free upper half count as equal, and the first of them stay.
+// Sparsify adds residual to values, keeps as many of the largest magnitudes as TopK sends, and moves the rest to
+// residual. The slices have equal length. Magnitudes are compared by their upper 16 bits, and the first value wins a
+// tie.
 func (t *Thinner) Thin(values, residual []float32) {
 	const buckets = 1 << 15
 	t.histogram = sparse.Resize(t.histogram, buckets)
@@ -26,7 +28,7 @@ func (t *Thinner) Thin(values, residual []float32) {
 		values[i] += residual[i]
 		t.histogram[magnitude(values[i])]++
 	}
-	left := uint32(kept(len(values)))
+	left := uint32(topKCount(len(values)))
 	threshold := buckets - 1
 	for ; threshold > 0 && t.histogram[threshold] <= left; threshold-- {
 		left -= t.histogram[threshold]
@@ -46,11 +48,11 @@ func (t *Thinner) Thin(values, residual []float32) {
 	}
 }
 
-// magnitude is the upper half of a number without its sign: it grows with the magnitude, and NaN is the largest.
+// magnitude returns the upper 16 bits of x without the sign. It is monotonic in |x|, and NaN is largest.
 func magnitude(x float32) int { return int(math.Float32bits(x) << 1 >> 17) }
 
-// pick sets e to the values that are not 0.
-func (e *Encoded) pick(values []float32) {
+// gatherNonzero sets e to the nonzero values and their indices.
+func (e *Encoded) gatherNonzero(values []float32) {
 	n := 0
 	for i, x := range values {
 		if x != 0 && n < len(e.Places) {
@@ -62,12 +64,12 @@ func (e *Encoded) pick(values []float32) {
 	clear(e.Scales[n:])
 }
 
-// put adds the values that were sent to dst, which is 0 otherwise. Places beyond its end are left out.
-func (e *Encoded) put(dst []float32) {
+// scatter clears dst and adds the encoded values to it. It ignores indices that are out of range.
+func (e *Encoded) scatter(dst []float32) {
 	clear(dst)
-	for i, place := range e.Places {
-		if int(place) < len(dst) {
-			dst[place] += e.Scales[i]
+	for i, index := range e.Places {
+		if int(index) < len(dst) {
+			dst[index] += e.Scales[i]
 		}
 	}
 }

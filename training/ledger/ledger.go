@@ -1,9 +1,9 @@
 // Package ledger measures goodput by dividing a training job's wall time into productive time and kinds of overhead. It
 // is pure. Start with Ledger.
 //
-// The worker with replica 0 says when a version was there (Publish), who takes part (Follow) and what else goes on. A training step is
-// compared with those before and after it: as long as they usually take, it was productive; what it took beyond that has the cause that was
-// known at that time. So nobody has to measure how long a recovery took, and each moment has one part.
+// The worker with replica 0 records new versions (Publish), assignments (Assign) and other activity. Each training step
+// is compared with its neighbors: their median duration counts as productive, and any excess is attributed to the cause
+// known at that time. Recoveries therefore need no explicit timing, and every moment belongs to exactly one category.
 package ledger
 
 import (
@@ -17,21 +17,21 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Part is one of those into which time is split.
+// Part is a category of wall time.
 type Part uint8
 
 const (
-	// Productive is the time of steps that made a new version.
+	// Productive is time in steps that produced a new version.
 	Productive Part = iota
-	// Repeated is that of steps that made a version again.
+	// Repeated is time in steps that were recomputed after a rollback.
 	Repeated
-	// Waiting is what steps took beyond the usual while all was in order.
+	// Waiting is excess step time without a failure or a checkpoint.
 	Waiting
-	// Checkpoint is the same while a checkpoint was being written.
+	// Checkpoint is excess step time while a checkpoint was being written.
 	Checkpoint
-	// Recovery is the same after a process had dropped out.
+	// Recovery is excess step time after a process was lost.
 	Recovery
-	// NumParts is their number.
+	// NumParts is the number of categories.
 	NumParts
 )
 
@@ -40,61 +40,63 @@ var partNames = [NumParts]string{"productive", "repeated", "waiting", "checkpoin
 func (p Part) String() string { return partNames[p] }
 
 const (
-	// neighbours is the number of intervals before an interval, and of those behind it, that say what is usual.
-	neighbours = 8
-	// short intervals are put together, since single steps of a few milliseconds differ by chance.
-	short = 100 * time.Millisecond
-	// late is how many times as long as usual a step may take before that needs a cause.
-	late = 2
-	// maxCauses are kept: those that cost most.
+	// window is the number of intervals on each side of an interval that define the typical step time.
+	window = 8
+	// Intervals shorter than minInterval are merged, because the times of very short steps are noisy.
+	minInterval = 100 * time.Millisecond
+	// slowFactor is the multiple of the typical step time above which a step counts as delayed.
+	slowFactor = 2
+	// maxCauses bounds the number of causes. The most expensive ones are kept.
 	maxCauses = 64
 	format    = 1
 )
 
-// Ledger is where the time went up to some version. The zero value is that of a training that has not begun.
+// Ledger accounts for the wall time up to some version. The zero value describes a job that has not started. The field
+// names are part of the stored format.
 type Ledger struct {
-	// At is up to when time was split. Version was there then, and Furthest is the highest that ever was.
+	// At is the end of the accounted time. Version was the latest then, and Furthest is the highest ever published.
 	At                time.Time
 	Version, Furthest uint64
-	// Parts and Causes have what was judged. Open are the last intervals, whose successors are not known yet.
+	// Parts and Causes cover the classified intervals. Open has the latest intervals, which need more successors before
+	// they can be classified.
 	Parts  [NumParts]time.Duration
 	Causes []Cause
 	Open   []Interval
-	// Paces are how long versions took that were made just before those of Open, while all was in order.
+	// Paces has the time per version of the undisturbed intervals just before Open.
 	Paces []time.Duration
-	// Tasks are the processes that carry something, by id. Lineage is that of Version.
+	// Tasks has the IDs of the processes with replicas or partitions. Lineage is the lineage of Version.
 	Tasks   []string
 	Lineage uint32
-	// Next is what is known of the interval that goes on.
+	// Next is the interval in progress.
 	Next Interval
-	// Preemptions is how often the step had been preempted when its processes began.
+	// Preemptions is the step's preemption count when its current processes started.
 	Preemptions uint32 `json:",omitempty"`
 }
 
-// Interval is the time in which some versions were made.
+// Interval is the time between two published versions.
 type Interval struct {
 	Took time.Duration
-	// Versions were made in it, Again of them not for the first time.
+	// Versions counts the versions produced in the interval, and Again those that were recomputed.
 	Versions, Again uint64
-	// Work was done beside training steps, and wanted.
+	// Work is useful time spent outside training steps.
 	Work time.Duration
-	// Part has what it took longer than usual, for a reason: Productive if nothing is known.
+	// Part and Reason explain any excess time. Part is Productive if no cause is known.
 	Part   Part
 	Reason string
 	Task   string
 }
 
-// Cause is why time was lost.
+// Cause is a reason for lost time.
 type Cause struct {
 	Part   Part
 	Reason string
-	// Task is the process that has dropped out, if it was one.
+	// Task is the process that was lost, if any.
 	Task  string
 	Took  time.Duration
 	Times int
 }
 
-// Begin lets time count from now on: when the first assignment is there, and again in each later try of the step.
+// Begin starts the clock. It is called at the first assignment, and again in each later attempt of the step.
 func (l *Ledger) Begin(now time.Time) {
 	l.At = now
 	l.Next = Interval{Part: Waiting, Reason: "training started"}
@@ -103,22 +105,22 @@ func (l *Ledger) Begin(now time.Time) {
 	}
 }
 
-// Resume notes that new processes go on after a preemption. The time since the last version was spent waiting for room.
+// Resume records a restart after a preemption. The time since the last version counts as waiting for capacity.
 func (l *Ledger) Resume(preemptions uint32) {
 	l.Preemptions, l.Tasks, l.Next = preemptions, nil, Interval{Part: Waiting, Reason: "the training job was preempted"}
 }
 
-// Follow notes an assignment. Processes that carry nothing any more are the cause of what takes long now, or did just before. A new lineage
-// makes versions again.
+// Assign records an assignment. A process that no longer has work becomes the cause of excess time in the current or
+// the previous interval. A new lineage rolls Version back.
 func (l *Ledger) Follow(a *weirv1.Assignment) {
-	tasks := carriers(a)
+	tasks := activeTasks(a)
 	for _, task := range l.Tasks {
 		switch {
 		case slices.Contains(tasks, task):
 		case a.GetLineage() == l.Lineage && isScaledAway(a, task):
-			l.explain(Waiting, "partitions moved to fewer servers", "")
+			l.setCause(Waiting, "partitions moved to fewer servers", "")
 		default:
-			l.explain(Recovery, nameOf(task)+" dropped out", task)
+			l.setCause(Recovery, nameOf(task)+" dropped out", task)
 		}
 	}
 	if l.Tasks = tasks; a.GetLineage() != l.Lineage {
@@ -126,14 +128,14 @@ func (l *Ledger) Follow(a *weirv1.Assignment) {
 	}
 }
 
-// isScaledAway reports whether a process was a server in a place that a gang no longer has, although it lacks nobody.
+// isScaledAway reports whether task is a server whose slot was removed from an otherwise complete gang.
 func isScaledAway(a *weirv1.Assignment, task string) bool {
-	inPlace := func(m *weirv1.Member) bool { return nameOf(m.GetTaskId()) == nameOf(task) }
-	return len(a.GetCopies()) > 0 && a.GetShortSince() == nil && strings.HasPrefix(nameOf(task), "server ") && !slices.ContainsFunc(a.GetServers(), inPlace)
+	sameSlot := func(m *weirv1.Member) bool { return nameOf(m.GetTaskId()) == nameOf(task) }
+	return len(a.GetCopies()) > 0 && a.GetShortSince() == nil && strings.HasPrefix(nameOf(task), "server ") && !slices.ContainsFunc(a.GetServers(), sameSlot)
 }
 
-// carriers returns the processes that a training step needs.
-func carriers(a *weirv1.Assignment) (tasks []string) {
+// activeTasks returns the processes that a training step depends on.
+func activeTasks(a *weirv1.Assignment) (tasks []string) {
 	for _, member := range a.GetWorkers() {
 		if len(member.GetIndices()) > 0 {
 			tasks = append(tasks, member.GetTaskId())
@@ -148,25 +150,25 @@ func carriers(a *weirv1.Assignment) (tasks []string) {
 	return tasks
 }
 
-// Save notes that a checkpoint is being written.
+// NoteCheckpoint records that a checkpoint is being written.
 func (l *Ledger) Save() {
 	if l.Next.Part == Productive {
 		l.Next.Part, l.Next.Reason = Checkpoint, "a checkpoint was written"
 	}
 }
 
-// Work notes wanted work beside training steps, such as the score of a version.
+// Work records useful time outside training steps, such as an evaluation.
 func (l *Ledger) Work(took time.Duration) { l.Next.Work += max(took, 0) }
 
-func (l *Ledger) explain(part Part, reason, task string) {
+func (l *Ledger) setCause(part Part, reason, task string) {
 	l.Next.Part, l.Next.Reason, l.Next.Task = part, reason, task
-	if n := len(l.Open); n > 0 && l.Open[n-1].Part < part { // An assignment may come after the version that had to wait for it.
+	if n := len(l.Open); n > 0 && l.Open[n-1].Part < part { // The assignment may arrive after the version that it delayed.
 		last := &l.Open[n-1]
 		last.Part, last.Reason, last.Task = part, reason, task
 	}
 }
 
-// Publish notes that a version is there.
+// Publish records that a version was published.
 func (l *Ledger) Publish(version uint64, now time.Time) {
 	if version <= l.Version {
 		return
@@ -178,18 +180,18 @@ func (l *Ledger) Publish(version uint64, now time.Time) {
 	if l.extend(i) {
 		return
 	}
-	if l.Open = append(l.Open, i); len(l.Open) > neighbours {
-		l.close()
+	if l.Open = append(l.Open, i); len(l.Open) > window {
+		l.closeOldest()
 	}
 }
 
-// extend adds an interval to an open one of the same kind, if that is short.
+// extend merges i into a short open interval of the same category, and reports whether it found one.
 func (l *Ledger) extend(i Interval) bool {
 	if i.Part != Productive && i.Part != Checkpoint {
 		return false
 	}
 	for at := range l.Open {
-		if o := &l.Open[at]; o.Part == i.Part && o.Took-o.Work < short {
+		if o := &l.Open[at]; o.Part == i.Part && o.Took-o.Work < minInterval {
 			o.Took, o.Work, o.Versions, o.Again = o.Took+i.Took, o.Work+i.Work, o.Versions+i.Versions, o.Again+i.Again
 			return true
 		}
@@ -197,24 +199,25 @@ func (l *Ledger) extend(i Interval) bool {
 	return false
 }
 
-// close judges the oldest open interval.
-func (l *Ledger) close() {
+// closeOldest classifies the oldest open interval.
+func (l *Ledger) closeOldest() {
 	i := l.Open[0]
-	l.judge(i, l.usual())
+	l.classify(i, l.typicalPace())
 	if l.Open = slices.Delete(l.Open, 0, 1); i.Part == Productive {
-		if l.Paces = append(l.Paces, i.pace()); len(l.Paces) > neighbours {
+		if l.Paces = append(l.Paces, i.pace()); len(l.Paces) > window {
 			l.Paces = slices.Delete(l.Paces, 0, 1)
 		}
 	}
 }
 
-// pace is how long a version took.
+// pace returns the time per version.
 func (i *Interval) pace() time.Duration {
 	return max(i.Took-i.Work, 0) / time.Duration(i.Versions)
 }
 
-// usual is the median pace around the oldest open interval, of versions that were made while all was in order, if there are any.
-func (l *Ledger) usual() time.Duration {
+// typicalPace returns the median pace around the oldest open interval. It uses only undisturbed intervals, if there are
+// any.
+func (l *Ledger) typicalPace() time.Duration {
 	paces := slices.Clone(l.Paces)
 	for i := range l.Open {
 		if l.Open[i].Part == Productive {
@@ -230,13 +233,13 @@ func (l *Ledger) usual() time.Duration {
 	return paces[(len(paces)-1)/2]
 }
 
-// judge splits an interval.
-func (l *Ledger) judge(i Interval, usual time.Duration) {
+// classify divides an interval into productive, repeated and lost time.
+func (l *Ledger) classify(i Interval, typical time.Duration) {
 	work := min(i.Work, i.Took)
 	steps := i.Took - work
 	useful := steps
-	if i.Part != Productive || usual*late < i.pace() {
-		if expected := float64(usual) * float64(i.Versions); expected < float64(steps) {
+	if i.Part != Productive || typical*slowFactor < i.pace() {
+		if expected := float64(typical) * float64(i.Versions); expected < float64(steps) {
 			useful = time.Duration(expected)
 		}
 	}
@@ -248,18 +251,18 @@ func (l *Ledger) judge(i Interval, usual time.Duration) {
 			i.Part, i.Reason = Waiting, "steps took much longer than usual"
 		}
 		l.Parts[i.Part] += lost
-		l.blame(i, lost)
+		l.addCause(i, lost)
 	}
 }
 
-func (l *Ledger) blame(i Interval, lost time.Duration) {
+func (l *Ledger) addCause(i Interval, lost time.Duration) {
 	at := slices.IndexFunc(l.Causes, func(c Cause) bool { return c.Part == i.Part && c.Reason == i.Reason && c.Task == i.Task })
 	if at < 0 {
 		at = len(l.Causes)
 		l.Causes = append(l.Causes, Cause{Part: i.Part, Reason: i.Reason, Task: i.Task})
 	}
 	c := &l.Causes[at]
-	if c.Took += lost; i.Task == "" || c.Times == 0 { // One death may hold up several versions.
+	if c.Took += lost; i.Task == "" || c.Times == 0 { // One failure may delay several versions but counts once.
 		c.Times++
 	}
 	if len(l.Causes) > maxCauses {
@@ -270,11 +273,11 @@ func (l *Ledger) blame(i Interval, lost time.Duration) {
 	}
 }
 
-// Judged returns the ledger with all intervals judged, as far as that can be said now.
+// Finalized returns a copy of the ledger in which the open intervals are classified too.
 func (l *Ledger) Judged() *Ledger {
 	all := l.clone()
 	for len(all.Open) > 0 {
-		all.close()
+		all.closeOldest()
 	}
 	slices.SortStableFunc(all.Causes, func(a, b Cause) int { return cmp.Compare(b.Took, a.Took) })
 	return all
@@ -286,7 +289,7 @@ func (l *Ledger) clone() *Ledger {
 	return &c
 }
 
-// Total is the time that was split.
+// Total returns the accounted time.
 func (l *Ledger) Total() (sum time.Duration) {
 	for _, took := range l.Parts {
 		sum += took
@@ -297,16 +300,16 @@ func (l *Ledger) Total() (sum time.Duration) {
 	return sum
 }
 
-// stored is how a ledger lies in the blob store.
+// stored is the JSON format of a ledger in the blob store.
 type stored struct {
 	Format int     `json:"format"`
 	Ledger *Ledger `json:"ledger"`
 }
 
-// Encode writes a ledger for whoever goes on with it.
+// Encode serializes the ledger so that another worker can continue it.
 func (l *Ledger) Encode() ([]byte, error) { return json.Marshal(stored{format, l}) }
 
-// Decode reads what Encode has written.
+// Decode parses the output of Encode.
 func Decode(content []byte) (*Ledger, error) {
 	var s stored
 	if err := json.Unmarshal(content, &s); err != nil {
@@ -315,22 +318,22 @@ func Decode(content []byte) (*Ledger, error) {
 	if s.Format != format || s.Ledger == nil {
 		return nil, fmt.Errorf("ledger: unsupported format %d: this release supports format %d", s.Format, format)
 	}
-	return s.Ledger, s.Ledger.check()
+	return s.Ledger, s.Ledger.validate()
 }
 
-// check finds what no ledger says, so that a damaged one makes nobody panic.
-func (l *Ledger) check() error {
-	wrong := len(l.Open) > neighbours || len(l.Paces) > neighbours || l.Version > l.Furthest
+// validate rejects inconsistent values, so that a corrupt ledger cannot cause a panic.
+func (l *Ledger) validate() error {
+	invalid := len(l.Open) > window || len(l.Paces) > window || l.Version > l.Furthest
 	for _, i := range append(slices.Clone(l.Open), l.Next) {
-		wrong = wrong || i.Part >= NumParts || i.Took < 0 || i.Work < 0 || i.Again > i.Versions
+		invalid = invalid || i.Part >= NumParts || i.Took < 0 || i.Work < 0 || i.Again > i.Versions
 	}
 	for i := range l.Open {
-		wrong = wrong || l.Open[i].Versions == 0
+		invalid = invalid || l.Open[i].Versions == 0
 	}
 	for _, c := range l.Causes {
-		wrong = wrong || c.Part >= NumParts
+		invalid = invalid || c.Part >= NumParts
 	}
-	if wrong {
+	if invalid {
 		return fmt.Errorf("ledger: damaged data")
 	}
 	return nil

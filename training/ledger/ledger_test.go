@@ -13,22 +13,22 @@ import (
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// training is one that goes well: a version takes 100 ms.
-type training struct {
+// fakeJob drives a ledger with a fake clock. A normal step takes 100 ms.
+type fakeJob struct {
 	*Ledger
 	now time.Time
 }
 
 const pace = 100 * time.Millisecond
 
-func begin() *training {
-	t := &training{Ledger: new(Ledger), now: noon}
+func startJob() *fakeJob {
+	t := &fakeJob{Ledger: new(Ledger), now: noon}
 	t.Begin(noon)
 	t.Follow(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1"))
 	return t
 }
 
-// assignment has some processes, and a lineage that has begun with a version.
+// assignment returns an assignment of tasks whose lineage starts at version restore.
 func assignment(lineage uint32, restore uint64, tasks ...string) *weirv1.Assignment {
 	a := &weirv1.Assignment{Lineage: lineage, Restore: &weirv1.Checkpoint{Version: restore}}
 	for _, task := range tasks {
@@ -42,19 +42,19 @@ func assignment(lineage uint32, restore uint64, tasks ...string) *weirv1.Assignm
 	return a
 }
 
-// step makes the next version, after so long.
-func (t *training) step(took time.Duration) {
+// step publishes the next version after the given time.
+func (t *fakeJob) step(took time.Duration) {
 	t.now = t.now.Add(took)
 	t.Publish(t.Version+1, t.now)
 }
 
-func (t *training) steps(n int) {
+func (t *fakeJob) steps(n int) {
 	for range n {
 		t.step(pace)
 	}
 }
 
-func (t *training) want(test *testing.T, productive, repeated, waiting, checkpoint, recovery time.Duration) {
+func (t *fakeJob) want(test *testing.T, productive, repeated, waiting, checkpoint, recovery time.Duration) {
 	test.Helper()
 	want := [NumParts]time.Duration{productive, repeated, waiting, checkpoint, recovery}
 	if got := t.Judged().Parts; got != want {
@@ -63,16 +63,16 @@ func (t *training) want(test *testing.T, productive, repeated, waiting, checkpoi
 }
 
 func TestStepsAreProductive(t *testing.T) {
-	run := begin()
+	run := startJob()
 	run.steps(30)
-	run.step(pace * 3 / 2) // as it happens
+	run.step(pace * 3 / 2) // normal jitter
 	run.want(t, 30*pace+pace*3/2, 0, 0, 0, 0)
 }
 
-// Steps of a millisecond differ by chance, and nobody waits for that.
-func TestShortStepsAreSeenTogether(t *testing.T) {
+// Jitter in millisecond steps must not count as waiting.
+func TestShortStepsAreMerged(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	run := begin()
+	run := startJob()
 	run.step(time.Millisecond)
 	for version := range 20_000 {
 		if version/100%3 == 0 {
@@ -85,8 +85,8 @@ func TestShortStepsAreSeenTogether(t *testing.T) {
 	}
 }
 
-func TestBeginningAndLateStepsAreWaiting(t *testing.T) {
-	run := begin()
+func TestStartupAndSlowStepsAreWaiting(t *testing.T) {
+	run := startJob()
 	run.step(3 * time.Second)
 	run.steps(30)
 	run.step(time.Second)
@@ -98,11 +98,11 @@ func TestBeginningAndLateStepsAreWaiting(t *testing.T) {
 }
 
 func TestLostServerIsRecovery(t *testing.T) {
-	run := begin()
+	run := startJob()
 	run.steps(20)
 	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(pace + 250*time.Millisecond)
-	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/2")) // Its successor disturbs nobody.
+	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/2")) // The replacement causes no delay.
 	run.steps(20)
 	run.want(t, 41*pace, 0, 0, 0, 250*time.Millisecond)
 	causes := run.Judged().Causes
@@ -111,8 +111,8 @@ func TestLostServerIsRecovery(t *testing.T) {
 	}
 }
 
-func TestScalingDownIsNoRecovery(t *testing.T) {
-	run := begin()
+func TestScaleDownIsNotRecovery(t *testing.T) {
+	run := startJob()
 	run.steps(20)
 	fewer := assignment(0, 0, "worker/0/1", "ps/0/1")
 	fewer.Copies = []*weirv1.Copies{{Listed: []uint32{0}}}
@@ -122,9 +122,9 @@ func TestScalingDownIsNoRecovery(t *testing.T) {
 	run.want(t, 26*pace, 0, pace, 0, 0)
 }
 
-// Copies that follow cost a recovery too, since nothing is published that they lack.
+// Losing a backup delays steps too, because the primary waits for its acknowledgment.
 func TestLostBackupIsRecovery(t *testing.T) {
-	run := begin()
+	run := startJob()
 	with := assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1")
 	with.Servers[1].Indices, with.Copies = nil, []*weirv1.Copies{{Listed: []uint32{0, 1}}}
 	run.Follow(with)
@@ -135,9 +135,9 @@ func TestLostBackupIsRecovery(t *testing.T) {
 	run.want(t, 26*pace, 0, 0, 0, pace)
 }
 
-// The worker may hear of a loss when the version is there already that had to wait for it.
-func TestLateNewsExplainTheIntervalBefore(t *testing.T) {
-	run := begin()
+// The worker may learn of a loss only after the version that it delayed.
+func TestLateAssignmentExplainsPreviousInterval(t *testing.T) {
+	run := startJob()
 	run.steps(20)
 	run.step(time.Second)
 	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
@@ -149,8 +149,8 @@ func TestLateNewsExplainTheIntervalBefore(t *testing.T) {
 	}
 }
 
-func TestStepsBehindACheckpointAreRepeated(t *testing.T) {
-	run := begin()
+func TestStepsAfterRollbackAreRepeated(t *testing.T) {
+	run := startJob()
 	run.steps(20)
 	run.Follow(assignment(1, 15, "worker/0/1"))
 	run.step(time.Second + pace)
@@ -159,7 +159,7 @@ func TestStepsBehindACheckpointAreRepeated(t *testing.T) {
 }
 
 func TestCheckpointsSlowStepsDown(t *testing.T) {
-	run := begin()
+	run := startJob()
 	run.steps(20)
 	for range 4 {
 		run.Save()
@@ -169,8 +169,8 @@ func TestCheckpointsSlowStepsDown(t *testing.T) {
 	run.want(t, 34*pace, 0, 0, 80*time.Millisecond, 0)
 }
 
-func TestScoresAreProductive(t *testing.T) {
-	run := begin()
+func TestEvaluationIsProductive(t *testing.T) {
+	run := startJob()
 	run.steps(20)
 	run.Work(5 * time.Second)
 	run.step(5*time.Second + pace)
@@ -178,9 +178,9 @@ func TestScoresAreProductive(t *testing.T) {
 	run.want(t, 31*pace+5*time.Second, 0, 0, 0, 0)
 }
 
-// A worker that takes the place of another one knows what that one has stored last. Versions made since then were no less productive.
-func TestSuccessorGoesOn(t *testing.T) {
-	run := begin()
+// A replacement worker resumes from the last stored ledger. Versions published since then are still productive.
+func TestReplacementWorkerResumesLedger(t *testing.T) {
+	run := startJob()
 	run.steps(50)
 	content, err := run.Encode()
 	if err != nil {
@@ -197,8 +197,8 @@ func TestSuccessorGoesOn(t *testing.T) {
 	run.want(t, 91*pace, 0, 0, 0, 700*time.Millisecond)
 }
 
-func TestTimeBetweenTriesDoesNotCount(t *testing.T) {
-	run := begin()
+func TestTimeBetweenAttemptsIsExcluded(t *testing.T) {
+	run := startJob()
 	run.steps(20)
 	run.now = run.now.Add(48 * time.Hour)
 	run.Begin(run.now)
@@ -207,16 +207,16 @@ func TestTimeBetweenTriesDoesNotCount(t *testing.T) {
 	run.want(t, 31*pace, 0, 0, 0, time.Second)
 }
 
-// Whatever happens, each moment between the first assignment and the newest version has one part.
+// Every moment between the first assignment and the latest version belongs to exactly one category.
 func TestPartsAddUpToTheWallTime(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 17))
-		run := begin()
+		run := startJob()
 		wall, since := time.Duration(0), run.now
 		for range 200 {
 			run.now = run.now.Add(time.Duration(random.ExpFloat64() * float64(pace)))
 			if random.IntN(50) == 0 {
-				run.now = run.now.Add(-time.Second) // Somebody sets the clock.
+				run.now = run.now.Add(-time.Second) // The clock jumps backward.
 			}
 			switch random.IntN(12) {
 			case 0:
@@ -243,28 +243,28 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 				run.Publish(run.Version+1+random.Uint64N(2)*random.Uint64N(50), run.now)
 			}
 			sum, lost := time.Duration(0), time.Duration(0)
-			judged := run.Judged()
-			for part, took := range judged.Parts {
+			finalized := run.Judged()
+			for part, took := range finalized.Parts {
 				if took < 0 {
 					t.Fatalf("seed %d: %v of %v", seed, took, Part(part))
 				}
 				sum += took
 			}
-			for _, c := range judged.Causes {
+			for _, c := range finalized.Causes {
 				lost += c.Took
 			}
 			if sum != wall || run.Total() != wall {
 				t.Fatalf("seed %d: parts add up to %v, %v in all, in %v", seed, sum, run.Total(), wall)
 			}
-			if unproductive := judged.Parts[Waiting] + judged.Parts[Checkpoint] + judged.Parts[Recovery]; lost != unproductive {
-				t.Fatalf("seed %d: %v have causes, of %v", seed, lost, unproductive)
+			if unproductive := finalized.Parts[Waiting] + finalized.Parts[Checkpoint] + finalized.Parts[Recovery]; lost != unproductive {
+				t.Fatalf("seed %d: causes add up to %v, want %v", seed, lost, unproductive)
 			}
 		}
 	}
 }
 
 func TestReport(t *testing.T) {
-	run := begin()
+	run := startJob()
 	run.steps(20)
 	run.Follow(assignment(0, 0, "worker/0/1", "ps/0/1"))
 	run.step(pace + 400*time.Millisecond)
@@ -283,13 +283,13 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestProcessesOfOnePlaceKeepTheirOwnCauses(t *testing.T) {
+func TestIncarnationsOfOneSlotHaveSeparateCauses(t *testing.T) {
 	var l Ledger
 	var events []*weirv1.Event
-	for i, fate := range []string{"was killed", "was given up", "was killed"} {
+	for i, outcome := range []string{"was killed", "was given up", "was killed"} {
 		task := fmt.Sprintf("R/train/1/ps/1/%d", i+1)
-		l.blame(Interval{Part: Recovery, Reason: "server 1 dropped out", Task: task}, time.Second)
-		events = append(events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: task, Message: fate})
+		l.addCause(Interval{Part: Recovery, Reason: "server 1 dropped out", Task: task}, time.Second)
+		events = append(events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: task, Message: outcome})
 	}
 	r := l.Report()
 	Explain(r, events)
@@ -299,7 +299,7 @@ func TestProcessesOfOnePlaceKeepTheirOwnCauses(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	run := begin()
+	run := startJob()
 	run.steps(20)
 	content, err := run.Encode()
 	if err != nil {

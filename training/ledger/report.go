@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Report says where the time went, for people and programs.
+// Report returns the breakdown of wall time in its API form.
 func (l *Ledger) Report() *weirv1.Ledger {
 	all := l.Judged()
 	r := &weirv1.Ledger{
@@ -27,11 +27,12 @@ func (l *Ledger) Report() *weirv1.Ledger {
 	return r
 }
 
-// Explain puts what the events of a run say of lost and late processes in place of what a worker could know, and sums up.
+// Explain replaces the causes that the worker observed with the run's events about lost and unresponsive processes,
+// which are more precise, and sets the summary.
 func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
 	var causes []*weirv1.LedgerCause
 	for _, c := range r.GetCauses() {
-		c.Text = cmp.Or(fateOf(c.TaskId, events), c.Text)
+		c.Text = cmp.Or(taskOutcome(c.TaskId, events), c.Text)
 		at := slices.IndexFunc(causes, func(other *weirv1.LedgerCause) bool { return other.Part == c.Part && other.Text == c.Text })
 		if at < 0 {
 			causes = append(causes, c)
@@ -42,11 +43,12 @@ func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
 	}
 	slices.SortStableFunc(causes, func(a, b *weirv1.LedgerCause) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	r.Causes = causes
-	r.Summary = summarise(r)
+	r.Summary = summarize(r)
 }
 
-// fateOf says what became of a process; empty if no event tells. One that was late may be lost in the end.
-func fateOf(task string, events []*weirv1.Event) string {
+// taskOutcome describes what happened to a process, or returns "" if no event mentions it. A process may be
+// unresponsive first and lost later.
+func taskOutcome(task string, events []*weirv1.Event) string {
 	first := func(kind weirv1.EventKind) string {
 		at := slices.IndexFunc(events, func(e *weirv1.Event) bool { return task != "" && e.GetKind() == kind && e.GetTaskId() == task })
 		if at < 0 {
@@ -61,8 +63,8 @@ func fateOf(task string, events []*weirv1.Event) string {
 	return cmp.Or(end, late)
 }
 
-// summarise says what a person wants to know first: how much was productive, then what cost most, and why.
-func summarise(r *weirv1.Ledger) string {
+// summarize returns one line with the productive share, followed by each kind of overhead and its main cause.
+func summarize(r *weirv1.Ledger) string {
 	lost := []struct {
 		part    Part
 		seconds float64
@@ -83,7 +85,7 @@ func summarise(r *weirv1.Ledger) string {
 	text := fmt.Sprintf("%.1f%% of %s was productive", 100*r.Ettr, humanize.Duration(seconds(total)))
 	for _, part := range lost {
 		if part.seconds < total/1000 || part.seconds < 0.01 {
-			continue // Less is not worth a word.
+			continue // negligible
 		}
 		text += fmt.Sprintf("; %s spent on %s", humanize.Duration(seconds(part.seconds)), part.text)
 		if at := slices.IndexFunc(r.Causes, func(c *weirv1.LedgerCause) bool { return c.Part == part.part.String() }); at >= 0 && part.part != Checkpoint {
@@ -102,7 +104,7 @@ func causeText(c *weirv1.LedgerCause) string {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// nameOf gives "server 1" for the id RUN/STEP/TRY/ps/1/INCARNATION.
+// nameOf returns "server 1" for the ID RUN/STEP/ATTEMPT/ps/1/INCARNATION.
 func nameOf(task string) string {
 	parts := strings.Split(task, "/")
 	if len(parts) < 3 {

@@ -2,13 +2,14 @@ package optim
 
 import "github.com/weir-ml/weir/internal/kernel"
 
-// averageRate is the share by which a running average moves towards the newest value.
+// averageRate is the weight of the newest value in a running average.
 const averageRate = 0.1
 
-// UpdateAverages moves running averages, which are no matter for an optimizer. distances is what they are above the newest values.
+// UpdateAverages updates running averages, which bypass the optimizer (P5). distances holds each average minus its
+// newest value.
 func UpdateAverages(averages, distances []float32) { kernel.SGD(averages, distances, averageRate) }
 
-// UpdateModel does what Update does for a vector whose last values are so many running averages.
+// UpdateModel is like Update for a vector that ends with the given number of running averages.
 func (u *Step) UpdateModel(averages int, values []float32, state [][]float32, gradient []float32) {
 	if averages > 0 {
 		trained := len(values) - averages

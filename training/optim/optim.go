@@ -1,6 +1,5 @@
-// Package optim updates parameters from gradients. An optimizer here is a pure function over a range of values and the
-// state that belongs to them, so the same code serves dense ranges and single rows, on a primary and on whoever follows it.
-// Start with New.
+// Package optim updates parameters from gradients. An optimizer is a pure function of a range of values and their
+// state, so the same code updates dense ranges and embedding rows, on primaries and on backups. Start with New.
 package optim
 
 import (
@@ -11,16 +10,16 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Optimizer is a valid Spec made ready. It has no state of its own and may be used from several goroutines at once.
+// Optimizer is a validated Spec with defaults applied. It is stateless and safe for concurrent use.
 type Optimizer struct {
 	spec Spec
-	// parts is the number of updates that make a training step, of which an update does several at once; 0 means 1.
+	// A training step consists of parts gradients, and one update applies several of them. 0 means 1.
 	parts, several uint64
 	// earlier counts the updates before version 0, see After.
 	earlier uint64
 }
 
-// New checks a spec and fills in its defaults.
+// New validates a spec and fills in its defaults.
 func New(s Spec) (Optimizer, error) {
 	if s.Name == rowwiseAdagrad {
 		return Optimizer{}, fmt.Errorf("optimizer: %s keeps one value per embedding row and does not apply to dense parameters; use adagrad here, and %s in table.optimizer",
@@ -29,7 +28,7 @@ func New(s Spec) (Optimizer, error) {
 	return ForRows(s)
 }
 
-// ForRows does the same for an optimizer that only updates rows of tables, by Step.UpdateRows.
+// ForRows is like New for an optimizer that only updates embedding rows, with Step.UpdateRows.
 func ForRows(s Spec) (Optimizer, error) {
 	if err := s.Validate(); err != nil {
 		return Optimizer{}, err
@@ -37,10 +36,10 @@ func ForRows(s Spec) (Optimizer, error) {
 	if s.Schedule.Name == "cosine" && s.Schedule.Steps == 0 {
 		return Optimizer{}, errors.New("optimizer: schedule: the 'cosine' schedule needs the total number of steps; see Schedule.Over")
 	}
-	return Optimizer{spec: s.complete()}, nil
+	return Optimizer{spec: s.withDefaults()}, nil
 }
 
-// Slots is the number of state values per parameter. All are 0 at version 0.
+// Slots returns the number of state values per parameter. All are 0 at version 0.
 func (o Optimizer) Slots() int {
 	switch o.spec.Name {
 	case "momentum", "adagrad", rowwiseAdagrad:
@@ -51,7 +50,7 @@ func (o Optimizer) Slots() int {
 	return torchSlots[o.spec.Name]
 }
 
-// StateOf is the number of values that a slot has for a row of some values.
+// StateOf returns the number of values per slot for a row of the given dimension.
 func (o Optimizer) StateOf(dimension int) int {
 	if o.spec.Name == rowwiseAdagrad {
 		return 1
@@ -59,68 +58,67 @@ func (o Optimizer) StateOf(dimension int) int {
 	return dimension
 }
 
-// Async returns the optimizer for gradients of single replicas, each of which is an update: together they move the parameters
-// about as far as their mean would in one. Schedules go on counting training steps.
+// Async returns an optimizer that applies each replica's gradient as a separate update. Together the updates move the
+// parameters about as far as one update with their mean. Schedules still count training steps.
 func (o Optimizer) Async(replicas int) Optimizer {
 	o.parts = uint64(replicas)
 	return o
 }
 
-// Several returns the optimizer for mean gradients of some of these replicas together.
+// Several returns an Async optimizer for the mean gradient of the given number of replicas.
 func (o Optimizer) Several(replicas int) Optimizer {
 	o.several = uint64(replicas)
 	return o
 }
 
-// After returns the optimizer for a training that begins with the state that another one has left after some updates. Schedules begin
-// anew.
+// After returns an optimizer for a warm start from state that has seen the given number of updates. Schedules restart.
 func (o Optimizer) After(updates uint64) Optimizer {
 	o.earlier = updates
 	return o
 }
 
-// Update makes the values of a version, counted from 1, out of those of the version before and the mean gradient. state has
-// Slots() slices; all slices are of equal length and none overlap. All of them are overwritten. What depends on the
-// number of updates so far follows from version: there is no hidden state.
+// Update computes the values of a version, counted from 1, from those of the previous version and the mean gradient.
+// state has Slots() slices. All slices have equal length, must not overlap, and are overwritten. The update count
+// derives from version, so there is no hidden state.
 //
 //	sgd       w -= rate·g
-//	momentum  m = momentum·m + g; w -= rate·m                      (Polyak 1964, as in Sutskever et al. 2013)
-//	adagrad   s += g²; w -= rate·g/(√s + epsilon)                  (Duchi, Hazan & Singer 2011)
+//	momentum  m = momentum·m + g; w -= rate·m  (Polyak 1964, as in Sutskever et al. 2013)
+//	adagrad   s += g²; w -= rate·g/(√s + epsilon)  (Duchi, Hazan & Singer 2011)
 //	adam      m, v = running means of g, g²; w -= rate·m̂/(√v̂ + epsilon)  (Kingma & Ba 2015, Algorithm 1)
-//	rowwise_adagrad  the same with one s for a row, s += mean of g²      (for rows only)
 //	ftrl      z, n = adjusted sum of g, sum of g²; w = 0 if |z| ≤ l1  (McMahan et al. 2013, Algorithm 1)
+//	rowwise_adagrad  adagrad with one s per row, s += mean of g²  (rows only)
 //
-// A weight decay comes before, apart from the gradient: w -= rate·decay·w (Loshchilov & Hutter 2019).
+// Decoupled weight decay is applied first: w -= rate·decay·w (Loshchilov & Hutter 2019).
 //
-// l1 and l2 make an optimizer minimise loss + l1·Σ|w| + l2/2·Σw². l2 adds l2·w to the gradient, in place. l1 is a step of its own
-// behind the update, see kernel.SoftThreshold: each parameter moves towards 0 by l1 times its own rate, and stops there. That rate is
-// rate/(√s + epsilon) for adagrad, likewise for adam, and rate/(1 - momentum) for momentum, which is how much a gradient moves a
-// parameter in the end. So an l1 means the same with all of them.
+// With l1 and l2 the objective is loss + l1·Σ|w| + l2/2·Σw². l2 adds l2·w to the gradient in place. l1 is a proximal
+// step after the update (kernel.SoftThreshold): each parameter moves toward 0 by l1 times its effective rate, and stops
+// at 0. The effective rate is rate/(√s + epsilon) for adagrad, likewise for adam, and rate/(1 - momentum) for momentum,
+// so l1 has the same meaning for all optimizers.
 func (o Optimizer) Update(version uint64, values []float32, state [][]float32, gradient []float32) {
 	step := o.Step(0, version)
 	step.Update(values, state, gradient)
 }
 
-// Step is an optimizer at one version. Whoever updates many rows makes it once.
+// Step is an optimizer prepared for one version. Reuse it to update many rows.
 type Step struct {
 	spec *Spec
-	// rate is that of the version. keep is what a weight decay leaves of a value, 1 without one.
+	// rate is the scheduled learning rate. keep is the weight decay factor, 1 without decay.
 	rate, keep float32
 	count      int // updates so far
-	// l1 has the rate in it. Both are 0 for ftrl, whose own business they are.
+	// l1 is premultiplied by the rate. Both are 0 for ftrl, whose kernel applies them.
 	l1, l2 float32
 }
 
-// Step prepares the update that makes a version, for state that was 0 at the version zero. The schedule of the rate counts from
-// version 0 all the same.
+// Step prepares the update that produces version, for state that was 0 at version zero. The learning rate schedule
+// always counts from version 0.
 func (o *Optimizer) Step(zero, version uint64) Step {
 	s := &o.spec
 	parts, several := max(o.parts, 1), max(o.several, 1)
-	rate := float32(float64(s.Rate) * s.Schedule.share((version+parts-1)/parts))
+	rate := float32(float64(s.Rate) * s.Schedule.multiplier((version+parts-1)/parts))
 	part := rate * float32(several) / float32(parts)
 	step := Step{spec: s, rate: part, keep: 1 - float32(part*s.WeightDecay), count: int(o.earlier + (version-zero+several-1)/several)}
 	if s.Name == "adagrad" || s.Name == rowwiseAdagrad || s.Name == "ftrl" {
-		step.rate = rate // These become slower by the number of updates, whatever it is.
+		step.rate = rate // Their effective rate already decays with the number of updates.
 	}
 	if s.Name != "ftrl" {
 		step.l1, step.l2 = float32(step.rate*s.L1/(1-s.Momentum)), s.L2
@@ -128,11 +126,11 @@ func (o *Optimizer) Step(zero, version uint64) Step {
 	return step
 }
 
-// Update does what Optimizer.Update does.
+// Update is like Optimizer.Update at the step's version.
 func (u *Step) Update(values []float32, state [][]float32, gradient []float32) {
 	s := u.spec
 	if u.l2 != 0 || s.WeightDecay != 0 {
-		u.prepare(values, gradient)
+		u.applyDecay(values, gradient)
 	}
 	switch s.Name {
 	case "sgd":
@@ -145,24 +143,24 @@ func (u *Step) Update(values []float32, state [][]float32, gradient []float32) {
 		kernel.Adam(values, state[0], state[1], gradient, u.rate, s.Beta1, s.Beta2, s.Epsilon, u.count)
 	case replace:
 		for i, g := range gradient {
-			if math.Float32bits(g) != nobody {
+			if math.Float32bits(g) != negativeZero {
 				values[i] = g
 			}
 		}
 	case "ftrl":
 		kernel.FTRL(values, state[0], state[1], gradient, u.rate, s.Beta, s.L1, s.L2)
 	default:
-		if !s.IsTorch() { // These update nothing without a Group.
-			panic(fmt.Sprintf("optim: unknown optimizer %q", s.Name)) // New admits no other name.
+		if !s.IsTorch() { // Torch optimizers do nothing without a Group.
+			panic(fmt.Sprintf("optim: unknown optimizer %q", s.Name)) // New rejects other names.
 		}
 	}
 	if u.l1 != 0 {
-		u.soften(values, state)
+		u.applyL1(values, state)
 	}
 }
 
-// prepare does what comes before an update by the gradient.
-func (u *Step) prepare(values, gradient []float32) {
+// applyDecay applies l2 and weight decay, before the gradient update.
+func (u *Step) applyDecay(values, gradient []float32) {
 	if u.l2 != 0 {
 		kernel.Axpy(u.l2, values, gradient)
 	}
@@ -171,8 +169,8 @@ func (u *Step) prepare(values, gradient []float32) {
 	}
 }
 
-// soften does for l1 what comes behind it.
-func (u *Step) soften(values []float32, state [][]float32) {
+// applyL1 applies the proximal step for l1, after the gradient update.
+func (u *Step) applyL1(values []float32, state [][]float32) {
 	s := u.spec
 	switch s.Name {
 	case "adagrad":
@@ -184,8 +182,7 @@ func (u *Step) soften(values []float32, state [][]float32) {
 	}
 }
 
-// UpdateRows does the same for rows of a table that lie one after the other. Each slot of state has StateOf(dimension) values for a
-// row.
+// UpdateRows is like Update for consecutive embedding rows. Each slot of state has StateOf(dimension) values per row.
 func (u *Step) UpdateRows(dimension int, values []float32, state [][]float32, gradient []float32) {
 	s := u.spec
 	if s.Name != rowwiseAdagrad {
@@ -193,7 +190,7 @@ func (u *Step) UpdateRows(dimension int, values []float32, state [][]float32, gr
 		return
 	}
 	if u.l2 != 0 || s.WeightDecay != 0 {
-		u.prepare(values, gradient)
+		u.applyDecay(values, gradient)
 	}
 	for i := range state[0] {
 		row, g := values[i*dimension:(i+1)*dimension], gradient[i*dimension:(i+1)*dimension]

@@ -48,9 +48,9 @@ func TestSpecErrorsNameTheField(t *testing.T) {
 	}
 }
 
-// TestThreeUpdates begins with w = (1, -2) and takes the gradients below. The wanted numbers come from the formulas of the
-// papers in float64, outside of this program: for adagrad 1 - 4/2/√16 + 1/2/√17 - 2/2/√21, say. The tolerance is that of some
-// roundings to float32.
+// TestThreeUpdates starts from w = (1, -2) and applies the gradients below. The expected values were computed
+// independently in float64 from the papers' formulas; for example, 1 - 4/2/√16 + 1/2/√17 - 2/2/√21 for adagrad. The
+// tolerance covers a few float32 roundings.
 func TestThreeUpdates(t *testing.T) {
 	for name, test := range map[string]struct {
 		spec  Spec
@@ -62,9 +62,10 @@ func TestThreeUpdates(t *testing.T) {
 		"adagrad":  {Spec{Name: "adagrad", Rate: 0.5}, 1, [2]float64{0.4030499, -2.2550855}},
 		"adam":     {Spec{Name: "adam", Rate: 0.1}, 2, [2]float64{0.7925058, -2.1584956}},
 		"ftrl":     {Spec{Name: "ftrl", Rate: 0.5, L1: 0.5, L2: 0.25}, 2, [2]float64{0.5298228, -2.0000547}},
-		// AdamW: before each update w loses rate·decay, 2 %, of itself.
+		// AdamW: w shrinks by rate·decay = 2% before each update.
 		"adam with decay": {Spec{Name: "adam", Rate: 0.1, WeightDecay: 0.2}, 2, [2]float64{0.7385967, -2.0350553}},
-		// w := soft(w - rate·(g + l2·w), l1·rate), where rate is that of each parameter, and 1/(1-0.9) times as high for the l1 of momentum.
+		// w := soft(w - rate·(g + l2·w), l1·rate) with the per-parameter rate, which is 1/(1-0.9) times higher for the
+		// l1 of momentum.
 		"sgd with l1 and l2":      {Spec{Name: "sgd", Rate: 0.5, L1: 0.5, L2: 0.25}, 0, [2]float64{-0.7636719, 0}},
 		"momentum with l1 and l2": {Spec{Name: "momentum", Rate: 0.1, L1: 0.5, L2: 0.25}, 1, [2]float64{0, -0.3292187}},
 		"adagrad with l1 and l2":  {Spec{Name: "adagrad", Rate: 0.5, L1: 0.5, L2: 0.25}, 1, [2]float64{0.2148244, -0.9321239}},
@@ -94,8 +95,8 @@ func TestThreeUpdates(t *testing.T) {
 	}
 }
 
-// TestRowwiseAdagradHasOneRateForARow updates two rows. By hand: s = mean of g², w -= 0.5·g/√s.
-func TestRowwiseAdagradHasOneRateForARow(t *testing.T) {
+// The expected values are computed by hand: s = mean of g², w -= 0.5·g/√s.
+func TestRowwiseAdagradUsesOneRatePerRow(t *testing.T) {
 	spec := Spec{Name: "rowwise_adagrad", Rate: 0.5}
 	if _, err := New(spec); err == nil || !strings.Contains(err.Error(), "does not apply to dense parameters") {
 		t.Errorf("for dense parameters: error %v", err)
@@ -112,9 +113,9 @@ func TestRowwiseAdagradHasOneRateForARow(t *testing.T) {
 	}
 }
 
-// TestPenaltiesMeanTheSameEverywhere minimises (w - a)²/2 + l1·|w| + l2·w²/2, whose minimum is at (a - l1)/(1 + l2), or at 0 if a is
-// not above l1. All optimizers find it, the second exactly.
-func TestPenaltiesMeanTheSameEverywhere(t *testing.T) {
+// The minimum of (w - a)²/2 + l1·|w| + l2·w²/2 is at (a - l1)/(1 + l2), or at 0 if a ≤ l1. Every optimizer must find
+// it, in the second case exactly.
+func TestRegularizationAgreesAcrossOptimizers(t *testing.T) {
 	for _, name := range []string{"sgd", "momentum", "adagrad", "rowwise_adagrad", "adam"} {
 		o, err := ForRows(Spec{Name: name, Rate: 0.05, L1: 0.25, L2: 0.5, Schedule: Schedule{Name: "cosine", Steps: 5000}})
 		if err != nil {
@@ -134,9 +135,8 @@ func TestPenaltiesMeanTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// TestRowwiseAdagradSharesItsPenalties has one rate for a row again: with g + l2·w = (3, 4) for the first one, s = 12.5. The second has
-// seen no gradient.
-func TestRowwiseAdagradSharesItsPenalties(t *testing.T) {
+// The first row has g + l2·w = (3, 4), so s = 12.5. The second row has no gradient.
+func TestRowwiseAdagradRegularization(t *testing.T) {
 	o, err := ForRows(Spec{Name: "rowwise_adagrad", Rate: 0.5, L1: 2, L2: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -159,17 +159,17 @@ func near(got, want []float32) bool {
 	return true
 }
 
-// A cosine that does not say how long it is falls over the whole training; others are as they were said.
-func TestScheduleOverATraining(t *testing.T) {
+// A cosine schedule without Steps spans the whole job. Other schedules are unchanged.
+func TestCosineScheduleSpansWholeJob(t *testing.T) {
 	open := Schedule{Name: "cosine", WarmUp: 10}
 	if _, err := New(Spec{Name: "sgd", Rate: 0.1, Schedule: open}); err == nil {
-		t.Error("an optimizer was made of a cosine without an end")
+		t.Error("New accepted a cosine schedule without steps")
 	}
 	whole := open.Over(110)
 	if end, ends := whole.End(); end != 110 || !ends {
 		t.Errorf("%+v ends at %d", whole, end)
 	}
-	if first, last := whole.share(11), whole.share(110); first != 1 || last <= 0 || last > 0.001 {
+	if first, last := whole.multiplier(11), whole.multiplier(110); first != 1 || last <= 0 || last > 0.001 {
 		t.Errorf("the rate falls from %v to %v", first, last)
 	}
 	for _, s := range []Schedule{{Name: "cosine", Steps: 40}, {Name: "step", Steps: 40}, {}} {
@@ -182,7 +182,7 @@ func TestScheduleOverATraining(t *testing.T) {
 	}
 }
 
-// TestSchedules compares with the formulas of the papers, where package math may be used.
+// TestSchedules compares the schedules with the papers' formulas, evaluated with package math.
 func TestSchedules(t *testing.T) {
 	const warmUp, steps = 4, 20
 	for name, want := range map[string]func(n float64) float64{
@@ -197,7 +197,7 @@ func TestSchedules(t *testing.T) {
 			if version <= warmUp {
 				share = float64(version) / warmUp
 			}
-			if got := s.share(version); math.Abs(got-share) > 1e-9 {
+			if got := s.multiplier(version); math.Abs(got-share) > 1e-9 {
 				t.Errorf("%s: version %d has %v of the rate, want %v", name, version, got, share)
 			}
 		}

@@ -5,17 +5,17 @@ import (
 	"math"
 )
 
-// Schedule says how the learning rate changes. It is a pure function of the version that an update makes, so whoever goes on
-// from a checkpoint has the rates of an undisturbed training. The zero value keeps the rate constant.
+// Schedule is a learning rate schedule. It is a pure function of the version, so a job that resumes from a checkpoint
+// uses the same rates as an uninterrupted one. The zero value keeps the rate constant.
 type Schedule struct {
 	// Name is "constant" (the default), "step", "cosine" or "inverse_sqrt".
 	Name string `json:"name,omitempty"`
-	// WarmUp is the number of training steps in which the rate rises evenly to its full value.
+	// WarmUp is the number of training steps over which the rate rises linearly to its full value.
 	WarmUp int `json:"warm_up,omitempty"`
-	// Steps is the number of training steps after the warm-up until the next fall of "step", or until "cosine" reaches 0.
-	// A cosine without them takes the whole training, see Over.
+	// Steps is the number of training steps after the warm-up between decays of "step", or until "cosine" reaches 0. A
+	// cosine schedule without Steps spans the whole job; see Over.
 	Steps int `json:"steps,omitempty"`
-	// Factor is what "step" multiplies the rate by, in (0, 1). Default 0.1.
+	// Factor is the decay factor of "step", in (0, 1). Default 0.1.
 	Factor float32 `json:"factor,omitempty"`
 	// Elapsed is the number of steps that the schedule took before version 0, after a warm start.
 	Elapsed uint64 `json:"-"`
@@ -45,7 +45,7 @@ func (s Schedule) validate() error {
 	return nil
 }
 
-// Over returns the schedule for a training of so many steps.
+// Over returns the schedule for a training job with the given number of steps.
 func (s Schedule) Over(steps uint64) Schedule {
 	if s.Name == "cosine" && s.Steps == 0 {
 		s.Steps = int(max(steps, uint64(s.WarmUp)+1)) - s.WarmUp
@@ -53,19 +53,19 @@ func (s Schedule) Over(steps uint64) Schedule {
 	return s
 }
 
-// End returns the training step from which on the rate is 0, if there is one.
+// End returns the training step at which the rate reaches 0, if it does.
 func (s Schedule) End() (step uint64, ends bool) {
 	return uint64(s.WarmUp) + uint64(s.Steps), s.Name == "cosine" && s.Steps > 0
 }
 
-// share returns the part of the full rate that the update to a version has; versions count from 1.
+// multiplier returns the fraction of the full rate for the update to version, counted from 1:
 //
 //	step          factor^⌊n/steps⌋
 //	cosine        (1 + cos(π·n/steps))/2, then 0           (Loshchilov & Hutter 2017, without restarts)
 //	inverse_sqrt  √(w/(w+n)), where w is the warm-up or 1  (Vaswani et al. 2017)
 //
 // where n counts from 0 after the warm-up.
-func (s Schedule) share(version uint64) float64 {
+func (s Schedule) multiplier(version uint64) float64 {
 	version += s.Elapsed
 	warmUp := uint64(s.WarmUp)
 	if version <= warmUp {
@@ -92,7 +92,7 @@ func (s Schedule) share(version uint64) float64 {
 	return 1
 }
 
-// power returns x^n by repeated squaring: package math promises no last bits (rule N2).
+// power returns x^n by repeated squaring, because math.Pow is not bit-for-bit portable (rule N2).
 func power(x float64, n uint64) float64 {
 	result := 1.0
 	for ; n > 0; n >>= 1 {
@@ -104,8 +104,8 @@ func power(x float64, n uint64) float64 {
 	return result
 }
 
-// cosine returns cos x for x from 0 to π/2 by its Taylor series, off by less than 1e-10. Every product is rounded before it
-// is added (rule N1).
+// cosine returns cos x for x in [0, π/2] by its Taylor series, with an error below 1e-10. The conversion prevents fused
+// multiply-add (rule N1).
 func cosine(x float64) float64 {
 	const terms = 7
 	square, sum := x*x, 1.0

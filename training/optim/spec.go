@@ -8,33 +8,33 @@ import (
 	"strings"
 )
 
-// Spec declares an optimizer and its settings. Those that are 0 have the defaults of Settings.
+// Spec declares an optimizer and its hyperparameters. Zero fields take the defaults of Settings.
 type Spec struct {
 	// Name is "sgd", "momentum", "adagrad", "adam", "ftrl" or, for the rows of tables, "rowwise_adagrad".
 	Name string `json:"name"`
 	// Rate is the learning rate, greater than 0.
 	Rate float32 `json:"rate"`
-	// Momentum is the share of the last update that is kept, in (0, 1).
+	// Momentum is the decay rate of the velocity, in (0, 1).
 	Momentum float32 `json:"momentum,omitempty"`
-	// Beta1 and Beta2 are the shares that adam keeps of its running means of the gradient and of its square, in (0, 1).
+	// Beta1 and Beta2 are adam's decay rates for the running means of the gradient and its square, in (0, 1).
 	Beta1 float32 `json:"beta1,omitempty"`
 	Beta2 float32 `json:"beta2,omitempty"`
 	// Epsilon keeps adagrad and adam from dividing by 0.
 	Epsilon float32 `json:"epsilon,omitempty"`
-	// Beta keeps the first rates of ftrl from being too high, greater than 0.
+	// Beta bounds the initial per-parameter rates of ftrl. It is greater than 0.
 	Beta float32 `json:"beta,omitempty"`
-	// L1 makes parameters exactly 0 that matter little, L2 holds all of them near 0: see Optimizer.Update. For ftrl they weigh against
-	// the sum of all gradients so far, and not against their mean. Both are at least 0.
+	// L1 and L2 are regularization strengths, at least 0; see Optimizer.Update. For ftrl they are relative to the sum
+	// of all gradients so far, not to their mean.
 	L1 float32 `json:"l1,omitempty"`
 	L2 float32 `json:"l2,omitempty"`
-	// WeightDecay pulls every parameter towards 0 by this share of the rate in each training step, in [0, 1/Rate).
+	// WeightDecay shrinks every parameter by WeightDecay·Rate in each training step. It is in [0, 1/Rate).
 	WeightDecay float32 `json:"weight_decay,omitempty"`
-	// Schedule changes the rate while training goes on.
+	// Schedule varies the rate during training.
 	Schedule Schedule `json:"schedule,omitzero"`
 }
 
-// settings has those that each optimizer takes besides its rate, with their defaults: the usual ones of the papers and of
-// other libraries.
+// settings has each optimizer's hyperparameters other than the rate, with the defaults of the papers and of other
+// libraries.
 var settings = map[string]map[string]float64{
 	"sgd":      {},
 	"momentum": {"momentum": 0.9},
@@ -48,41 +48,44 @@ var settings = map[string]map[string]float64{
 
 const (
 	rowwiseAdagrad = "rowwise_adagrad"
-	// replace is for scripts that want sums: the mean gradient takes the place of the values.
+	// replace overwrites the values with the mean gradient. Scripts use it to compute sums across replicas.
 	replace = "replace"
-	// nobody is the gradient of values that stay under replace: -0, which a sum is only if all that it adds up are.
-	nobody = 1 << 31
+	// negativeZero is the bit pattern of -0, which replace treats as "keep the value". A sum is -0 only if all its
+	// terms are.
+	negativeZero = 1 << 31
 )
 
-// Settings returns the settings that an optimizer takes besides its rate, with their defaults. The optimizer is not known if
-// ok is false.
+// Settings returns an optimizer's hyperparameters other than the rate, with their defaults. ok is false for an unknown
+// optimizer.
 func Settings(name string) (defaults map[string]float64, ok bool) {
 	defaults, ok = settings[name]
 	return maps.Clone(defaults), ok
 }
 
-// own returns the settings that only some optimizers have, by their names.
-func (s *Spec) own() map[string]*float32 {
+// specificFields returns, by name, the fields that only some optimizers accept.
+func (s *Spec) specificFields() map[string]*float32 {
 	return map[string]*float32{
 		"momentum": &s.Momentum, "beta1": &s.Beta1, "beta2": &s.Beta2, "epsilon": &s.Epsilon, "beta": &s.Beta,
 	}
 }
 
-// complete fills in the defaults.
-func (s Spec) complete() Spec {
-	own := s.own()
+// withDefaults returns s with the defaults filled in.
+func (s Spec) withDefaults() Spec {
+	fields := s.specificFields()
 	for name, value := range settings[s.Name] {
-		if *own[name] == 0 {
-			*own[name] = float32(value)
+		if *fields[name] == 0 {
+			*fields[name] = float32(value)
 		}
 	}
 	return s
 }
 
 // RateAt returns the learning rate of a training step, counted from 1.
-func (s Spec) RateAt(step uint64) float32 { return float32(float64(s.Rate) * s.Schedule.share(step)) }
+func (s Spec) RateAt(step uint64) float32 {
+	return float32(float64(s.Rate) * s.Schedule.multiplier(step))
+}
 
-// Validate says what is wrong with a spec, naming the field.
+// Validate returns an error that names the first invalid field.
 func (s Spec) Validate() error {
 	known, ok := settings[s.Name]
 	if !ok && !s.IsTorch() {
@@ -91,19 +94,19 @@ func (s Spec) Validate() error {
 	if !(s.Rate > 0) || math.IsInf(float64(s.Rate), 0) {
 		return fmt.Errorf("optimizer: learning_rate must be a number greater than 0, got %g", s.Rate)
 	}
-	completed := s.complete()
-	own := completed.own()
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		value := own[name]
-		_, takes := known[name]
+	completed := s.withDefaults()
+	fields := completed.specificFields()
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		value := fields[name]
+		_, accepts := known[name]
 		switch {
-		case !takes && *value != 0:
+		case !accepts && *value != 0:
 			return fmt.Errorf("optimizer: %s is %g, but %s", name, *value, Refuse(s.Name, name))
 		case name == "beta":
-			if takes && (!(*value > 0) || math.IsInf(float64(*value), 0)) {
+			if accepts && (!(*value > 0) || math.IsInf(float64(*value), 0)) {
 				return fmt.Errorf("optimizer: beta must be a number greater than 0, got %g", *value)
 			}
-		case takes && !(*value > 0 && *value < 1):
+		case accepts && !(*value > 0 && *value < 1):
 			return fmt.Errorf("optimizer: %s must be greater than 0 and less than 1, got %g", name, *value)
 		}
 	}
@@ -128,13 +131,13 @@ func (s *Spec) validatePenalties() error {
 	return nil
 }
 
-// Refuse says why an optimizer does not take a setting, and which one does.
+// UnsupportedSetting returns a message that an optimizer does not accept a setting, and lists those that do.
 func Refuse(optimizer, setting string) string {
-	var takers []string
+	var supporters []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if _, takes := settings[name][setting]; takes {
-			takers = append(takers, name)
+		if _, accepts := settings[name][setting]; accepts {
+			supporters = append(supporters, name)
 		}
 	}
-	return fmt.Sprintf("%s does not accept %s (supported by: %s)", optimizer, setting, strings.Join(takers, ", "))
+	return fmt.Sprintf("%s does not accept %s (supported by: %s)", optimizer, setting, strings.Join(supporters, ", "))
 }

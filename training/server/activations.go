@@ -9,44 +9,44 @@ import (
 )
 
 const (
-	// maxActivationBytes bounds what a server keeps for the model groups in one training step.
+	// maxActivationBytes bounds the activations that a server buffers in one training step.
 	maxActivationBytes = 4 << 30
-	// partBytes is counted for each part besides its values, so that their number is bounded as well.
+	// partBytes is the overhead charged per part, which also bounds the number of parts.
 	partBytes = 256
 )
 
-// partName names a part within a training step.
-type partName struct{ replica, shard, phase, round uint32 }
+// partKey identifies a part within a training step.
+type partKey struct{ replica, shard, phase, round uint32 }
 
-func nameOf(h *wire.Header) partName { return partName{h.Partition, h.Lo, h.Hi, h.Records} }
+func partKeyOf(h *wire.Header) partKey { return partKey{h.Partition, h.Lo, h.Hi, h.Records} }
 
-// part is what a shard has posted, or will post.
+// part is one message of a shard, possibly not yet posted.
 type part struct {
-	values  []byte // nil until it is there
+	values  []byte // nil until posted
 	digest  uint64
 	source  string // task that posted it
 	waiting []request
 }
 
-// Activations keep what the shards of model groups have posted in the training step in progress. A worker that takes the place of
-// another one finds there what it needs, and posts again what that one had posted: a second copy has the same bits, and is dropped.
+// Activations relays the activations of model-parallel shards during the current training step. A replacement worker
+// finds its inputs here and reposts its predecessor's outputs; duplicates are identical and are dropped.
 //
-// Whoever begins training step t has pulled version t from every partition. So nobody works on the step before any more, and its
-// parts are forgotten. They have no copies: who finds nothing posts again.
+// A worker that starts step t has pulled version t from every partition, so step t-1 is complete and its parts can be
+// discarded. Parts are not replicated: workers repost them if they are lost.
 type Activations struct {
-	fence wire.Fence // frames with an older one may be meant for another server
+	fence wire.Fence // frames with an older fence may be meant for another server
 	step  uint64
-	parts map[partName]*part
+	parts map[partKey]*part
 	bytes int64
 }
 
-// NewActivations returns an empty value.
-func NewActivations() *Activations { return &Activations{parts: make(map[partName]*part)} }
+// NewActivations returns an empty relay.
+func NewActivations() *Activations { return &Activations{parts: make(map[partKey]*part)} }
 
-// Assign tells those who wait under an older fence that another assignment is in force.
+// Assign adopts a new fence and refuses all waiting requests.
 func (a *Activations) Assign(fence wire.Fence, out *Out) {
 	a.fence = fence
-	a.drop(func(r *request) bool {
+	a.dropWaiting(func(r *request) bool {
 		out.Answers = append(out.Answers, Answer{
 			To: r.from, Refused: true, Header: wire.Header{Type: training.FrameRefused, Request: r.header.Request, Partition: r.header.Partition},
 		})
@@ -54,7 +54,7 @@ func (a *Activations) Assign(fence wire.Fence, out *Out) {
 	})
 }
 
-// Handle takes FramePost, whose payload is its own, or FrameTake. An error ends the training.
+// Handle processes a FramePost, whose payload it retains, or a FrameFetch. An error fails the training job.
 func (a *Activations) Handle(f *Frame, out *Out) error {
 	h := &f.Header
 	r := request{from: f.From, header: *h}
@@ -65,31 +65,31 @@ func (a *Activations) Handle(f *Frame, out *Out) error {
 		})
 		return nil
 	case h.Type == training.FramePost:
-		if a.begin(h.Version, out) {
-			if err := a.keep(f, out); err != nil {
+		if a.advanceTo(h.Version, out) {
+			if err := a.store(f, out); err != nil {
 				return err
 			}
 		}
 		r.reply(out, wire.Header{Type: training.FramePosted}, nil)
 		return nil
-	case !a.begin(h.Version, out):
-		r.gone(out)
+	case !a.advanceTo(h.Version, out):
+		r.replyGone(out)
 		return nil
 	}
-	if p := a.at(nameOf(h)); p.values != nil {
-		r.taken(p, out)
+	if p := a.partFor(partKeyOf(h)); p.values != nil {
+		r.replyPart(p, out)
 	} else {
 		p.waiting = append(p.waiting, r)
 	}
 	return nil
 }
 
-// begin forgets older steps if a frame belongs to a newer one. It reports whether the frame is of the step in progress.
-func (a *Activations) begin(step uint64, out *Out) bool {
+// advanceTo discards the current step if step is newer. It reports whether step is now the current one.
+func (a *Activations) advanceTo(step uint64, out *Out) bool {
 	if step > a.step {
 		for _, p := range a.parts {
 			for i := range p.waiting {
-				p.waiting[i].gone(out)
+				p.waiting[i].replyGone(out)
 			}
 		}
 		clear(a.parts)
@@ -98,8 +98,8 @@ func (a *Activations) begin(step uint64, out *Out) bool {
 	return step == a.step
 }
 
-// at returns the part with this name, which may not be there yet.
-func (a *Activations) at(name partName) *part {
+// partFor returns the part with the given key, creating a placeholder if needed.
+func (a *Activations) partFor(name partKey) *part {
 	p := a.parts[name]
 	if p == nil {
 		p = &part{}
@@ -109,10 +109,10 @@ func (a *Activations) at(name partName) *part {
 	return p
 }
 
-// keep takes in a part, and answers all who wait for it.
-func (a *Activations) keep(f *Frame, out *Out) error {
+// store saves a posted part and responds to the requests that wait for it.
+func (a *Activations) store(f *Frame, out *Out) error {
 	h, values := &f.Header, f.Payload.Bytes
-	p := a.at(nameOf(h))
+	p := a.partFor(partKeyOf(h))
 	if p.values != nil {
 		if h.Digest != 0 && p.digest != h.Digest {
 			return fmt.Errorf("shard %d of replica %d, training step %d: %w: task %s computed checksum %016x, but task %s computed %016x; one of the nodes has faulty memory or a faulty CPU",
@@ -125,18 +125,18 @@ func (a *Activations) keep(f *Frame, out *Out) error {
 	}
 	p.values, p.digest, p.source = values, h.Digest, f.Task
 	for i := range p.waiting {
-		p.waiting[i].taken(p, out)
+		p.waiting[i].replyPart(p, out)
 	}
 	p.waiting = nil
 	return nil
 }
 
-func (r *request) taken(p *part, out *Out) {
+func (r *request) replyPart(p *part, out *Out) {
 	r.reply(out, wire.Header{Type: training.FrameTaken, Digest: p.digest}, p.values)
 }
 
-// drop lets go of the requests that are not wanted any more.
-func (a *Activations) drop(unwanted func(r *request) bool) {
+// dropWaiting removes the waiting requests for which unwanted returns true.
+func (a *Activations) dropWaiting(unwanted func(r *request) bool) {
 	for _, p := range a.parts {
 		kept := p.waiting[:0]
 		for i := range p.waiting {
@@ -149,7 +149,7 @@ func (a *Activations) drop(unwanted func(r *request) bool) {
 	}
 }
 
-// Forget drops the requests of a connection that has ended.
+// Disconnect drops the requests of a closed connection.
 func (a *Activations) Forget(peer training.Peer) {
-	a.drop(func(r *request) bool { return r.from == peer })
+	a.dropWaiting(func(r *request) bool { return r.from == peer })
 }

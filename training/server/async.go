@@ -7,10 +7,10 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// pushAsync applies the gradient of a worker's replicas at once (M1). Whoever follows gets the same gradients in the same order.
+// pushAsync applies a gradient immediately (M1). Followers receive the same gradients in the same order.
 func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 	if !p.state.Takes(&c) && !planted.Is(planted.CountsTwice) {
-		_, _, err := p.state.Push(c) // It is in already, or makes no sense.
+		_, _, err := p.state.Push(c) // The push is a duplicate or invalid; Push determines which.
 		return err
 	}
 	work := p.countWork([]shard.Name{c.Name})
@@ -21,43 +21,43 @@ func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 		if c.Freeze {
 			h.Flags = training.FlagFreeze
 		}
-		p.announceControl(h.Version, c.Control, out)
-		p.announceRows(h.Version, c.Tables, out)
-		p.announceSum(h.Version, 0, c.Gradient, out)
+		p.broadcastControl(h.Version, c.Control, out)
+		p.broadcastRows(h.Version, c.Tables, out)
+		p.broadcastSum(h.Version, 0, c.Gradient, out)
 		p.frame = h
-		p.announceUpdate(0, 0, work, out)
+		p.broadcastUpdate(0, 0, work, out)
 	}
 	p.origin = p.copies.Fence.Index
 	return p.applyAsync(c, out)
 }
 
-// applyAsync is the same for the primary and for those who follow.
+// applyAsync applies a contribution, on the primary or on a follower.
 func (p *Partition) applyAsync(c shard.Contribution, out *Out) error {
 	if c.Freeze && c.Lo == 0 {
-		p.wish = c.Step + 1
+		p.checkpointAt = c.Step + 1
 	}
 	_, newVersion, err := p.state.Push(c)
 	if err != nil {
 		return err
 	}
 	if newVersion {
-		p.note()
-		if p.Leads() && p.state.Version() == p.wish {
-			p.freeze(out) // All replicas have reached it, some may be ahead; their marks say how far.
+		p.recordPoint()
+		if p.Leads() && p.state.Version() == p.checkpointAt {
+			p.freeze(out) // All replicas have reached the version. The marks record which ones are ahead.
 		}
 	}
-	p.release(out)
+	p.flushWaiting(out)
 	return nil
 }
 
-// keepLast sees to a checkpoint of the last version. No push can carry that wish: after a restore the replica that would send it may have made
-// all its steps already.
-func (p *Partition) keepLast(version uint64, out *Out) {
+// checkpointLast schedules a checkpoint of the final version. A push cannot request it, because after a rollback
+// replica 0 may have no steps left.
+func (p *Partition) checkpointLast(version uint64, out *Out) {
 	switch {
 	case !p.async() || p.frozen != nil && p.frozen.Version == version:
 	case p.state.Version() == version:
 		p.freeze(out)
 	default:
-		p.wish = version
+		p.checkpointAt = version
 	}
 }

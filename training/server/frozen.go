@@ -6,18 +6,18 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Frozen is a version that is on its way into a checkpoint.
+// Frozen is a snapshot of a version that is being checkpointed.
 type Frozen struct {
 	*shard.Frozen
-	digests []byte // of the tables, which workers may read with the parameters
+	digests []byte // table digests, which workers may read with the parameters
 }
 
-// Frozen returns the newest version that is on its way into a checkpoint; nil if there is none.
+// Frozen returns the latest version that is being checkpointed, or nil.
 func (p *Partition) Frozen() *Frozen { return p.frozen }
 
-// freeze keeps the newest version. An older one that is still being written is superseded: its checkpoint can no longer be the newest.
+// freeze snapshots the latest version for a checkpoint. It supersedes an older snapshot that is still being written.
 func (p *Partition) freeze(out *Out) {
-	p.letGo()
+	p.releaseFrozen()
 	p.frozen = &Frozen{Frozen: p.state.Freeze()}
 	if p.async() {
 		p.frozen.digests = p.digests()
@@ -25,21 +25,21 @@ func (p *Partition) freeze(out *Out) {
 	out.Events = append(out.Events, Event{Kind: Froze, Version: p.frozen.Version})
 }
 
-func (p *Partition) letGo() {
+func (p *Partition) releaseFrozen() {
 	if p.frozen != nil {
 		p.frozen.Close()
 		p.frozen = nil
 	}
 }
 
-// Committed lets go of a version that a checkpoint has made useless.
+// Committed releases the frozen version if a committed checkpoint covers it.
 func (p *Partition) Committed(version uint64) {
 	if p.frozen != nil && p.frozen.Version <= version {
-		p.letGo()
+		p.releaseFrozen()
 	}
 }
 
-// respondFrozen answers with a version as it goes into a checkpoint.
+// respondFrozen responds with the frozen parameters. It returns false if the version is yet to be frozen.
 func (p *Partition) respondFrozen(r *request, out *Out) bool {
 	h := &r.header
 	if p.frozen != nil && p.frozen.Version == h.Version {
@@ -49,9 +49,9 @@ func (p *Partition) respondFrozen(r *request, out *Out) bool {
 		})
 		return true
 	}
-	if p.async() && p.wish == h.Version && h.Version > p.state.Version() {
+	if p.async() && p.checkpointAt == h.Version && h.Version > p.state.Version() {
 		return false
 	}
-	r.gone(out)
+	r.replyGone(out)
 	return true
 }

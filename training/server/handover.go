@@ -7,19 +7,20 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A primary goes on until it hears that it has a successor, so it is usually ahead of that one. Where updates do not repeat it could not follow then: each
-// planned move would cost a snapshot, and leave the partition with a copy less meanwhile. So the successor reads the stream to its end before it leads
-// (B10). It refuses workers for that moment.
+// A primary keeps applying updates until it learns of its successor, so it is usually ahead. With nondeterministic
+// updates it could then not become a backup: each planned move would cost a snapshot and temporarily reduce redundancy.
+// The successor therefore drains the old stream before it leads, and refuses workers meanwhile (B10).
 
-// awaits reports whether this copy, the first of the list by now, lets the former primary end its stream.
-func (p *Partition) awaits(former string) bool {
-	follows := p.source != 0 && p.state != nil && !p.unfit
-	return follows && !p.repeats() && former != p.cfg.Task && slices.Contains(p.copies.Listed, former)
+// mustDrain reports whether this copy, now first on the list, must wait for the end of the former primary's stream.
+func (p *Partition) mustDrain(former string) bool {
+	follows := p.source != 0 && p.state != nil && !p.needsSnapshot
+	return follows && !p.deterministic() && former != p.cfg.Task && slices.Contains(p.copies.Listed, former)
 }
 
-// handOver ends the streams of a primary. All followers hear it, since each may have missed assignments in between.
+// handOver ends the streams of a former primary. It notifies all followers, because any of them may have missed
+// assignments and be waiting.
 func (p *Partition) handOver(out *Out) {
-	if p.repeats() || p.strict {
+	if p.deterministic() || p.strict {
 		return
 	}
 	for i := range p.followers {
@@ -27,16 +28,17 @@ func (p *Partition) handOver(out *Out) {
 	}
 }
 
-// succeed begins to lead if this copy has waited for the end of a stream: that has come, or its connection has ended.
-func (p *Partition) succeed(out *Out) error {
-	if p.awaited == "" {
+// finishHandOver promotes this copy if it was draining the former primary's stream, which has now ended or
+// disconnected.
+func (p *Partition) finishHandOver(out *Out) error {
+	if p.draining == "" {
 		return nil
 	}
-	p.awaited, p.source = "", 0
+	p.draining, p.source = "", 0
 	if err := p.promote(out); err != nil {
 		return err
 	}
-	p.lead(out)
-	p.release(out)
+	p.syncFollowers(out)
+	p.flushWaiting(out)
 	return nil
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Who owns which memory, and until when.
+// These tests cover the ownership and lifetime of buffers.
 
-// withRows returns a partition of one replica with a table of single values. Its rows are 0, and were born in the order of the keys.
+// withRows returns a partition with one replica and a table of dimension 1. The rows are 0 and are created in the order
+// of keys.
 func withRows(t *testing.T, guard shard.Guard, keys ...uint64) *Partition {
 	t.Helper()
 	optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: 1})
@@ -24,9 +25,9 @@ func withRows(t *testing.T, guard shard.Guard, keys ...uint64) *Partition {
 	cfg := shard.Config{Partitions: 1, End: values, Replicas: 1, Optimizer: optimizer, Guard: guard, Tables: []shard.Table{
 		{Name: "t", Dimension: 1, Optimizer: optimizer, Initialize: func(dst []float32, _ uint64) { clear(dst) }},
 	}}
-	begun, n := shard.Initial(cfg, make([]float32, values)), len(keys)
-	begun.Tables[0] = sparse.Rows{Keys: keys, Counts: make([]uint64, n), Used: make([]uint64, n), Width: 1, Values: make([]float32, n)}
-	state, err := shard.New(cfg, begun)
+	initial, n := shard.Initial(cfg, make([]float32, values)), len(keys)
+	initial.Tables[0] = sparse.Rows{Keys: keys, Counts: make([]uint64, n), Used: make([]uint64, n), Width: 1, Values: make([]float32, n)}
+	state, err := shard.New(cfg, initial)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +37,7 @@ func withRows(t *testing.T, guard shard.Guard, keys ...uint64) *Partition {
 	return p
 }
 
-// pull reads rows of the newest version.
+// pull reads rows of the latest version.
 func pull(t *testing.T, p *Partition, keys ...uint64) *Lookup {
 	t.Helper()
 	rows := &Lookup{Names: []shard.Names{{Keys: keys}}, Into: [][]float32{make([]float32, len(keys))}}
@@ -54,16 +55,16 @@ func handle(t *testing.T, p *Partition, h wire.Header, payload Payload) {
 
 var firstPush = wire.Header{Type: training.FramePush, Hi: 1, Records: 1}
 
-// The worker may die while the update waits for its norm, and then its memory is unmapped.
-func TestLentRowsAreNotReadAfterHandle(t *testing.T) {
+// The worker may die while the update waits for the norm, which unmaps its memory.
+func TestBorrowedRowsAreNotReadAfterHandle(t *testing.T) {
 	p := withRows(t, shard.Guard{ClipNorm: 100}, 7)
-	payload, lent := p.Place(true), []float32{2}
+	payload, borrowed := p.Place(true), []float32{2}
 	rows := &payload.Rows[0]
 	rows.Resize(1, 1)
 	rows.Keys[0], rows.Counts[0] = 7, 1
-	rows.Lend(lent)
+	rows.Lend(borrowed)
 	handle(t, p, firstPush, payload)
-	lent[0] = 1000
+	borrowed[0] = 1000
 	if err := p.Settle(1, 4, new(Out)); err != nil {
 		t.Fatal(err)
 	}
@@ -72,8 +73,9 @@ func TestLentRowsAreNotReadAfterHandle(t *testing.T) {
 	}
 }
 
-// While the worker computes, this server loses its copy, gets a snapshot with the rows in another order, and leads again.
-func TestNamedRowsAreFoundAgainAfterASnapshot(t *testing.T) {
+// While the worker computes, the server loses its copy, receives a snapshot with another row order, and is promoted
+// again.
+func TestSnapshotInvalidatesCachedRowLocations(t *testing.T) {
 	p := withRows(t, shard.Guard{}, 7, 8)
 	pulled := pull(t, p, 7)
 	assign(t, p, 6, false, other)
@@ -91,15 +93,15 @@ func TestNamedRowsAreFoundAgainAfterASnapshot(t *testing.T) {
 	}
 }
 
-func TestDroppedCopyGivesGradientsBack(t *testing.T) {
-	p, lent := primary(t, false, false), true
-	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Lent: true, GiveBack: func() { lent = false }})
-	if !lent {
-		t.Fatal("the gradient is given back before the training step is complete")
+func TestDroppedCopyReleasesGradients(t *testing.T) {
+	p, borrowed := primary(t, false, false), true
+	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Lent: true, GiveBack: func() { borrowed = false }})
+	if !borrowed {
+		t.Fatal("gradient was released before the training step was complete")
 	}
 	assign(t, p, 6, false, other)
-	if lent {
-		t.Error("the gradient is still lent")
+	if borrowed {
+		t.Error("gradient was not released")
 	}
 }
 
@@ -112,8 +114,8 @@ func TestDroppedCopyIgnoresALateNorm(t *testing.T) {
 	}
 }
 
-// Any number of updates may wait behind a snapshot, each as large as the partition.
-func TestBackupFreesUpdatesThatPiledUp(t *testing.T) {
+// Any number of updates can queue behind a snapshot, each as large as the partition.
+func TestBackupFreesQueuedUpdateBuffers(t *testing.T) {
 	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
 	c.second.cfg.Task = other
 	c.assign(t, c.first, c.out(), 6, me, other)

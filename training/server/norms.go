@@ -8,25 +8,26 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Norms finds the norm of the gradient over all partitions, for a training with a shard.Guard (P4). Every server tells the one with partition 0
-// the parts of its own partitions; that one adds them up and answers. Only then is the next version made. Parts are named by version and
-// partition, so one that is told again does no harm.
+// Norms computes the global gradient norm for a job with a shard.Guard (P4). Each server sends the partial norms of its
+// partitions to the server with partition 0, which responds with the total. Only then is the update applied. Partial
+// norms are keyed by version and partition, so resending one is idempotent.
 type Norms struct {
-	wanted  []bool // partitions whose parts this server collects: its own, or all if it has partition 0
-	version uint64 // that is to be made; 0 before the first
+	wanted  []bool // partitions to collect: this server's, or all if it has partition 0
+	version uint64 // version being produced; 0 before the first
 	parts   []float64
 	known   []bool
 	settled bool
 	total   float64
-	asking  []request // of other servers
+	waiting []request // requests of other servers
 }
 
-// NewNorms returns one that has heard nothing yet.
+// NewNorms returns an empty collector.
 func NewNorms(partitions int) *Norms {
 	return &Norms{wanted: make([]bool, partitions), parts: make([]float64, partitions), known: make([]bool, partitions)}
 }
 
-// Assign says which partitions this server leads from now on. Each of them tells its part again by Add: whoever added them up may be gone.
+// Assign sets the partitions that this server leads. The caller must Add their partial norms again, because the
+// previous collector may have failed.
 func (n *Norms) Assign(leads []uint32) {
 	clear(n.wanted)
 	all := false
@@ -39,29 +40,30 @@ func (n *Norms) Assign(leads []uint32) {
 	}
 }
 
-// Add takes the part of a partition in the step that makes a version. from is the server that asks for the total, or 0.
+// Add records a partition's squared norm for the update to version. from is the connection that requests the total, or
+// 0 for a local partition.
 func (n *Norms) Add(version uint64, partition uint32, part float64, from training.Peer, h *wire.Header, out *Out) {
 	if version > n.version {
 		n.version, n.settled = version, false
 		clear(n.known)
-		n.asking = n.asking[:0]
+		n.waiting = n.waiting[:0]
 	}
 	if version < n.version {
-		return // A copy that was long on its way: its sender has made the version.
+		return // A delayed duplicate: its sender has already produced the version.
 	}
 	n.known[partition], n.parts[partition] = true, part
 	if from == 0 {
-		n.settled = false // A partition that came here after the round still needs the total. The same parts give the same one again.
+		n.settled = false // A partition promoted here after the round still needs the total, and recomputing it gives the same value.
 	} else {
-		// Several may ask for a partition: one that was its primary, and its successor.
-		n.asking = append(n.asking, request{from: from, header: *h})
+		// Both a former primary and its successor may request the total for one partition.
+		n.waiting = append(n.waiting, request{from: from, header: *h})
 	}
 	if n.settled {
-		n.answer(out)
+		n.respond(out)
 	}
 }
 
-// Complete returns all parts if none is missing and the total is not known.
+// Complete returns the partial norms if all have arrived and the round is not settled.
 func (n *Norms) Complete() (version uint64, parts []float64, ok bool) {
 	if n.version == 0 || n.settled {
 		return 0, nil, false
@@ -74,28 +76,29 @@ func (n *Norms) Complete() (version uint64, parts []float64, ok bool) {
 	return n.version, n.parts, true
 }
 
-// Total adds them up, in the server that has all.
+// Total adds the partial norms of all partitions.
 func Total(parts []float64) float64 { return shard.TotalNorm(parts) }
 
-// Settle ends the round and tells all who asked. It reports false if the total is of another one.
+// Settle ends the round and sends the total to all waiting servers. It returns false if the total is for another
+// version, or the round is already settled.
 func (n *Norms) Settle(version uint64, total float64, out *Out) bool {
 	if version != n.version || n.settled {
 		return false
 	}
 	n.total, n.settled = total, true
-	n.answer(out)
+	n.respond(out)
 	return true
 }
 
-func (n *Norms) answer(out *Out) {
-	for i := range n.asking {
-		r := &n.asking[i]
+func (n *Norms) respond(out *Out) {
+	for i := range n.waiting {
+		r := &n.waiting[i]
 		r.reply(out, wire.Header{Type: training.FrameNormTotal, Version: r.header.Version, Loss: n.total}, nil)
 	}
-	n.asking = n.asking[:0]
+	n.waiting = n.waiting[:0]
 }
 
-// Forget drops what a connection has asked for.
+// Disconnect drops the requests of a closed connection.
 func (n *Norms) Forget(peer training.Peer) {
-	n.asking = slices.DeleteFunc(n.asking, func(r request) bool { return r.from == peer })
+	n.waiting = slices.DeleteFunc(n.waiting, func(r request) bool { return r.from == peer })
 }

@@ -1,12 +1,14 @@
-// Package server implements the parameter server's side of the training protocol. Partition is one partition as one
-// server has it: what becomes of a frame, who gets an answer and when, and which copies follow. Norms finds the norm
-// over all partitions, and Activations keep what the shards of a divided model say to each other.
+// Package server implements the parameter server's side of the training protocol. Start with Partition, which is one
+// server's copy of a partition: it handles frames, decides when to respond, and replicates updates. Norms computes the
+// global gradient norm, and Activations relays data between model-parallel shards.
 //
-// A partition is a log: what changes it is one stream of updates, which the primary sends to all other copies, and the same stream makes the
-// same bits. A copy holds an update when it has the whole of it in memory; it says so, and applies it afterwards. The primary applies at once.
-// What waits are answers: nobody sees a position of the stream before all copies that count hold it (B3).
+// A partition is a replicated log. The primary sends one stream of updates to the other copies, and the same stream
+// produces the same state. A follower acknowledges an update once it has all of it in memory, and applies it afterward.
+// The primary applies updates immediately but delays its responses, so no worker observes an update before all in-sync
+// copies hold it (B3).
 //
-// All types are pure: they have no goroutine, lock, clock or socket. Calls to one value are serial; different ones may run at once.
+// The types use no goroutine, lock, clock or socket. Calls on one value must be serialized; different values are
+// independent.
 package server
 
 import (
@@ -22,200 +24,202 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Config is what stays the same through the life of a partition.
+// Config is the immutable configuration of a partition.
 type Config struct {
-	// Task is that of this server.
+	// Task is this server's task ID.
 	Task string
-	// Lineage ends when all partitions go back to a checkpoint.
+	// Lineage changes when all partitions roll back to a checkpoint.
 	Lineage uint32
 	Shard   shard.Config
-	// Staleness is how many versions a pull may be behind if replicas do not wait for each other.
+	// Staleness is the number of versions that a pull may lag in ssp and async.
 	Staleness uint64
-	// PointEvery is the number of versions between two points of the loss curve; 0 keeps none.
+	// PointEvery is the number of versions between points of the loss curve; 0 records none.
 	PointEvery uint64
-	// Now tells the time of these points.
+	// Now returns the timestamp for those points.
 	Now func() time.Time
 }
 
-// Partition is a partition as one server has it.
+// Partition is one server's copy of a partition, as primary or as follower.
 type Partition struct {
 	cfg Config
-	// copies are those in force. In a gang of an earlier release every change of the gang concerns everybody: strict.
+	// copies is the current copy list. For strict, see Assign.
 	copies training.Copies
 	strict bool
 
-	state   *shard.Partition // nil while a snapshot of it arrives, and if this server has no copy
-	layout  *layout          // of state
-	origin  uint64           // of its newest update, see fits
+	state   *shard.Partition // nil while a snapshot is being received, or if this server has no copy
+	layout  *layout          // identifies the row layout of state
+	origin  uint64           // fence index of the latest update, see canFollow
 	waiting []request
 	frozen  *Frozen
 	counts  Counts
 	points  []Point
 
-	// Of a primary.
-	reduced   shard.Update // waits for its norm
-	unsettled bool         // there is one
-	norm      norm         // of the newest update
-	followers []follower
-	piecing   piecing
-	frame     wire.Header // for followers; a field, since a local one would be allocated
-	parts     [][]byte
-	lengths   []uint64
-	norms     []byte
-	shown     uint64 // the first version without an event Published
+	// Primary state.
+	reduced       shard.Update // update that waits for the global norm
+	awaitingNorm  bool         // whether reduced is valid
+	norm          norm         // of the latest update
+	followers     []follower
+	blocks        blockSender
+	frame         wire.Header // next frame for followers; a local variable would escape to the heap
+	parts         [][]byte
+	lengths       []uint64
+	norms         []byte
+	nextPublished uint64 // first version without a Published event
 
-	// Memory for the rows of reduced, see keepRows.
+	// Buffers for the rows of reduced, see keepRows.
 	keptRows   []shard.RowGradients
 	keptValues [][]float32
 
-	// Of a follower.
-	source   training.Peer // connection of the primary; 0 while there is none
-	awaited  string        // former primary whose stream this copy reads to its end before it leads; see handover.go
-	arriving *update       // on its way
-	held     []*update     // whole, and not applied yet
-	free     []*update
-	snapshot *arrival   // nil unless one arrives
-	since    uint64     // oldest version that can be given, after a snapshot
-	unfit    bool       // it cannot go on from what it has, and waits for a snapshot
-	session  uint64     // in which it follows, as the primary numbers it
-	vouched  wire.Fence // under which the primary has said that this copy has joined
+	// Follower state.
+	source        training.Peer // connection from the primary, or 0
+	draining      string        // former primary whose stream this copy drains before it leads; see handover.go
+	incoming      *update       // partially received
+	held          []*update     // complete but not yet applied
+	free          []*update
+	snapshot      *incomingSnapshot // snapshot being received, or nil
+	since         uint64            // oldest version that can be served after a snapshot
+	needsSnapshot bool              // this copy cannot continue from its state
+	session       uint64            // current session, see follower.session
+	inSyncFence   wire.Fence        // fence under which the primary reported this copy in sync (B9)
 
-	// If replicas do not wait for each other:
-	wish uint64            // version that is to become a checkpoint; 0 if none
-	lost map[string]uint64 // updates that went back with all partitions, as each worker counts them
+	// State for ssp and async.
+	checkpointAt uint64            // version to checkpoint, or 0
+	lost         map[string]uint64 // rolled-back updates, as counted by each worker
 }
 
-// Frame is one that has arrived, with its payload in place.
+// Frame is a received frame whose payload has been read.
 type Frame struct {
 	From training.Peer
-	// Task has sent it.
+	// Task is the sender.
 	Task    string
 	Header  wire.Header
 	Payload Payload
 }
 
-// Payload is that of a frame: memory from Place, or the sender's.
+// Payload is the decoded payload of a frame, in memory from PushBuffer or borrowed from the sender.
 type Payload struct {
 	// Dense has a gradient, or a part of one.
 	Dense []float32
-	// Rows has the gradients for rows of each table.
+	// Rows has the row gradients of each table.
 	Rows []shard.RowGradients
-	// Lent says that the gradient stays the sender's: until Handle returns, or if there is GiveBack until that is called.
+	// Borrowed means that the sender owns the gradient. It is valid until Handle returns or, if Release is set, until
+	// Release is called.
 	Lent     bool
 	GiveBack func()
-	// Lookup has the rows that a pull asks for; nil for a model without tables.
+	// Lookup has the rows that a pull requests; nil for a model without tables.
 	Lookup *Lookup
-	// Named is the pull whose rows a push has gradients for, see training.FlagNamed; nil if the push has its own keys.
+	// Pulled is the pull whose keys a push reuses (training.FlagReuseKeys), or nil if the push has its own keys.
 	Named *Lookup
-	// Control is that of a push; it may be nil.
+	// Control accompanies a push. It may be nil.
 	Control *optim.Control
-	// Bytes are those of a payload that is small.
+	// Bytes is the raw payload of other frames.
 	Bytes []byte
 }
 
-// Lookup are rows that a pull asks for, and room for them.
+// Lookup holds the keys that a pull requests, and the destination for their rows.
 type Lookup struct {
 	Names []shard.Names
 	Into  [][]float32
-	// Placed says that Into is where the asker reads the rows. Then they are no part of the answer's payload.
+	// Shared means that Into is the worker's shared memory, so the response omits the rows.
 	Placed bool
-	// Free is called when the answer has left or will not: then the memory is the asker's again. It may be nil.
+	// Free, if not nil, is called when the response has been sent or dropped, and the memory can be reused.
 	Free func()
 
-	readIn *layout // to which the places in Names refer
+	readIn *layout // layout to which the locations cached in Names refer
 }
 
-// layout stands for where the rows of one state lie. A state from a snapshot may have the same rows in other places. Only the address counts,
-// so the type must have a size.
+// layout identifies the row locations of one state. A state restored from a snapshot may store the same rows elsewhere.
+// Layouts are compared by address, so the type must not be zero-sized.
 type layout struct{ _ byte }
 
-// Out takes what follows from a call. It is the caller's and used again: a training step allocates nothing.
+// Out collects the results of a call. The caller owns and reuses it, so that a training step does not allocate.
 type Out struct {
 	Answers []Answer
 	Events  []Event
-	// Send gives a frame to another server, behind all that was given to it before. It copies what it keeps, and never waits.
+	// Send queues a frame for another server, in order. It must copy the data that it retains, and must not block.
 	Send func(task string, h *wire.Header, parts ...[]byte)
-	// Behind says that this server holds updates that it has not applied. CatchUp does so when the answers are on their way.
+	// Behind reports that this copy has unapplied updates. The caller should send the responses first and then call
+	// CatchUp.
 	Behind bool
 }
 
-// Reset makes room for the next call.
+// Reset empties o for the next call.
 func (o *Out) Reset() {
 	clear(o.Answers)
 	clear(o.Events)
 	o.Answers, o.Events, o.Behind = o.Answers[:0], o.Events[:0], false
 }
 
-// Answer is a frame to whoever has asked.
+// Response is a frame to send in reply to a request.
 type Answer struct {
 	To     training.Peer
 	Header wire.Header
-	// Refused says that the payload is the assignment in force.
+	// Refused means that the payload must be the current assignment.
 	Refused bool
-	// The payload is Values, which are lent until Done, then the rows that Lookup sends, then Bytes.
+	// The payload is Values, which are borrowed until Done, then Lookup.Sent(), then Bytes.
 	Values *shard.Values
 	Lookup *Lookup
 	Bytes  []byte
-	// Room is the place for the payload that the asker has named, see wire.Header.
+	// Room is the shared memory location that the request specified for the payload; see wire.Header.
 	Room uint64
 }
 
-// EventKind says what has happened.
+// EventKind is the type of an Event.
 type EventKind uint8
 
 const (
-	// Published: all copies hold Version, so it can be read. There is one event for several versions.
+	// Published means that all in-sync copies hold Version, so it can be read. One event may cover several versions.
 	Published EventKind = iota
-	// Froze: the newest version is to become a checkpoint, see Partition.Frozen.
+	// Froze means that the latest version must be checkpointed; see Partition.Frozen.
 	Froze
-	// Measured: an update waits for the norm over all partitions; Norm is its part.
+	// NormReady means that an update waits for the global norm. Norm is this partition's term.
 	Measured
-	// Joined: Task holds everything, and from now on nothing is answered that it lacks.
+	// Joined means that Task is in sync, and responses now wait for it.
 	Joined
-	// Lost: Task cannot follow any more. Nothing is published until an assignment takes it off the list.
+	// Lost means that Task can no longer follow. Nothing is published until an assignment unlists it.
 	Lost
-	// Sends: Task needs a snapshot, see Partition.SnapshotFor.
+	// SnapshotNeeded means that Task needs a snapshot; see Partition.SnapshotFor.
 	Sends
 )
 
-// Event is something that concerns more than those who have asked.
+// Event is a state change that the caller must act on or report.
 type Event struct {
 	Kind    EventKind
 	Version uint64
 	Norm    float64
 	Task    string
 	Reason  string
-	// Said says that Task has told of its loss itself, so it lives. Full says that it has no memory for copies.
+	// SelfReported means that Task reported the loss, so it is alive. Full means that it has no memory for backups.
 	Said, Full bool
 }
 
-// request is a frame that waits for its answer.
+// request is a frame that waits for its response.
 type request struct {
 	from     training.Peer
 	header   wire.Header
 	lookup   *Lookup
-	position uint64 // that all copies must hold before it is answered
+	position uint64 // stream position that all in-sync copies must hold first
 }
 
-// New returns a partition with a state, or without one for a copy that will get a snapshot.
+// New returns a partition with the given state, which is nil for a copy that will receive a snapshot.
 func New(cfg Config, state *shard.Partition) *Partition {
 	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lost: make(map[string]uint64)}
-	p.piecing.send = func(first int, sum []float32) { p.announceSum(p.piecing.version, first, sum, p.piecing.out) }
+	p.blocks.send = func(first int, sum []float32) { p.broadcastSum(p.blocks.version, first, sum, p.blocks.out) }
 	return p
 }
 
 func (p *Partition) index() uint32 { return uint32(p.cfg.Shard.Partition) }
 func (p *Partition) async() bool   { return p.cfg.Shard.Async }
 
-// Leads reports whether workers speak with this copy.
-func (p *Partition) Leads() bool { return p.isFirst() && p.awaited == "" }
+// Leads reports whether this copy is the acting primary.
+func (p *Partition) Leads() bool { return p.isFirst() && p.draining == "" }
 
 func (p *Partition) isFirst() bool { return p.copies.Primary() == p.cfg.Task }
 
-// State is what the partition holds; nil while a snapshot arrives.
+// State returns the partition's contents, or nil while a snapshot is being received.
 func (p *Partition) State() *shard.Partition { return p.state }
 
-// position counts the updates that were applied: versions, unless replicas do not wait for each other.
+// position returns the stream position: the version or, in ssp and async, the number of applied updates.
 func (p *Partition) position() uint64 {
 	if p.async() {
 		return p.state.Updates()
@@ -223,10 +227,11 @@ func (p *Partition) position() uint64 {
 	return p.state.Version()
 }
 
-// errMisled is returned for a frame that makes no sense here. The connection is of no further use.
-var errMisled = errors.New("unexpected frame")
+// errProtocol reports a frame that violates the protocol. The connection must be closed.
+var errProtocol = errors.New("unexpected frame")
 
-// Place gives memory for the payload of a push that is about to arrive. dense is false if the dense gradient stays in the sender's memory.
+// PushBuffer returns the memory into which to read a push. dense is false if the dense gradient stays in the sender's
+// memory.
 func (p *Partition) Place(dense bool) (payload Payload) {
 	if p.state == nil {
 		return Payload{Dense: make([]float32, p.length()), Rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}
@@ -240,7 +245,7 @@ func (p *Partition) Place(dense bool) (payload Payload) {
 
 func (p *Partition) length() int { return p.cfg.Shard.End - p.cfg.Shard.First }
 
-// drop takes back the memory of a push that does not count.
+// drop releases the memory of a rejected push.
 func (p *Partition) drop(f *Frame) {
 	if p.state == nil {
 		if f.Payload.GiveBack != nil {
@@ -251,10 +256,11 @@ func (p *Partition) drop(f *Frame) {
 	p.state.Drop(&shard.Contribution{Gradient: f.Payload.Dense, Lent: f.Payload.Lent, GiveBack: f.Payload.GiveBack, Tables: f.Payload.Rows})
 }
 
-// Handle takes a frame of a worker. An error ends the connection; shard.ErrMismatch, ErrNotFinite and ErrFull end the training.
+// Handle processes a frame from a worker. After an error the connection must be closed; shard.ErrMismatch, ErrNotFinite
+// and ErrFull also fail the training job.
 func (p *Partition) Handle(f *Frame, out *Out) error {
 	h := &f.Header
-	if !p.takes(h.Fence) && !planted.Is(planted.OldFence) || p.state == nil {
+	if !p.acceptsFence(h.Fence) && !planted.Is(planted.OldFence) || p.state == nil {
 		if h.Type == training.FramePush {
 			p.drop(f)
 		}
@@ -269,11 +275,11 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 		return p.push(f, out)
 	case training.FramePull, training.FrameFrozen, training.FrameNewest, training.FrameMarks:
 		if h.Flags&training.FlagLast != 0 {
-			p.keepLast(h.Version, out)
+			p.checkpointLast(h.Version, out)
 		}
 		if h.Type == training.FrameMarks {
 			if !p.async() {
-				return fmt.Errorf("%w: per-replica step counters were requested in a synchronous training job", errMisled)
+				return fmt.Errorf("%w: per-replica step counters were requested in a synchronous training job", errProtocol)
 			}
 			p.lost[f.Task] = uint64(h.Records)
 		}
@@ -283,40 +289,41 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 		}
 	case training.FrameDigest:
 		if h.Version == p.state.Version() {
-			p.answer(f, out, wire.Header{Type: training.FrameDigests, Version: h.Version}, p.digests())
+			p.reply(f, out, wire.Header{Type: training.FrameDigests, Version: h.Version}, p.digests())
 		} else {
-			p.answer(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
+			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 		}
 	case training.FrameMissing:
-		p.answer(f, out, wire.Header{Type: training.FrameLacking}, wire.Bytes(p.state.Missing(h.Version)))
+		p.reply(f, out, wire.Header{Type: training.FrameLacking}, wire.Bytes(p.state.Missing(h.Version)))
 	case training.FrameRead:
 		return p.read(f, out)
 	case training.FrameCounts:
-		p.answer(f, out, wire.Header{Type: training.FrameCounted}, p.counts.Encode())
+		p.reply(f, out, wire.Header{Type: training.FrameCounted}, p.counts.Encode())
 	case training.FramePoints:
-		p.answer(f, out, wire.Header{Type: training.FramePointed}, EncodePoints(p.points, h.Version))
+		p.reply(f, out, wire.Header{Type: training.FramePointed}, EncodePoints(p.points, h.Version))
 	default:
-		return fmt.Errorf("%w: unexpected frame type %d", errMisled, h.Type)
+		return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.Type)
 	}
 	return nil
 }
 
-// takes reports whether a worker's frame under this fence counts here. An older fence does if this copy has led ever since. Otherwise the frame may
-// follow contributions that it dropped when it stopped leading. A worker that missed the entries in between sends them again only if it is refused (B7).
-func (p *Partition) takes(fence wire.Fence) bool {
+// acceptsFence reports whether a worker's frame with this fence is valid here. An older fence is valid if this copy has
+// been the primary ever since. Otherwise the frame may depend on contributions that were dropped at the demotion, and a
+// worker that missed those assignments resends them only if it is refused (B7).
+func (p *Partition) acceptsFence(fence wire.Fence) bool {
 	if p.strict {
 		return p.Leads() && !fence.Less(p.copies.Fence)
 	}
 	return p.Leads() && (!fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves))
 }
 
-// answer replies to a frame with bytes.
-func (p *Partition) answer(f *Frame, out *Out, h wire.Header, payload []byte) {
+// reply responds to a frame with a byte payload.
+func (p *Partition) reply(f *Frame, out *Out, h wire.Header, payload []byte) {
 	h.Request, h.Partition = f.Header.Request, f.Header.Partition
 	out.Answers = append(out.Answers, Answer{To: f.From, Header: h, Bytes: payload})
 }
 
-// refuse tells the sender of a frame that another assignment is in force.
+// refuse rejects a frame and returns the current assignment to its sender.
 func (p *Partition) refuse(to training.Peer, h *wire.Header, lookup *Lookup, out *Out) {
 	lookup.free()
 	out.Answers = append(out.Answers, Answer{
@@ -324,7 +331,7 @@ func (p *Partition) refuse(to training.Peer, h *wire.Header, lookup *Lookup, out
 	})
 }
 
-// Sent returns the rows that travel with the answer. l may be nil.
+// Sent returns the rows to include in the response. l may be nil.
 func (l *Lookup) Sent() [][]float32 {
 	if l == nil || l.Placed {
 		return nil
@@ -338,12 +345,13 @@ func (l *Lookup) free() {
 	}
 }
 
-// push takes a contribution. The last one of a training step makes the next version, unless that needs the norm of the whole gradient.
+// push adds a contribution. The last one of a training step produces the next version, unless the update must wait for
+// the global norm.
 func (p *Partition) push(f *Frame, out *Out) error {
 	h, payload := &f.Header, &f.Payload
 	if payload.Named != nil && payload.Named.readIn != p.layout {
 		for i := range payload.Rows {
-			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].Dimension) // It keeps the content, and forgets the places.
+			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].Dimension) // Resize keeps the contents and drops the stale row locations.
 		}
 	}
 	c := shard.Contribution{
@@ -355,8 +363,8 @@ func (p *Partition) push(f *Frame, out *Out) error {
 	}
 	if p.async() {
 		err := p.pushAsync(c, out)
-		if errors.Is(err, shard.ErrPartlyIn) { // Its worker joins anew, reads the marks, and sends the other replicas one by one.
-			p.answer(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
+		if errors.Is(err, shard.ErrPartlyIn) { // The worker rejoins, rereads the marks, and pushes its replicas separately.
+			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 			return nil
 		}
 		return err
@@ -371,7 +379,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		if len(u.Contributions) == 1 {
 			p.keepRows(&u)
 		}
-		p.reduced, p.unsettled = u, true
+		p.reduced, p.awaitingNorm = u, true
 		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
 		out.Events = append(out.Events, Event{Kind: Measured, Version: u.Version, Norm: p.norm.part})
 		return nil
@@ -379,7 +387,8 @@ func (p *Partition) push(f *Frame, out *Out) error {
 	return p.apply(&u, out)
 }
 
-// keepRows copies the gradients for rows of an update that outlives the call. An update of a single contribution has that one's rows, which may be lent.
+// keepRows copies the row gradients of an update that outlives the call. An update with a single contribution aliases
+// that contribution's rows, which may be borrowed.
 func (p *Partition) keepRows(u *shard.Update) {
 	p.keptRows = append(p.keptRows[:0], u.Tables...)
 	p.keptValues = sparse.Resize(p.keptValues, len(u.Tables))
@@ -390,74 +399,74 @@ func (p *Partition) keepRows(u *shard.Update) {
 	u.Tables = p.keptRows
 }
 
-// piecing sends the pieces of an update while it is applied.
-type piecing struct {
+// blockSender streams the blocks of an update to the followers while it is applied.
+type blockSender struct {
 	version uint64
 	out     *Out
-	send    func(first int, sum []float32) // made once
+	send    func(first int, sum []float32) // allocated once
 }
 
-// norm is the part that an update has in the squared norm over all partitions. It is kept as long as the update is the newest: whoever adds the
-// parts may have to ask again (P4).
+// norm is a partition's term of the squared global norm. It is retained while its update is the latest, because a new
+// collector needs it again (P4).
 type norm struct {
 	version uint64
 	part    float64
 }
 
-// Norm returns that part, for a server that begins to collect them again.
+// Norm returns the partial norm of the latest update, to be resent to a new collector.
 func (p *Partition) Norm() (version uint64, part float64) {
-	if planted.Is(planted.NormForgotten) && !p.unsettled {
+	if planted.Is(planted.NormForgotten) && !p.awaitingNorm {
 		return 0, 0
 	}
 	return p.norm.version, p.norm.part
 }
 
-// Settle makes the next version from the update that waits for the norm over all partitions.
+// Settle applies the update that waits for the global norm.
 func (p *Partition) Settle(version uint64, total float64, out *Out) error {
-	if !p.unsettled || p.reduced.Version != version {
-		return nil // It was made, or taken by another copy.
+	if !p.awaitingNorm || p.reduced.Version != version {
+		return nil // The update was already applied, or another copy has taken over.
 	}
-	p.unsettled = false
+	p.awaitingNorm = false
 	if err := p.state.Settle(&p.reduced, total); err != nil {
 		return err
 	}
 	return p.apply(&p.reduced, out)
 }
 
-// apply makes the next version and sends the update to all who follow.
+// apply produces the next version and replicates the update.
 func (p *Partition) apply(u *shard.Update, out *Out) error {
 	work, follows := p.countWork(u.Contributions), len(p.followers) > 0
 	if follows {
-		p.announceControl(u.Version, u.Control, out)
-		p.announceRows(u.Version, u.Tables, out)
-		p.piecing.version, p.piecing.out, u.Piece = u.Version, out, p.piecing.send
+		p.broadcastControl(u.Version, u.Control, out)
+		p.broadcastRows(u.Version, u.Tables, out)
+		p.blocks.version, p.blocks.out, u.Piece = u.Version, out, p.blocks.send
 	}
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
 	if p.origin = p.copies.Fence.Index; follows {
-		u.Piece, p.piecing.out = nil, nil
+		u.Piece, p.blocks.out = nil, nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {
 			p.frame.Flags = training.FlagFreeze
 		}
-		p.announceUpdate(p.norm.part, u.Norm, work, out)
+		p.broadcastUpdate(p.norm.part, u.Norm, work, out)
 	}
-	p.note()
+	p.recordPoint()
 	if p.state.Wished() {
 		p.freeze(out)
 	}
-	p.release(out)
+	p.flushWaiting(out)
 	return nil
 }
 
-// release answers those who waited for what all copies hold by now.
-func (p *Partition) release(out *Out) {
+// flushWaiting publishes the replicated version and responds to the requests that no longer need to wait.
+func (p *Partition) flushWaiting(out *Out) {
 	if p.state == nil || !p.Leads() {
 		return
 	}
-	if version, ok := p.published(); ok && version >= p.shown {
-		p.shown = version + 1
+	if version, ok := p.published(); ok && version >= p.nextPublished {
+		p.nextPublished = version + 1
 		out.Events = append(out.Events, Event{Kind: Published, Version: version})
 	}
 	waiting := p.waiting
@@ -470,7 +479,7 @@ func (p *Partition) release(out *Out) {
 	clear(waiting[len(p.waiting):])
 }
 
-// Done ends the loan of an answer: it has left, or its connection has ended.
+// Done releases the memory of a response after it was sent or its connection closed.
 func (p *Partition) Done(a *Answer) {
 	if a.Values != nil && p.state != nil {
 		p.state.Release(a.Values)
@@ -478,7 +487,8 @@ func (p *Partition) Done(a *Answer) {
 	a.Lookup.free()
 }
 
-// Forget drops what a connection has asked for.
+// Disconnect drops the requests of a closed connection. If that was the former primary's stream, it finishes the
+// handover.
 func (p *Partition) Forget(peer training.Peer, out *Out) error {
 	kept := p.waiting[:0]
 	for _, r := range p.waiting {
@@ -494,10 +504,10 @@ func (p *Partition) Forget(peer training.Peer, out *Out) error {
 		return nil
 	}
 	p.source = 0
-	return p.succeed(out)
+	return p.finishHandOver(out)
 }
 
-// Close gives back what was lent, and frees what the partition keeps on disk. It makes no version after that.
+// Close releases borrowed memory and the partition's files. The partition cannot be updated afterward.
 func (p *Partition) Close() {
 	p.abandon()
 	if p.state != nil {

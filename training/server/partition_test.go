@@ -12,14 +12,14 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// What one partition does with single frames. Package sim tries whole schedules.
+// These tests cover single frames. Package sim covers whole schedules.
 
 const (
 	me, other = "A/train/1/ps/0/1", "A/train/1/ps/1/1"
 	values    = 4
 )
 
-// primary returns a partition of two replicas whose only copy is here, under fence 5.
+// primary returns the only copy of a partition with two replicas, under fence 5.
 func primary(t *testing.T, async, strict bool) *Partition {
 	t.Helper()
 	optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: 1})
@@ -61,19 +61,19 @@ func push(t *testing.T, p *Partition, fence uint64, lo, hi uint32, flags uint16)
 	return out
 }
 
-func TestWhichPushesAreRefused(t *testing.T) {
+func TestPushFencing(t *testing.T) {
 	for name, c := range map[string]struct {
 		strict  bool
-		later   [][]string // the copies under the fences 6, 7, …
+		later   [][]string // copy lists under fences 6, 7, …
 		fence   uint64
 		refused bool
 	}{
-		"the fence in force":                               {strict: true, fence: 5},
-		"an older fence, in a gang of an earlier release":  {strict: true, later: [][]string{{me}}, fence: 5, refused: true},
-		"an older fence, while the primary stays the same": {later: [][]string{{me}}, fence: 5},
-		"an older fence, after a move":                     {later: [][]string{{other, me}}, fence: 5, refused: true},
-		"an older fence, after a move there and back":      {later: [][]string{{other, me}, {me}}, fence: 5, refused: true},
-		"the fence in force, after a move there and back":  {later: [][]string{{other, me}, {me}}, fence: 7},
+		"current fence": {strict: true, fence: 5},
+		"older fence in a gang without replication": {strict: true, later: [][]string{{me}}, fence: 5, refused: true},
+		"older fence with the same primary":         {later: [][]string{{me}}, fence: 5},
+		"an older fence, after a move":              {later: [][]string{{other, me}}, fence: 5, refused: true},
+		"older fence after a move away and back":    {later: [][]string{{other, me}, {me}}, fence: 5, refused: true},
+		"current fence after a move away and back":  {later: [][]string{{other, me}, {me}}, fence: 7},
 	} {
 		p := primary(t, false, c.strict)
 		for i, listed := range c.later {
@@ -87,30 +87,31 @@ func TestWhichPushesAreRefused(t *testing.T) {
 	}
 }
 
-func TestOnlyReplica0AsksForCheckpoints(t *testing.T) {
+func TestOnlyReplica0RequestsCheckpoints(t *testing.T) {
 	for _, async := range []bool{false, true} {
-		for asks := range uint32(2) {
+		for requester := range uint32(2) {
 			p := primary(t, async, false)
-			push(t, p, 5, asks, asks+1, training.FlagFreeze)
-			push(t, p, 5, 1-asks, 2-asks, 0)
-			if frozen := p.Frozen() != nil; frozen != (asks == 0) {
-				t.Errorf("async is %v: replica %d asks for a checkpoint, and there is one: %v", async, asks, frozen)
+			push(t, p, 5, requester, requester+1, training.FlagFreeze)
+			push(t, p, 5, 1-requester, 2-requester, 0)
+			if frozen := p.Frozen() != nil; frozen != (requester == 0) {
+				t.Errorf("async %v: replica %d requested a checkpoint: got frozen %v", async, requester, frozen)
 			}
 		}
 	}
 }
 
-// The former worker of replica 1 has sent its step late. The new one must learn that, and not send the sum of both for ever.
-func TestSumThatIsPartlyInIsGone(t *testing.T) {
+// A delayed push from the previous owner of replica 1 was applied. The new owner must be notified, or it would resend
+// the sum forever.
+func TestPartlyAppliedSumGetsFrameGone(t *testing.T) {
 	p := primary(t, true, false)
 	push(t, p, 5, 1, 2, 0)
 	out := push(t, p, 5, 0, 2, 0)
 	if len(out.Answers) != 1 || out.Answers[0].Header.Type != training.FrameGone || !slices.Equal(p.State().Marks(), []uint64{0, 1}) {
-		t.Errorf("the answers are %+v, and the marks %v", out.Answers, p.State().Marks())
+		t.Errorf("got responses %+v and marks %v", out.Answers, p.State().Marks())
 	}
 }
 
-// pair is two copies of a partition in the mode async, with the frames that are on their way from the first to the second.
+// pair is two copies of a partition, with the frames in flight from the first to the second.
 type pair struct {
 	first, second *Partition
 	stream        []Frame
@@ -129,7 +130,7 @@ func (c *pair) assign(t *testing.T, p *Partition, out *Out, fence uint64, listed
 	}
 }
 
-// deliver lets the second copy read the stream, and returns what it sends in turn.
+// deliver passes the frames in flight to the second copy, and returns the frames that it sends.
 func (c *pair) deliver(t *testing.T) (sent []wire.Header) {
 	t.Helper()
 	out := &Out{Send: func(_ string, h *wire.Header, _ ...[]byte) { sent = append(sent, *h) }}
@@ -151,7 +152,7 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 
 	c.assign(t, c.second, new(Out), 7, other, me)
 	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 1, Records: 1}, Payload: c.first.Place(true)}
-	if err := c.first.Handle(&f, c.out()); err != nil { // It has not heard of the move yet.
+	if err := c.first.Handle(&f, c.out()); err != nil { // The old primary has not learned of the move yet.
 		t.Fatal(err)
 	}
 	if c.deliver(t); c.second.Leads() {
@@ -159,13 +160,13 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 	}
 	c.assign(t, c.first, c.out(), 7, other, me)
 	sent := c.deliver(t)
-	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.fits(sent[0].Version, sent[0].Request) {
+	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.canFollow(sent[0].Version, sent[0].Request) {
 		t.Errorf("the successor sends %+v, and the former primary is at %d", sent, c.first.position())
 	}
 }
 
-// Each copy has led for a moment, and has taken the gradient of another replica.
-func TestCopiesWithOtherUpdatesDoNotFit(t *testing.T) {
+// Each copy was briefly the primary and applied a different replica's gradient.
+func TestDivergedCopyNeedsSnapshot(t *testing.T) {
 	c := pair{first: primary(t, true, false), second: primary(t, true, false)}
 	c.second.cfg.Task = other
 	push(t, c.first, 5, 0, 1, 0)
@@ -174,13 +175,14 @@ func TestCopiesWithOtherUpdatesDoNotFit(t *testing.T) {
 
 	c.assign(t, c.second, new(Out), 7, me, other)
 	c.assign(t, c.first, c.out(), 7, me, other)
-	if c.deliver(t); !c.second.unfit {
+	if c.deliver(t); !c.second.needsSnapshot {
 		t.Errorf("a copy with the marks %v follows a primary with %v", c.second.State().Marks(), c.first.State().Marks())
 	}
 }
 
-// The backup leads for a moment between the sum of an update and its end, and drops the sum. Its primary misses that entry.
-func TestSessionEndsWhenAPartitionMovesThereAndBack(t *testing.T) {
+// The backup is briefly promoted in the middle of an update and drops the partial sum. The primary misses that
+// assignment.
+func TestSessionEndsWhenPartitionMovesAwayAndBack(t *testing.T) {
 	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
 	c.second.cfg.Task = other
 	c.assign(t, c.first, c.out(), 6, me, other)
@@ -201,7 +203,7 @@ func TestSessionEndsWhenAPartitionMovesThereAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.deliver(t)
-	if version := c.second.State().Version(); version != 0 || !c.second.unfit {
-		t.Errorf("the backup has made version %d without the sum for it, or does not ask for a snapshot", version)
+	if version := c.second.State().Version(); version != 0 || !c.second.needsSnapshot {
+		t.Errorf("backup is at version %d, want version 0 and a snapshot request", version)
 	}
 }

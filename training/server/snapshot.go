@@ -12,23 +12,23 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// A copy that joins gets a snapshot of the partition, as a checkpoint does, and the stream of updates from there on. These wait until the snapshot
-// is whole.
+// A joining copy receives a snapshot of the partition, taken as for a checkpoint, and all later updates. It queues the
+// updates until the snapshot is complete (B6).
 
-// Snapshot is a version on its way to a copy.
+// Snapshot is the sender's state of a snapshot transfer.
 type Snapshot struct {
 	frozen  *shard.Frozen
 	task    string
-	session uint64 // of the follower, see there
+	session uint64 // see follower.session
 	ended   bool
 
-	slot, first  int // of the values that are next
-	table, place int // of the rows that are next
-	values       []float32
-	rows         sparse.Rows
+	slot, first int // next values to send
+	table, row  int // next rows to send
+	values      []float32
+	rows        sparse.Rows
 }
 
-// snapshotHead is what is small of a snapshot.
+// snapshotHead is the metadata of a snapshot.
 type snapshotHead struct {
 	Skipped uint64   `json:"skipped,omitempty"`
 	Chain   [32]byte `json:"chain"`
@@ -41,15 +41,15 @@ type snapshotHead struct {
 
 	Missed map[int]uint64 `json:"missed,omitempty"`
 	Begun  shard.Learned  `json:"begun,omitzero"`
-	// NormVersion and NormPart are what Partition.Norm returns: a copy may have to tell it as the primary does (P4).
+	// NormVersion and NormPart are the results of Partition.Norm, which the copy resends if it is promoted (P4).
 	NormVersion uint64 `json:"norm_version,omitempty"`
-	NormPart    uint64 `json:"norm_part,omitempty"` // its bits: it may be no number
+	NormPart    uint64 `json:"norm_part,omitempty"` // float64 bits, because JSON cannot represent NaN
 }
 
-// snapshotValues is how many values a frame of a snapshot has: whole blocks, see shard.Frozen.
+// snapshotValues is the number of values per snapshot frame. It is a multiple of the block size; see shard.Frozen.
 const snapshotValues = 1 << 16
 
-// SnapshotFor begins a snapshot for a follower. From now on that gets all updates.
+// SnapshotFor starts a snapshot transfer to a follower, which receives all updates from now on.
 func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	points := make([]byte, 0, PointBytes*len(p.points))
 	for i := 0; i < len(p.points); i += MaxPointsBytes / PointBytes {
@@ -59,14 +59,14 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	s := &Snapshot{task: task, frozen: f}
 	head, err := json.Marshal(snapshotHead{
 		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Begun: f.Begun, Missed: f.Missed,
-		Wish: p.wish, Wished: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		Wish: p.checkpointAt, Wished: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
 	}
 	for i := range p.followers {
 		if p.followers[i].task == task {
-			p.followers[i].streams = true
+			p.followers[i].streaming = true
 			s.session = p.followers[i].session
 		}
 	}
@@ -74,13 +74,13 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	return s, nil
 }
 
-// SendNext sends the next frame of a snapshot, and reports false when there is none any more.
+// SendNext sends the next frame of a snapshot. It returns false if the transfer has finished or is obsolete.
 func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 	f := s.frozen
 	switch {
 	case s.ended:
 		return false, nil
-	case !p.Leads() || p.known(s.task).lost != "" || p.known(s.task).session != s.session || p.copies.Joining != s.task:
+	case !p.Leads() || p.followerOf(s.task).lost != "" || p.followerOf(s.task).session != s.session || p.copies.Joining != s.task:
 		s.end()
 		return false, nil
 	case s.slot < f.Slots():
@@ -97,11 +97,11 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 		p.send(s.task, &h, out, wire.Bytes(s.values))
 	case s.table < f.NumTables():
 		table := s.table
-		if s.place, err = f.Rows(&s.rows, table, s.place, snapshotValues/(f.Width(table)+6)+1); err != nil {
+		if s.row, err = f.Rows(&s.rows, table, s.row, snapshotValues/(f.Width(table)+6)+1); err != nil {
 			s.end()
 			return false, err
 		}
-		if s.place == 0 {
+		if s.row == 0 {
 			s.table++
 		}
 		p.sendRows(s.task, f, table, &s.rows, out)
@@ -122,37 +122,37 @@ func (p *Partition) sendRows(task string, f *shard.Frozen, table int, rows *spar
 	p.send(task, &h, out, wire.Bytes(rows.Keys), wire.Bytes(rows.Counts), wire.Bytes(rows.Used), wire.Bytes(rows.Values))
 }
 
-// arrival is a snapshot that arrives: first the values, then rows.
-type arrival struct {
-	begun shard.State
-	slots [][]float32      // of begun
-	state *shard.Partition // nil before the first row
+// incomingSnapshot is the receiver's state of a snapshot transfer. The dense values arrive first, then the rows.
+type incomingSnapshot struct {
+	initial shard.State
+	slots   [][]float32      // of initial
+	state   *shard.Partition // nil before the first row
 }
 
-// whole returns the partition whose values have all arrived.
-func (a *arrival) whole(cfg shard.Config) (state *shard.Partition, err error) {
+// partition returns the partition to restore rows into. It must not be called before all dense values have arrived.
+func (a *incomingSnapshot) partition(cfg shard.Config) (state *shard.Partition, err error) {
 	if a.state == nil {
-		a.state, err = shard.New(cfg, a.begun)
+		a.state, err = shard.New(cfg, a.initial)
 	}
 	return a.state, err
 }
 
-// takeSnapshot takes the frames of one, but for those that are in place already.
-func (p *Partition) takeSnapshot(f *Frame, out *Out) error {
+// receiveSnapshot processes the frames of a snapshot other than FrameSlot, which is read in place.
+func (p *Partition) receiveSnapshot(f *Frame, out *Out) error {
 	h := &f.Header
 	if h.Type == training.FrameSnapshot {
 		return p.beginSnapshot(f)
 	}
 	if p.snapshot == nil {
-		return fmt.Errorf("%w: received part of a snapshot that was never started", errMisled)
+		return fmt.Errorf("%w: received part of a snapshot that was never started", errProtocol)
 	}
-	state, err := p.snapshot.whole(p.cfg.Shard)
+	state, err := p.snapshot.partition(p.cfg.Shard)
 	if err != nil {
 		return err
 	}
 	if h.Type == training.FrameTable {
-		if int(h.Lo) >= len(p.snapshot.begun.Tables) {
-			return fmt.Errorf("%w: snapshot table index %d is out of range (%d tables)", errMisled, h.Lo, len(p.snapshot.begun.Tables))
+		if int(h.Lo) >= len(p.snapshot.initial.Tables) {
+			return fmt.Errorf("%w: snapshot table index %d is out of range (%d tables)", errProtocol, h.Lo, len(p.snapshot.initial.Tables))
 		}
 		rows, err := decodeRows(h, f.Payload.Bytes)
 		if err != nil {
@@ -164,24 +164,24 @@ func (p *Partition) takeSnapshot(f *Frame, out *Out) error {
 	if err := p.CatchUp(out); err != nil {
 		return err
 	}
-	p.confirm(f, true, out)
+	p.sendAck(f, true, out)
 	return nil
 }
 
 func (p *Partition) beginSnapshot(f *Frame) error {
 	var head snapshotHead
 	if err := json.Unmarshal(f.Payload.Bytes, &head); err != nil {
-		return fmt.Errorf("%w: snapshot header: %w", errMisled, err)
+		return fmt.Errorf("%w: snapshot header: %w", errProtocol, err)
 	}
 	p.clear()
-	p.unfit, p.session = false, f.Header.Digest
-	begun := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
-	begun.Version, begun.Records, begun.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	begun.Skipped, begun.Chain, begun.Marks, begun.Begun, begun.Wished = head.Skipped, head.Chain, head.Marks, head.Begun, head.Wished
-	begun.Missed = head.Missed
-	p.snapshot = &arrival{begun: begun, slots: begun.Slots}
+	p.needsSnapshot, p.session = false, f.Header.Digest
+	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
+	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
+	initial.Skipped, initial.Chain, initial.Marks, initial.Begun, initial.Wished = head.Skipped, head.Chain, head.Marks, head.Begun, head.Wished
+	initial.Missed = head.Missed
+	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
-	p.wish, p.origin, p.points, p.counts = head.Wish, head.Origin, nil, make(Counts)
+	p.checkpointAt, p.origin, p.points, p.counts = head.Wish, head.Origin, nil, make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
 		p.points = append(p.points, DecodePoint(b))
@@ -193,7 +193,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 func decodeRows(h *wire.Header, b []byte) (rows sparse.Rows, err error) {
 	n, width := int(h.Hi), int(h.Records)
 	if rowBytes := 3*8 + 4*width; n != len(b)/rowBytes || len(b)%rowBytes != 0 {
-		return rows, fmt.Errorf("%w: payload size mismatch: expected %d rows with %d values each, got %d bytes", errMisled, n, width, len(b))
+		return rows, fmt.Errorf("%w: payload size mismatch: expected %d rows with %d values each, got %d bytes", errProtocol, n, width, len(b))
 	}
 	rows = sparse.Rows{Keys: make([]uint64, n), Counts: make([]uint64, n), Used: make([]uint64, n), Width: width, Values: make([]float32, n*width)}
 	for _, part := range [][]byte{raw.Bytes(rows.Keys), raw.Bytes(rows.Counts), raw.Bytes(rows.Used), raw.Bytes(rows.Values)} {

@@ -1,7 +1,8 @@
 // Package worker implements the worker's side of the training protocol: which requests to send, how to handle
 // responses, broken connections and new assignments, and when to rejoin. Start with Worker.
 //
-// It has no goroutine, lock, clock or socket. Its shell is paramserver.Client, which moves bytes; package sim drives it without any.
+// The package is a pure state machine, without goroutines, locks, clocks or sockets. paramserver.Client performs its
+// I/O, and package sim drives it in simulations.
 package worker
 
 import (
@@ -13,112 +14,118 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Config is what a worker knows of itself.
+// Config configures a Worker.
 type Config struct {
-	// Task is its name in assignments.
+	// Task is the worker's task ID in assignments.
 	Task string
-	// Async says that replicas do not wait for each other. A pull may then get a version that is older than the wanted one by up to Staleness.
+	// Async selects ssp or async mode, in which a pull may return a version up to Staleness older than requested.
 	Async     bool
 	Staleness uint64
-	// Shards has the shard of a divided model to which each partition belongs; nil for a model that is whole.
+	// Shards maps each partition to its model-parallel shard; nil without model parallelism.
 	Shards []int
 }
 
-// Kind says what has happened.
+// Kind is the type of an Event.
 type Kind uint8
 
-// Begin, Computed and Asked ask all partitions something. They come when nothing else is under way: Out.Done or Out.Join has ended what was before.
+// Begin, Computed and Queried each start a round of requests to the partitions. The previous round must have ended with
+// Out.Done or Out.Join.
 const (
-	// Assigned: Gang is an assignment. An older one than that in force changes nothing.
+	// Assigned delivers the assignment Gang. It is ignored unless it is newer than the current one.
 	Assigned Kind = 1 + iota
-	// Begin: the worker joins the others. It finds out which version it can read everywhere, and reads it.
+	// Begin joins the job: the worker finds the version that all partitions can serve, and pulls it.
 	Begin
-	// Computed: Contributions belong to the training step that begins with the version read last.
+	// Computed pushes Contributions for the step that read the last pulled version, and pulls the next version.
 	Computed
-	// Asked: the worker wants to know Question. One of type training.FramePull, with Contributions to the training step before, is Computed in full.
+	// Queried sends Query. A training.FramePull with Contributions to the preceding step is the general form of
+	// Computed.
 	Asked
-	// Connected: the server From shares memory with the worker from now on. It reads gradients and writes parameters there.
+	// Connected reports that the server From now reads gradients from, and writes parameters to, the worker's shared
+	// memory.
 	Connected
-	// Answered: Header came from From, and its payload is in its place. Expects was asked before. The payload of a refusal is an assignment, which
-	// comes before by an event of its own.
+	// Responded delivers the response Header from the server From. The caller has checked Expects and stored the
+	// payload. For a refusal, it has first delivered the enclosed assignment as Assigned.
 	Answered
-	// Broken: the connection to From has ended, with all that was on its way.
+	// Broken reports that the connection to From has closed and its frames in flight are lost.
 	Broken
 )
 
-// Event is something that happens to a worker.
+// Event is an input to Worker.Next.
 type Event struct {
 	Kind          Kind
 	Gang          *training.Gang
 	Question      Question
 	Contributions []Contribution // unchanged until Out.Done or Out.Join
-	Freeze        bool           // the version that the contributions make is to become a checkpoint (H1)
+	Freeze        bool           // requests a checkpoint of the version that the contributions produce (H1)
 	From          string
 	Header        wire.Header
-	Marks         []uint64 // of an answer of type training.FrameMarked: steps by replica, then what was lost
+	Marks         []uint64 // from training.FrameMarksReply: steps per replica, then the number of rolled-back updates
 }
 
-// Question is what a worker wants to know of partitions.
+// Query is a request that is sent to a range of partitions.
 type Question struct {
 	Type    wire.Type
 	Flags   uint16
 	Version uint64
 	Records uint32
-	// First and End bound the partitions that are asked; End 0 means all.
+	// [First, End) is the range of partitions; End 0 means all.
 	First, End int
 }
 
-// Contribution names the gradient of a subtree of replicas.
+// Contribution describes the gradient of a subtree of replicas.
 type Contribution struct {
 	shard.Subtree
-	// Shard is the one of a divided model whose parameters the gradient is for.
+	// Shard is the model-parallel shard that the gradient belongs to.
 	Shard   int
 	Records int
 	Loss    float64
 }
 
-// Out is what follows from an event. It is the caller's, and used again.
+// Out holds the actions that result from an event. The caller owns and reuses it.
 type Out struct {
-	// Requests are to be sent, in this order for each server.
+	// Requests must be sent, in order per server.
 	Requests []Request
-	// Done says that all that was asked is answered. After Begin and Computed the parameters are whole, of the version Worker.Version.
+	// Done reports that all partitions have responded. After Begin or Computed, the worker has all parameters of
+	// Worker.Version.
 	Done bool
-	// Join says that the worker has to join the others anew, by Begin, before it computes. What was under way is over: answered if Done says so, too.
-	// Then the worker carries other replicas than before.
+	// Join reports that the worker must rejoin with Begin before it computes. The round in progress is aborted, unless
+	// Done is set too: then it completed, and the worker's replicas have changed.
 	Join bool
-	// Move says that a server which was replaced, or whose connection broke, may still read or write the memory that the worker has lent (W3).
-	// The shell moves it with all that it holds, after it has ended the connections to all servers that had it. Requests has what they were asked.
+	// Move reports that a replaced or disconnected server may still access the shared memory (W3). The caller must
+	// close the connections to all servers that share it, and move the contents to new memory. Requests repeats the
+	// pending requests to those servers.
 	Move bool
-	// Help has replicas that others have lost, and that now are this worker's. It computes them too for the training step in hand, before it takes
-	// them into its own part.
+	// Help lists replicas taken over from other workers. The worker computes them as extra work in the current step,
+	// and owns them from the next (AS2).
 	Help []uint32
 }
 
 func (o *Out) reset() { *o = Out{Requests: o.Requests[:0], Help: o.Help[:0]} }
 
-// Request is a frame to a server. How its payload travels is the shell's business, with Room, Digest and training.FlagNamed.
+// Request is a frame for a server. The caller chooses how to transfer the payload, and sets Room, Digest and
+// training.FlagReuseKeys.
 type Request struct {
 	To     string
 	Header wire.Header
-	// Contribution is the place of what a push brings among those of the event; −1 for a question.
+	// Contribution is the index of a push's gradient in Event.Contributions, or -1 for a query.
 	Contribution int
 }
 
-// Worker is the state of a worker's half. Calls are serial.
+// Worker is the protocol state of one worker. It is not safe for concurrent use.
 type Worker struct {
-	cfg     Config
-	gang    *training.Gang
-	carried []uint32 // the indices of this worker; those of the last Begin
+	cfg      Config
+	gang     *training.Gang
+	replicas []uint32 // replica indices at the last Begin
 
 	phase         phase
-	version       uint64 // that was read whole last
-	question      Question
+	version       uint64 // last version that was pulled completely
+	query         Question
 	contributions []Contribution
 	freeze        bool
 	parts         []part
-	open          int // partitions that have not answered
+	pending       int // number of partitions that have not responded
 	request       uint64
-	unix          map[string]bool // servers that share memory with this worker
+	sharesMemory  map[string]bool // servers that share memory with this worker
 
 	lowest, highest []uint64 // marks, see Marks
 }
@@ -126,43 +133,43 @@ type Worker struct {
 type phase uint8
 
 const (
-	idle    phase = iota
-	asking        // something besides the training step
-	joining       // which version others have
-	reading       // a version
+	idle     phase = iota
+	querying       // a query outside the training step
+	joining        // determining the common version
+	reading        // pulling a version
 )
 
-// part is a partition as the worker sees it.
+// part tracks the latest request to one partition.
 type part struct {
-	to      string // whom it has asked
-	request uint64
-	open    bool // there is no answer
-	answer  wire.Header
+	to       string // server that received the request
+	request  uint64
+	pending  bool // no response yet
+	response wire.Header
 }
 
-// New returns a worker that knows no assignment yet.
-func New(cfg Config) *Worker { return &Worker{cfg: cfg, unix: make(map[string]bool)} }
+// New returns a worker without an assignment.
+func New(cfg Config) *Worker { return &Worker{cfg: cfg, sharesMemory: make(map[string]bool)} }
 
-// Gang is the assignment in force; nil before the first.
+// Gang returns the current assignment, or nil before the first.
 func (w *Worker) Gang() *training.Gang { return w.gang }
 
-// Version is the one that was read last.
+// Version returns the version that was pulled last.
 func (w *Worker) Version() uint64 { return w.version }
 
-// Question is what partitions were asked last.
-func (w *Worker) Question() *Question { return &w.question }
+// Query returns the latest query.
+func (w *Worker) Question() *Question { return &w.query }
 
-// Open reports whether a partition has not answered.
-func (w *Worker) Open(partition int) bool { return w.parts[partition].open }
+// Pending reports whether a partition has yet to respond.
+func (w *Worker) Open(partition int) bool { return w.parts[partition].pending }
 
-// Answer returns the header by which a partition has answered last.
-func (w *Worker) Answer(partition int) *wire.Header { return &w.parts[partition].answer }
+// Response returns the header of a partition's latest response.
+func (w *Worker) Answer(partition int) *wire.Header { return &w.parts[partition].response }
 
-// Marks says how many training steps of each replica all partitions have, and how many some partition has, when Begin or such a question was
-// answered last. Only replicas that do not wait for each other have marks.
+// Marks returns each replica's lowest and highest mark across the partitions, as of the latest Begin or marks query.
+// Marks exist only in ssp and async (M1).
 func (w *Worker) Marks() (lowest, highest []uint64) { return w.lowest, w.highest }
 
-// Carried returns the indices that an assignment gives to a task, in ascending order.
+// Replicas returns the replica indices that an assignment gives to a task, in ascending order.
 func Carried(g *training.Gang, task string) []uint32 {
 	if g != nil {
 		for _, member := range g.GetWorkers() {
@@ -174,71 +181,71 @@ func Carried(g *training.Gang, task string) []uint32 {
 	return nil
 }
 
-// Gained returns the indices that a task has in an assignment and did not have in the one before.
+// Gained returns the replica indices that a task has in after but not in before.
 func Gained(before, after *training.Gang, task string) []uint32 {
 	had := Carried(before, task)
 	return slices.DeleteFunc(slices.Clone(Carried(after, task)), func(index uint32) bool { return slices.Contains(had, index) })
 }
 
-// Next says what follows from an event.
+// Next processes an event and overwrites out with the resulting actions.
 func (w *Worker) Next(e *Event, out *Out) {
 	out.reset()
 	switch e.Kind {
 	case Assigned:
 		w.assign(e.Gang, out)
 	case Begin:
-		w.carried = Carried(w.gang, w.cfg.Task)
+		w.replicas = Carried(w.gang, w.cfg.Task)
 		w.phase, w.contributions = joining, nil
 		if w.cfg.Async {
-			w.ask(Question{Type: training.FrameMarks, Records: e.Question.Records}, out)
+			w.startQuery(Question{Type: training.FrameMarks, Records: e.Question.Records}, out)
 		} else {
-			w.ask(Question{Type: training.FrameNewest}, out)
+			w.startQuery(Question{Type: training.FrameNewest}, out)
 		}
 	case Computed:
 		w.phase, w.contributions, w.freeze = reading, e.Contributions, e.Freeze
-		w.ask(Question{Type: training.FramePull, Version: w.version + 1}, out)
+		w.startQuery(Question{Type: training.FramePull, Version: w.version + 1}, out)
 	case Asked:
-		w.phase, w.contributions, w.freeze = asking, e.Contributions, e.Freeze
+		w.phase, w.contributions, w.freeze = querying, e.Contributions, e.Freeze
 		if e.Question.Type == training.FramePull {
 			w.phase = reading
 		}
-		w.ask(e.Question, out)
+		w.startQuery(e.Question, out)
 	case Connected:
-		w.unix[e.From] = true
+		w.sharesMemory[e.From] = true
 	case Answered:
-		w.answered(e, out)
+		w.handleResponse(e, out)
 	case Broken:
-		w.broken(e.From, out)
+		w.handleDisconnect(e.From, out)
 	}
 }
 
-// ask sends a question to all whom it concerns.
-func (w *Worker) ask(q Question, out *Out) {
+// startQuery sends q to each partition in its range.
+func (w *Worker) startQuery(q Question, out *Out) {
 	if q.End == 0 {
 		q.End = len(w.parts)
 	}
-	w.question, w.open = q, 0
+	w.query, w.pending = q, 0
 	if q.Type == training.FrameMarks {
 		w.lowest, w.highest = w.lowest[:0], w.highest[:0]
 	}
 	for p := q.First; p < q.End; p++ {
-		w.parts[p].open = true
-		w.open++
+		w.parts[p].pending = true
+		w.pending++
 		w.send(p, out)
 	}
-	if w.open == 0 {
+	if w.pending == 0 {
 		w.complete(out)
 	}
 }
 
-// send adds the frames for one partition: contributions, then the question. All carry the fence of that partition (B7), and the same number, so
-// that the refusal of one is known as such.
+// send appends the frames for one partition: the contributions, then the query. All carry the partition's fence (B7)
+// and the same request ID, so a refusal of any of them matches the pending request.
 func (w *Worker) send(p int, out *Out) {
 	part, copies := &w.parts[p], &w.gang.Partitions[p]
 	w.request++
 	part.to, part.request = copies.Primary(), w.request
 	if part.to == "" {
-		return // The next assignment names one.
+		return // The next assignment will name a primary.
 	}
 	h := wire.Header{Request: w.request, Fence: copies.Fence, Lineage: w.gang.GetLineage(), Partition: uint32(p)}
 	for i := range w.contributions {
@@ -247,23 +254,23 @@ func (w *Worker) send(p int, out *Out) {
 			continue
 		}
 		push := h
-		push.Type, push.Version = training.FramePush, w.question.Version-1
+		push.Type, push.Version = training.FramePush, w.query.Version-1
 		push.Lo, push.Hi, push.Records, push.Loss = uint32(c.Lo), uint32(c.Hi), uint32(c.Records), c.Loss
 		if w.freeze && c.Lo == 0 {
 			push.Flags = training.FlagFreeze
 		}
 		out.Requests = append(out.Requests, Request{To: part.to, Header: push, Contribution: i})
 	}
-	h.Type, h.Flags, h.Version, h.Records = w.question.Type, w.question.Flags, w.question.Version, w.question.Records
+	h.Type, h.Flags, h.Version, h.Records = w.query.Type, w.query.Flags, w.query.Version, w.query.Records
 	out.Requests = append(out.Requests, Request{To: part.to, Header: h, Contribution: -1})
 }
 
-// Expects reports whether an answer belongs to what is under way. Others are late: their payload is skipped, and nobody is told of them.
+// Expects reports whether a response matches a pending request. The caller discards other responses, which are stale.
 func (w *Worker) Expects(h *wire.Header) bool {
-	return int(h.Partition) < len(w.parts) && w.parts[h.Partition].open && w.parts[h.Partition].request == h.Request
+	return int(h.Partition) < len(w.parts) && w.parts[h.Partition].pending && w.parts[h.Partition].request == h.Request
 }
 
-func (w *Worker) answered(e *Event, out *Out) {
+func (w *Worker) handleResponse(e *Event, out *Out) {
 	h := &e.Header
 	if !w.Expects(h) {
 		return
@@ -273,51 +280,52 @@ func (w *Worker) answered(e *Event, out *Out) {
 		w.send(int(h.Partition), out)
 		return
 	case training.FrameGone:
-		w.leave(out)
+		w.abort(out)
 		out.Join = true
 		return
 	case training.FrameMarked:
-		w.mark(e.Marks)
+		w.mergeMarks(e.Marks)
 	}
 	part := &w.parts[h.Partition]
-	part.open, part.answer = false, *h
-	if w.open--; w.open == 0 {
+	part.pending, part.response = false, *h
+	if w.pending--; w.pending == 0 {
 		w.complete(out)
 	}
 }
 
-// complete goes on when all have answered.
+// complete advances the phase after all partitions have responded.
 func (w *Worker) complete(out *Out) {
 	switch w.phase {
 	case joining:
 		w.phase = reading
-		w.ask(Question{Type: training.FramePull, Version: w.common()}, out)
+		w.startQuery(Question{Type: training.FramePull, Version: w.commonVersion()}, out)
 		return
 	case reading:
-		w.version = w.question.Version
-		out.Join = !slices.Equal(w.carried, Carried(w.gang, w.cfg.Task))
+		w.version = w.query.Version
+		out.Join = !slices.Equal(w.replicas, Carried(w.gang, w.cfg.Task))
 	}
 	w.phase, out.Done = idle, true
 }
 
-// common is the version with which this worker can go on.
-func (w *Worker) common() uint64 {
+// commonVersion returns the version to resume from: the lowest of all partitions (P3) or, in ssp and async, the lowest
+// mark of this worker's replicas.
+func (w *Worker) commonVersion() uint64 {
 	if !w.cfg.Async {
-		version := w.parts[0].answer.Version
+		version := w.parts[0].response.Version
 		for p := range w.parts {
-			version = min(version, w.parts[p].answer.Version)
+			version = min(version, w.parts[p].response.Version)
 		}
 		return version
 	}
 	version := uint64(training.Unbounded)
-	for _, r := range w.carried {
+	for _, r := range w.replicas {
 		version = min(version, w.lowest[r])
 	}
 	return version
 }
 
-// mark takes what a partition says of the steps that it has.
-func (w *Worker) mark(marks []uint64) {
+// mergeMarks folds one partition's marks into lowest and highest.
+func (w *Worker) mergeMarks(marks []uint64) {
 	marks = marks[:len(marks)-1]
 	if len(w.lowest) == 0 {
 		w.lowest, w.highest = append(w.lowest, marks...), append(w.highest, marks...)
@@ -328,7 +336,7 @@ func (w *Worker) mark(marks []uint64) {
 	}
 }
 
-// assign puts a newer assignment into force. It interrupts only what it changes.
+// assign adopts a newer assignment. It interrupts only the requests that the change affects (AS2).
 func (w *Worker) assign(next *training.Gang, out *Out) {
 	old := w.gang
 	if old != nil && !training.Newer(next.Assignment, old.Assignment) {
@@ -340,12 +348,12 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		return
 	}
 	if old.GetLineage() != next.GetLineage() || planted.Is(planted.InterruptsAll) {
-		w.leave(out)
+		w.abort(out)
 		out.Join = true
 		return
 	}
 	if w.cfg.Async && !slices.Equal(Carried(old, w.cfg.Task), Carried(next, w.cfg.Task)) {
-		w.leave(out) // It may wait for a step of the very replicas that it gets.
+		w.abort(out) // A pending pull may be waiting for the very replicas that this worker gains, which would deadlock.
 		out.Join = true
 		return
 	}
@@ -353,55 +361,56 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		out.Help = append(out.Help, Gained(old, next, w.cfg.Task)...)
 	}
 	for p := range w.parts {
-		if part := &w.parts[p]; part.open && part.to != next.Partitions[p].Primary() {
-			w.lose(part.to, out)
+		if part := &w.parts[p]; part.pending && part.to != next.Partitions[p].Primary() {
+			w.abandonServer(part.to, out)
 		}
 	}
-	w.again(out, func(part *part, p int) bool { return part.to != next.Partitions[p].Primary() })
+	w.resend(out, func(part *part, p int) bool { return part.to != next.Partitions[p].Primary() })
 }
 
-// broken sends again what a server was asked and has not answered.
-func (w *Worker) broken(from string, out *Out) {
+// handleDisconnect resends the pending requests to a server.
+func (w *Worker) handleDisconnect(from string, out *Out) {
 	for p := range w.parts {
-		if w.parts[p].open && w.parts[p].to == from {
-			w.lose(from, out)
+		if w.parts[p].pending && w.parts[p].to == from {
+			w.abandonServer(from, out)
 		}
 	}
-	delete(w.unix, from)
-	w.again(out, func(part *part, _ int) bool { return part.to == from })
+	delete(w.sharesMemory, from)
+	w.resend(out, func(part *part, _ int) bool { return part.to == from })
 }
 
-// lose notes that a server will not answer, but may still use the memory of this worker.
-func (w *Worker) lose(server string, out *Out) {
-	if w.unix[server] && !planted.Is(planted.KeepsRoom) {
+// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory.
+func (w *Worker) abandonServer(server string, out *Out) {
+	if w.sharesMemory[server] && !planted.Is(planted.KeepsRoom) {
 		out.Move = true
 	}
 }
 
-// again asks some partitions once more, and if the memory moves all that shared it.
-func (w *Worker) again(out *Out, lost func(part *part, p int) bool) {
+// resend repeats the pending requests for which lost returns true and, if the memory moves, those to all servers that
+// shared it.
+func (w *Worker) resend(out *Out, lost func(part *part, p int) bool) {
 	for p := range w.parts {
 		part := &w.parts[p]
-		if part.open && (lost(part, p) || out.Move && w.unix[part.to]) {
+		if part.pending && (lost(part, p) || out.Move && w.sharesMemory[part.to]) {
 			w.send(p, out)
 		}
 	}
 	if out.Move {
-		clear(w.unix)
+		clear(w.sharesMemory)
 	}
 }
 
-// leave ends what is under way. Servers of this machine may still write where they were to put their answers.
-func (w *Worker) leave(out *Out) {
+// abort ends the round in progress. Servers on this machine may still write their responses to the shared memory.
+func (w *Worker) abort(out *Out) {
 	for p := range w.parts {
 		part := &w.parts[p]
-		if part.open {
-			w.lose(part.to, out)
+		if part.pending {
+			w.abandonServer(part.to, out)
 		}
-		part.open = false
+		part.pending = false
 	}
 	if out.Move {
-		clear(w.unix)
+		clear(w.sharesMemory)
 	}
-	w.phase, w.open = idle, 0
+	w.phase, w.pending = idle, 0
 }

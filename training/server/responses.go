@@ -11,19 +11,19 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// published returns the newest version that all copies hold; ok is false while a copy has not said what it holds.
+// published returns the latest version that all in-sync copies hold. ok is false while that is unknown.
 func (p *Partition) published() (version uint64, ok bool) {
 	version = p.state.Version()
 	switch {
-	case p.covers(p.position()):
+	case p.replicated(p.position()):
 		return version, true
-	case !p.async() && version > p.state.Oldest() && p.covers(version-1):
+	case !p.async() && version > p.state.Oldest() && p.replicated(version-1):
 		return version - 1, true
 	}
 	return 0, false
 }
 
-// respond answers a request, or reports false if it has to wait.
+// respond responds to a request, or returns false if the request must wait.
 func (p *Partition) respond(r *request, out *Out) bool {
 	h := &r.header
 	switch h.Type {
@@ -35,7 +35,7 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		r.reply(out, wire.Header{Type: training.FrameVersion, Version: version, Records: uint32(p.state.Skipped())}, nil)
 		return true
 	case training.FrameMarks:
-		if !p.covers(r.position) {
+		if !p.replicated(r.position) {
 			return false
 		}
 		r.reply(out, wire.Header{Type: training.FrameMarked}, p.encodeMarks())
@@ -47,39 +47,40 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		return p.respondAsync(r, out)
 	}
 	if h.Version > p.state.Version() {
-		if h.Version > p.state.Version()+1 { // The sender cannot have contributed to that version.
-			r.gone(out)
+		if h.Version > p.state.Version()+1 { // The sender cannot have contributed to that version, so it would wait forever.
+			r.replyGone(out)
 			return true
 		}
 		return false
 	}
-	if !p.covers(h.Version) && !planted.Is(planted.AnswersEarly) {
+	if !p.replicated(h.Version) && !planted.Is(planted.AnswersEarly) {
 		return false
 	}
 	values, err := p.state.Read(h.Version)
 	if err != nil {
-		r.gone(out)
+		r.replyGone(out)
 		return true
 	}
-	p.lend(r, values, out)
+	p.respondValues(r, values, out)
 	return true
 }
 
-// respondAsync gives the newest values if they are new enough, and contain what the asker itself has pushed before.
+// respondAsync responds with the latest values once they satisfy the staleness bound, and all in-sync copies hold the
+// sender's earlier pushes (B3).
 func (p *Partition) respondAsync(r *request, out *Out) bool {
 	h, staleness := &r.header, p.cfg.Staleness
 	if h.Flags&training.FlagLast != 0 {
 		staleness = 0
 	}
-	if h.Version > p.state.Version()+staleness || !p.covers(r.position) {
+	if h.Version > p.state.Version()+staleness || !p.replicated(r.position) {
 		return false
 	}
-	p.lend(r, p.state.Newest(), out)
+	p.respondValues(r, p.state.Newest(), out)
 	return true
 }
 
-// lend answers with values, and the rows that the request names.
-func (p *Partition) lend(r *request, values *shard.Values, out *Out) {
+// respondValues responds with values, which stay borrowed until Done, and with the requested rows.
+func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	h := &r.header
 	if r.lookup != nil {
 		r.lookup.readIn = p.layout
@@ -87,7 +88,7 @@ func (p *Partition) lend(r *request, values *shard.Values, out *Out) {
 			err := p.state.ReadRows(values.Version, i, &r.lookup.Names[i], r.lookup.Into[i])
 			if errors.Is(err, shard.ErrDisk) {
 				p.state.Release(values)
-				return // The server is about to end.
+				return // The server is about to exit.
 			}
 			if err != nil {
 				panic(fmt.Sprintf("server: version %d has values but no rows: %v", values.Version, err))
@@ -116,31 +117,32 @@ func (r *request) reply(out *Out, h wire.Header, payload []byte) {
 	out.Answers = append(out.Answers, Answer{To: r.from, Header: h, Bytes: payload})
 }
 
-func (r *request) gone(out *Out) {
+func (r *request) replyGone(out *Out) {
 	r.lookup.free()
 	r.reply(out, wire.Header{Type: training.FrameGone, Version: r.header.Version}, nil)
 }
 
-// read answers with a copy of some values, so that nothing is lent: a worker reads a whole model in this way, piece by piece.
+// read responds with a copy of a range of values, so nothing stays borrowed while a worker reads a whole model in
+// chunks.
 func (p *Partition) read(f *Frame, out *Out) error {
 	h := &f.Header
 	if h.Lo > h.Hi || int(h.Hi) > p.length() {
-		return fmt.Errorf("%w: the requested range [%d, %d) is outside partition %d, which has %d values", errMisled, h.Lo, h.Hi, h.Partition, p.length())
+		return fmt.Errorf("%w: the requested range [%d, %d) is outside partition %d, which has %d values", errProtocol, h.Lo, h.Hi, h.Partition, p.length())
 	}
 	values, err := p.state.Read(h.Version)
 	if err != nil && p.frozen != nil && p.frozen.Version == h.Version {
 		values, err = p.frozen.Parameters(), nil
 	}
 	if err != nil {
-		p.answer(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
+		p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 		return nil
 	}
 	defer p.state.Release(values)
-	p.answer(f, out, wire.Header{Type: training.FrameRange, Version: h.Version}, append([]byte(nil), wire.Bytes(values.Data[h.Lo:h.Hi])...))
+	p.reply(f, out, wire.Header{Type: training.FrameRange, Version: h.Version}, append([]byte(nil), wire.Bytes(values.Data[h.Lo:h.Hi])...))
 	return nil
 }
 
-// digests encodes the digests of all tables at the newest version.
+// digests encodes the digests of all tables at the latest version.
 func (p *Partition) digests() (encoded []byte) {
 	for _, d := range p.state.Digests() {
 		encoded = d.Append(encoded)
@@ -148,7 +150,7 @@ func (p *Partition) digests() (encoded []byte) {
 	return encoded
 }
 
-// encodeMarks has the marks of all replicas and the number of updates that workers have lost.
+// encodeMarks encodes the marks of all replicas, followed by the number of rolled-back updates.
 func (p *Partition) encodeMarks() (b []byte) {
 	for _, mark := range p.state.Marks() {
 		b = binary.LittleEndian.AppendUint64(b, mark)

@@ -12,20 +12,20 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Partition 0 keeps what people want to know of all: whose work went into the versions, and how the loss went.
+// Partition 0 keeps the statistics of the whole job: the work done by each worker, and the loss curve.
 
-// Counts has leaves by the index of the worker that computed them.
+// Counts maps a worker index to the number of its replica gradients that were applied.
 type Counts map[uint32]uint64
 
 const countBytes = 4 + 8
 
-// countWork notes whose work an update is, for partition 0, and returns it encoded for those who follow.
+// countWork adds an update's contributions to the counts of partition 0, and returns them encoded for the followers.
 func (p *Partition) countWork(contributions []shard.Name) (work []byte) {
 	if p.index() != 0 {
 		return nil
 	}
 	for _, c := range contributions {
-		worker, _ := training.TaskIndex(c.Source) // The shell has checked the name.
+		worker, _ := training.TaskIndex(c.Source) // The transport has validated the ID.
 		leaves := uint64(c.Hi - c.Lo)
 		p.counts[worker] += leaves
 		if len(p.followers) > 0 {
@@ -35,14 +35,14 @@ func (p *Partition) countWork(contributions []shard.Name) (work []byte) {
 	return work
 }
 
-// add counts what Encode or countWork has written.
+// add merges counts encoded by Encode or countWork.
 func (c Counts) add(b []byte) {
 	for ; len(b) >= countBytes; b = b[countBytes:] {
 		c[binary.LittleEndian.Uint32(b)] += binary.LittleEndian.Uint64(b[4:])
 	}
 }
 
-// Encode has workers in ascending order.
+// Encode serializes the counts in ascending order of worker index.
 func (c Counts) Encode() []byte {
 	b := make([]byte, 0, countBytes*len(c))
 	for _, worker := range slices.Sorted(maps.Keys(c)) {
@@ -54,21 +54,21 @@ func (c Counts) Encode() []byte {
 // PointBytes is the size of an encoded point: version, records, loss and nanoseconds since 1970, 8 bytes each.
 const PointBytes = 4 * 8
 
-// MaxPointsBytes bounds an answer with points.
+// MaxPointsBytes bounds the payload of a response with points.
 const MaxPointsBytes = 1 << 20
 
-// Point tells of the training step that made a version.
+// Point is a point of the loss curve. It describes the training step that produced Version.
 type Point struct {
 	Version uint64
-	// Records is their number, and Loss its sum over them; both are 0 if the step changed nothing.
+	// Records is the step's record count and Loss the sum of their losses. Both are 0 for a skipped step.
 	Records uint64
 	Loss    float64
 	// Time is when the version was made, by the server's clock.
 	Time time.Time
 }
 
-// note keeps a point of the newest version, if it is time for one.
-func (p *Partition) note() {
+// recordPoint adds the latest version to the loss curve if a point is due.
+func (p *Partition) recordPoint() {
 	version, every := p.state.Version(), p.cfg.PointEvery
 	if p.index() == 0 && every > 0 && version%every == 0 {
 		records, loss := p.state.Learned()
@@ -76,13 +76,13 @@ func (p *Partition) note() {
 	}
 }
 
-// EncodePoints returns those behind a version.
+// EncodePoints encodes the points after a version, up to MaxPointsBytes.
 func EncodePoints(points []Point, after uint64) []byte {
 	first := sort.Search(len(points), func(i int) bool { return points[i].Version > after })
-	news := points[first:]
-	news = news[:min(len(news), MaxPointsBytes/PointBytes)]
-	b := make([]byte, 0, PointBytes*len(news))
-	for _, point := range news {
+	newer := points[first:]
+	newer = newer[:min(len(newer), MaxPointsBytes/PointBytes)]
+	b := make([]byte, 0, PointBytes*len(newer))
+	for _, point := range newer {
 		b = binary.LittleEndian.AppendUint64(b, point.Version)
 		b = binary.LittleEndian.AppendUint64(b, point.Records)
 		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(point.Loss))
@@ -91,7 +91,7 @@ func EncodePoints(points []Point, after uint64) []byte {
 	return b
 }
 
-// DecodePoint reads the first of them from at least PointBytes.
+// DecodePoint decodes the first point in b, which has at least PointBytes.
 func DecodePoint(b []byte) Point {
 	field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	return Point{Version: field(0), Records: field(1), Loss: math.Float64frombits(field(2)), Time: time.Unix(0, int64(field(3)))}

@@ -1,0 +1,324 @@
+package server
+
+import (
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// follower is the primary's view of a backup or a joining copy.
+type follower struct {
+	task string
+	// session is the index of the entry at which this follower's stream started. Frames carry it in Digest and
+	// responses in Request, so that messages of earlier sessions or other primaries can be ignored (B6).
+	session uint64
+	// inSync means that responses wait for this copy, because it is listed or has caught up (B4).
+	inSync bool
+	// caughtUp means that a joining copy came close enough to be waited for, at position from. It has joined once it
+	// holds that position, which covers every response sent without it.
+	caughtUp, joined bool
+	from             uint64
+	// minLag is the smallest lag of a joining copy so far, and stuck counts its acknowledgments since then.
+	minLag, stuck uint64
+	// known means that the copy has reported its state: it holds all updates up to held, and can serve versions from
+	// since onward.
+	known              bool
+	held, since        uint64
+	streaming          bool   // receives the update stream
+	lost               string // why it can no longer follow, or empty
+	selfReported, full bool   // see Event
+}
+
+// replicated reports whether all in-sync copies hold a position.
+func (p *Partition) replicated(position uint64) bool {
+	for i := range p.followers {
+		f := &p.followers[i]
+		if f.lost != "" && planted.Is(planted.WaitsNoMore) {
+			continue
+		}
+		if !f.known && planted.Is(planted.PromotedPublishes) {
+			continue
+		}
+		if f.inSync && (!f.known || f.held < position) {
+			return false
+		}
+	}
+	return true
+}
+
+// WaitsFor reports whether responses are blocked on an acknowledgment from task.
+func (p *Partition) WaitsFor(task string) bool {
+	f := p.followerOf(task)
+	return f.inSync && f.lost == "" && (!f.known || f.held < p.position())
+}
+
+// Assign adopts a new copy list. strict is set for gangs without replication, in which every assignment invalidates all
+// pending requests.
+func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
+	led, changed, former := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
+	moved := copies.Moved(&p.copies)
+	if p.draining != "" && !changed {
+		return nil
+	}
+	p.copies, p.strict, p.draining = copies, strict, ""
+	leads := p.Leads()
+	if led && !leads {
+		p.handOver(out)
+	}
+	if leads && p.mustDrain(former) {
+		p.draining = former
+		return nil
+	}
+	if moved { // A change of primary ends all sessions, even if it was reverted: a copy may have dropped frames in between.
+		p.source, p.session, p.followers = 0, 0, p.followers[:0]
+	}
+	if inherits := leads && !led && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited && !planted.Is(planted.AnyHeir) {
+		p.clear() // The old primary may have published updates that this copy lacks (B9).
+	}
+	if led && leads && !changed && !strict {
+		return nil // Only an entry that changes this list resolves a pending report or restarts a join.
+	}
+	if strict || led && !leads {
+		for _, r := range p.waiting {
+			p.refuse(r.from, &r.header, r.lookup, out)
+		}
+		clear(p.waiting)
+		p.waiting = p.waiting[:0]
+	}
+	switch {
+	case !copies.Has(p.cfg.Task):
+		p.clear()
+		return nil
+	case !leads:
+		if led {
+			p.abandon()
+		}
+		return nil
+	case p.state == nil: // This copy was still joining, or was dropped to free memory.
+		out.Events = append(out.Events, Event{Kind: Lost, Task: p.cfg.Task, Reason: "it was promoted without the latest update"})
+		return nil
+	case !led:
+		if err := p.promote(out); err != nil {
+			return err
+		}
+	}
+	p.syncFollowers(out)
+	p.flushWaiting(out)
+	return nil
+}
+
+// promote makes this copy the primary. It applies every complete update, because the old primary may have published it.
+// An incomplete update is discarded; the workers resend their contributions (C4).
+func (p *Partition) promote(out *Out) error {
+	if planted.Is(planted.DropsStaged) {
+		p.held = p.held[:0]
+	}
+	if err := p.CatchUp(out); err != nil {
+		return err
+	}
+	if p.incoming != nil && planted.Is(planted.HalfApplied) {
+		copy(p.state.Newest().Data, p.incoming.dense)
+	}
+	p.incoming, p.snapshot, p.followers, p.nextPublished, p.needsSnapshot, p.session = nil, nil, p.followers[:0], 0, false, 0
+	if p.state.Wished() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
+		p.freeze(out) // The old primary may not have finished this checkpoint (B5).
+	}
+	return nil
+}
+
+// syncFollowers reconciles followers with the copy list. A new backup is offered the stream from the current position,
+// and a new joining copy gets a snapshot first.
+func (p *Partition) syncFollowers(out *Out) {
+	var next []follower
+	for _, task := range p.copies.Listed[1:] {
+		f := p.followerOf(task)
+		f.inSync = true
+		next = append(next, f)
+	}
+	if task := p.copies.Joining; task != "" {
+		f := p.followerOf(task)
+		if f.lost != "" {
+			f = follower{task: task}
+		}
+		next = append(next, f)
+	}
+	before := p.followers
+	p.followers = next
+	for i := range p.followers {
+		f := &p.followers[i]
+		joins, isNew := f.task == p.copies.Joining, true
+		for j := range before {
+			isNew = isNew && (before[j].task != f.task || before[j].lost != "" && joins)
+		}
+		if isNew {
+			f.session = p.copies.Fence.Index
+		}
+		switch {
+		case f.lost != "":
+			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, Said: f.selfReported, Full: f.full})
+		case joins && isNew:
+			out.Events = append(out.Events, Event{Kind: Sends, Task: f.task})
+		case joins && f.joined: // The coordinators may have rejected the earlier report for its stale fence.
+			p.reportInSync(f, out)
+		case isNew:
+			f.streaming = true
+			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position(), Request: p.origin}, out)
+		}
+	}
+}
+
+// followerOf returns the state of a follower, or an initial state for an unknown task.
+func (p *Partition) followerOf(task string) follower {
+	for _, f := range p.followers {
+		if f.task == task {
+			return f
+		}
+	}
+	return follower{task: task}
+}
+
+// abandon drops the state that only a primary has: the step in progress, with its borrowed gradients, and the frozen
+// version.
+func (p *Partition) abandon() {
+	if p.state != nil {
+		p.state.Abandon()
+	}
+	p.reduced, p.awaitingNorm = shard.Update{}, false
+	p.releaseFrozen()
+}
+
+// clear drops this server's copy and frees its memory.
+func (p *Partition) clear() {
+	p.Close()
+	p.state, p.layout, p.snapshot, p.incoming = nil, new(layout), nil, nil
+	p.followers, p.held, p.free, p.inSyncFence = nil, nil, nil, wire.Fence{}
+}
+
+// HandleAck processes a follower's FrameAck or FrameNeedSnapshot.
+func (p *Partition) Heard(task string, h *wire.Header, out *Out) {
+	for i := range p.followers {
+		f := &p.followers[i]
+		if f.task != task || f.session != h.Request && !planted.Is(planted.AnySession) || f.lost != "" || !p.Leads() {
+			continue
+		}
+		if h.Type == training.FrameUnfit {
+			reason, full := "it cannot resume from its current state", h.Flags&training.FlagFull != 0
+			if full {
+				reason = "its server needs the memory for primary partitions"
+			}
+			f.selfReported, f.full = true, full
+			p.Lose(task, reason, out)
+			return
+		}
+		f.known, f.held, f.since = true, max(f.held, h.Version), h.Digest
+		if !f.inSync && !f.caughtUp && (p.mayJoin(f) || f.isStuck(p.position())) {
+			f.caughtUp, f.inSync, f.from = true, !planted.Is(planted.JoiningIgnored), p.position()
+		}
+		if f.caughtUp && !f.joined && f.held >= f.from {
+			f.joined = true
+			p.reportInSync(f, out)
+		}
+	}
+	p.flushWaiting(out)
+}
+
+// reportInSync reports to the coordinators that a copy has joined. It also notifies the copy, because this server may
+// fail before an entry lists it (B9).
+func (p *Partition) reportInSync(f *follower, out *Out) {
+	p.send(f.task, &wire.Header{Type: training.FrameVouch, Version: f.held}, out)
+	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.held})
+}
+
+// mayJoin reports whether a copy could take over: it holds the latest position and every version that a worker may
+// still request. In ssp and async, where updates never pause, a small lag is allowed.
+func (p *Partition) mayJoin(f *follower) bool {
+	if p.async() {
+		return f.held+2*uint64(p.cfg.Shard.Replicas) >= p.position()
+	}
+	return f.held >= p.position() && f.since <= p.state.Oldest()
+}
+
+// maxStuckAcks is the number of acknowledgments without progress after which the primary starts to wait for a joining
+// copy.
+const maxStuckAcks = 8
+
+// isStuck records an acknowledgment of a joining copy, and reports whether the copy will not catch up unless the
+// primary waits: it is slower than the job, or its round trip exceeds a step. A lagging copy has at least one update
+// left to apply, so it will then have both versions (P3).
+func (f *follower) isStuck(position uint64) bool {
+	if f.held >= position {
+		return false
+	}
+	if lag := position - f.held; f.minLag == 0 || lag < f.minLag {
+		f.minLag, f.stuck = lag, 0
+		return false
+	}
+	f.stuck++
+	return f.stuck >= maxStuckAcks
+}
+
+// FailFollower records that a follower no longer receives the stream. Responses stay blocked until an assignment
+// unlists it. Otherwise it could be promoted while it lacks published updates.
+func (p *Partition) Lose(task, reason string, out *Out) {
+	for i := range p.followers {
+		if f := &p.followers[i]; f.task == task && f.lost == "" {
+			f.lost, f.known = reason, false
+			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, Said: f.selfReported, Full: f.full})
+		}
+	}
+}
+
+// send sends a frame to a follower.
+func (p *Partition) send(task string, h *wire.Header, out *Out, parts ...[]byte) {
+	h.Fence, h.Lineage, h.Partition, h.Digest = p.copies.Fence, p.cfg.Lineage, p.index(), p.followerOf(task).session
+	out.Send(task, h, parts...)
+}
+
+// broadcast sends p.frame and p.parts to all streaming followers.
+func (p *Partition) broadcast(out *Out) {
+	for i := range p.followers {
+		if f := &p.followers[i]; f.streaming && f.lost == "" {
+			p.send(f.task, &p.frame, out, p.parts...)
+		}
+	}
+}
+
+// broadcastSum sends a block of the summed gradient while it is in the CPU cache.
+func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *Out) {
+	if len(sum) > 0 {
+		p.frame, p.parts = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}, append(p.parts[:0], wire.Bytes(sum))
+		p.broadcast(out)
+	}
+}
+
+// broadcastControl sends the control of an update, if it has one.
+func (p *Partition) broadcastControl(version uint64, c *optim.Control, out *Out) {
+	if c != nil {
+		p.frame, p.parts = wire.Header{Type: training.FrameUpdateControl, Version: version}, append(p.parts[:0], c.Encode(0, p.length()))
+		p.broadcast(out)
+	}
+}
+
+func (p *Partition) broadcastRows(version uint64, tables []shard.RowGradients, out *Out) {
+	if len(tables) == 0 {
+		return
+	}
+	p.lengths, p.parts = p.lengths[:0], append(p.parts[:0], nil)
+	for i := range tables {
+		t := &tables[i]
+		p.lengths = append(p.lengths, uint64(len(t.Keys)))
+		p.parts = append(p.parts, wire.Bytes(t.Keys), wire.Bytes(t.Counts), wire.Bytes(t.Values))
+	}
+	p.parts[0], p.frame = wire.Bytes(p.lengths), wire.Header{Type: training.FrameRowSums, Version: version}
+	p.broadcast(out)
+}
+
+// broadcastUpdate ends the update that p.frame describes. It includes the norms, so that any copy can resend them after
+// a promotion (P4).
+func (p *Partition) broadcastUpdate(part, total float64, work []byte, out *Out) {
+	p.norms = appendNorms(p.norms[:0], part, total)
+	p.frame.Type, p.parts = training.FrameUpdate, append(p.parts[:0], p.norms, work)
+	p.broadcast(out)
+}
