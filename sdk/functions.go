@@ -7,6 +7,7 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // The functions that models are made of, each with its gradient. They compute what the operators of these names do in ONNX.

@@ -7,6 +7,7 @@ import (
 	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
 	"gorgonia.org/tensor"
 
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	modelonnx "github.com/weir-ml/weir/model/onnx"
 )
 

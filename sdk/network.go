@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // network writes down what a model computes as ONNX, so that Weir can answer for it without the program.
