@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model/foreign"
