@@ -21,7 +21,7 @@ func (s *distant) Get(ctx context.Context, key string, most int64) ([]byte, erro
 		return nil, context.DeadlineExceeded
 	}
 	s.read.Add(1)
-	return s.Store.Get(ctx, key, most)
+	return s.Store.Get(context.WithoutCancel(ctx), key, most) // A read that was counted must succeed.
 }
 
 func TestWhoeverComesBackFindsWhatWasRead(t *testing.T) {
