@@ -7,8 +7,6 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-const module = "github.com/weir-ml/weir/"
-
 // floors lists the packages from the top to the ground. A package imports only from lower floors, or from its own floor
 // where the floor is marked as one whose packages know each other. The first matching prefix counts.
 var floors = []struct {
@@ -78,27 +76,6 @@ func floorOf(path string) int {
 func shellOf(path string) string {
 	name, _, _ := strings.Cut(path, "/")
 	return name
-}
-
-// load reads packages of this module by their paths in it. Without packages.NeedDeps, types of imports come from the
-// compiler's export data, which is a hundred times quicker than their source.
-func load(t *testing.T, mode packages.LoadMode, paths ...string) map[string]*packages.Package {
-	t.Helper()
-	for i := range paths {
-		paths[i] = "./" + paths[i]
-	}
-	list, err := packages.Load(&packages.Config{Mode: mode | packages.NeedName | packages.NeedFiles | packages.NeedImports, Dir: "../.."}, paths...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ours := make(map[string]*packages.Package)
-	for _, p := range list {
-		for _, problem := range p.Errors {
-			t.Errorf("%s: %v", p.PkgPath, problem)
-		}
-		ours[strings.TrimPrefix(p.PkgPath, module)] = p
-	}
-	return ours
 }
 
 func TestImportsGoDownOnly(t *testing.T) {

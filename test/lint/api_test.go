@@ -1,0 +1,201 @@
+package lint
+
+import (
+	"flag"
+	"fmt"
+	"go/types"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/go/packages"
+)
+
+var release = flag.String("record-api", "", "add the Go API of the release that is checked out in this directory to "+apiFile)
+
+// apiFile lists the Go API of all releases, one feature per line.
+const apiFile = "testdata/api.txt"
+
+// stablePackages are the packages whose exported names are fixed, along with every type that those expose.
+var stablePackages = []string{
+	"api/...", "sdk", "client", "model/foreign",
+	"coordinator", "paramserver", "worker", "checkpoint", "dataloader", "workflow", "serve", "model",
+}
+
+// TestReleasedGoAPIIsIntact fails if a name, field, method or signature of a release has changed. It does not use
+// apidiff, which compares a type only by name once the type has moved to another package behind an alias.
+func TestReleasedGoAPIIsIntact(t *testing.T) {
+	content, err := os.ReadFile(apiFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded := strings.FieldsFunc(string(content), func(r rune) bool { return r == '\n' })
+	if *release != "" {
+		api := newAPI()
+		api.addPackages(loadIn(t, *release, packages.NeedTypes, stableIn(*release)...))
+		all := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(recorded, maps.Keys(api.features)))))
+		if err := os.WriteFile(apiFile, []byte(strings.Join(all, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+
+	// Wherever a type is defined today, it is described under the name by which programs import it.
+	importable := regexp.MustCompile(`(?m)^([a-z0-9/]+)\.(\w+): type `).FindAllStringSubmatch(string(content), -1)
+	paths := slices.Clone(stablePackages)
+	for _, match := range importable {
+		paths = append(paths, match[1])
+	}
+	loaded, api := load(t, packages.NeedTypes, slices.Compact(paths)...), newAPI()
+	for _, match := range importable {
+		if name, ok := loaded[match[1]].Types.Scope().Lookup(match[2]).(*types.TypeName); !ok {
+			t.Errorf("type %s.%s is missing; a type that moves must leave an alias", match[1], match[2])
+		} else if named, ok := types.Unalias(name.Type()).(*types.Named); ok {
+			api.names[named.Obj()] = match[1] + "." + match[2]
+		}
+	}
+	api.addPackages(loaded)
+	for _, feature := range recorded {
+		if !api.features[feature] {
+			t.Errorf("removed or changed: %s", feature)
+		}
+	}
+}
+
+// stableIn returns the stable packages that a checkout has.
+func stableIn(dir string) []string {
+	return slices.DeleteFunc(slices.Clone(stablePackages), func(path string) bool {
+		_, err := os.Stat(filepath.Join(dir, strings.TrimSuffix(path, "/...")))
+		return err != nil
+	})
+}
+
+// api collects the features that are reachable from the exported names of packages.
+type api struct {
+	features map[string]bool
+	names    map[*types.TypeName]string
+	visited  map[*types.TypeName]bool
+}
+
+func newAPI() *api {
+	return &api{features: map[string]bool{}, names: map[*types.TypeName]string{}, visited: map[*types.TypeName]bool{}}
+}
+
+func (a *api) add(name, format string, args ...any) {
+	a.features[name+": "+fmt.Sprintf(format, args...)] = true
+}
+
+func (a *api) addPackages(loaded map[string]*packages.Package) {
+	for path, p := range loaded {
+		for _, name := range p.Types.Scope().Names() {
+			object := p.Types.Scope().Lookup(name)
+			if !object.Exported() {
+				continue
+			}
+			kind, _, _ := strings.Cut(object.String(), " ")
+			if description := a.describe(object.Type()); kind != "type" {
+				a.add(path+"."+name, "%s %s", kind, description)
+			} else if description != path+"."+name {
+				a.add(path+"."+name, "alias %s", description)
+			}
+		}
+	}
+}
+
+// describe formats a type without parameter names, and adds the features of the named types in it.
+func (a *api) describe(t types.Type) string {
+	switch t := types.Unalias(t).(type) {
+	case *types.Named:
+		return a.addNamed(t)
+	case *types.Pointer:
+		return "*" + a.describe(t.Elem())
+	case *types.Slice:
+		return "[]" + a.describe(t.Elem())
+	case *types.Array:
+		return fmt.Sprintf("[%d]%s", t.Len(), a.describe(t.Elem()))
+	case *types.Map:
+		return "map[" + a.describe(t.Key()) + "]" + a.describe(t.Elem())
+	case *types.Chan:
+		return [...]string{types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan "}[t.Dir()] + a.describe(t.Elem())
+	case *types.Tuple:
+		var list []string
+		for v := range t.Variables() {
+			list = append(list, a.describe(v.Type()))
+		}
+		return "(" + strings.Join(list, ", ") + ")"
+	case *types.Signature:
+		params := a.describe(t.Params())
+		if t.Variadic() {
+			params += "..."
+		}
+		return params + " " + a.describe(t.Results())
+	default:
+		return types.TypeString(t, func(*types.Package) string { return "" })
+	}
+}
+
+// protobufBoilerplate matches the methods that follow from a message's or enum's other features.
+var protobufBoilerplate = regexp.MustCompile(`^(Get[A-Z].*|Reset|String|Proto.*|.*Descriptor|Enum|Number|Type)$`)
+
+// addNamed adds the exported members of a type of this module, and returns its name. A type that programs cannot import
+// is named without its package, which is free to move.
+func (a *api) addNamed(t *types.Named) string {
+	object := t.Obj()
+	if object.Pkg() == nil {
+		return object.Name()
+	}
+	path, ours := strings.CutPrefix(object.Pkg().Path(), module)
+	name := path + "." + object.Name()
+	if recorded := a.names[object]; recorded != "" {
+		name = recorded
+	} else if ours && (!object.Exported() || strings.Contains("/"+path, "/internal/")) {
+		name = object.Name()
+	}
+	if ours && !a.visited[object] {
+		a.visited[object] = true
+		a.addMembers(name, t.Origin(), strings.HasPrefix(path, "api/"))
+	}
+	for argument := range t.TypeArgs().Types() {
+		name += "[" + a.describe(argument) + "]"
+	}
+	return name
+}
+
+func (a *api) addMembers(name string, t *types.Named, generated bool) {
+	switch underlying := t.Underlying().(type) {
+	case *types.Struct:
+		a.add(name, "type struct")
+		for field := range underlying.Fields() {
+			if field.Exported() {
+				a.add(name+"."+field.Name(), "field %s", a.describe(field.Type()))
+			}
+		}
+	case *types.Interface:
+		var methods []string
+		for method := range underlying.Methods() {
+			if method.Exported() {
+				methods = append(methods, method.Name())
+				a.add(name+"."+method.Name(), "method %s", a.describe(method.Type()))
+			}
+		}
+		// A new method breaks implementations, except those of gRPC services, which embed a generated default.
+		if generated {
+			methods = nil
+		}
+		a.add(name, "type interface %v", methods)
+		return
+	default:
+		a.add(name, "type %s", a.describe(underlying))
+	}
+	for kind, receiver := range map[string]types.Type{"method": t, "pointer method": types.NewPointer(t)} {
+		for method := range types.NewMethodSet(receiver).Methods() {
+			if m := method.Obj(); m.Exported() && !(generated && protobufBoilerplate.MatchString(m.Name())) {
+				a.add(name+"."+m.Name(), "%s %s", kind, a.describe(m.Type()))
+			}
+		}
+	}
+}
