@@ -78,7 +78,11 @@ func (s *scripts) start(replica int) (*script, error) {
 func (s *scripts) answer(p *script, version uint64, parameters []float32) error {
 	copy(p.values(), parameters)
 	p.brought = false
-	if err := p.process.Send(map[string]uint64{"version": version}); err != nil {
+	response := map[string]uint64{"version": version}
+	if s.stop > 0 {
+		response["stop"] = s.stop
+	}
+	if err := p.process.Send(response); err != nil {
 		return s.fault(p, err)
 	}
 	return nil

@@ -41,6 +41,7 @@ type scripts struct {
 	notes       *Notes
 	trained     int // number of tensors that the optimizer updates
 	rates       *loggedRates
+	stop        uint64 // step at which successive halving pauses the loop; 0 runs it to its end
 
 	mu      sync.Mutex // guards running
 	running map[int]*script
@@ -71,6 +72,10 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 		return nil, Permanent(err)
 	}
 	t.objective = objective{pace: paceOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), programs: s, release: func() {}}
+	if fraction := step.Spec.GetFraction(); fraction > 0 {
+		t.end = t.config.VersionsOf(fraction)
+		s.stop = t.end
+	}
 	if t.model, err = model.New(t.config.Model, t.config.Data.Schema); err != nil {
 		return nil, Permanent(err)
 	}
@@ -321,6 +326,10 @@ func (s *scripts) conclude(replicas []*replica, version uint64, parameters []flo
 		p, err := s.of(r.index)
 		if err != nil {
 			return nil, err
+		}
+		if s.stop > 0 && s.listen(p) == nil { // It would wait forever for a response.
+			return nil, Permanent(fmt.Errorf("%s continued after step %d, where successive halving pauses it; "+
+				"end the loop at the 'stop' field of the responses (see docs/guides/plugins.md)", p.title(), s.stop))
 		}
 		select {
 		case <-p.process.Ended():

@@ -40,7 +40,7 @@ func ownLoop(fails string) {
 	}))
 	rank := float64(os.Getenv("WEIR_RANK")[0])
 	for answers.Scan() {
-		var a struct{ Version int }
+		var a struct{ Version, Stop int }
 		must(json.Unmarshal(answers.Bytes(), &a))
 		if fmt.Sprint(a.Version) == fails {
 			fmt.Fprintln(os.Stderr, "nothing left to learn")
@@ -50,7 +50,7 @@ func ownLoop(fails string) {
 			fmt.Fprintln(output, `{"verb": "step", "records": 1, "loss": NaN}`)
 			continue
 		}
-		if a.Version == steps {
+		if a.Version == steps || a.Stop > 0 && a.Version == a.Stop && fails != "no stop" {
 			if path := os.Getenv("WEIR_OUTPUTS"); path != "" {
 				must(os.WriteFile(path, []byte(`{"said": "done"}`), 0o600))
 			}
@@ -110,6 +110,28 @@ func TestLossesChangeNoBitOfALoop(t *testing.T) {
 			want = got
 		})
 	}
+}
+
+func TestHalvingPausesCustomLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newLoops(t)
+		g.spec.Fraction = 3
+		g.begin(2, 2)
+		if got := g.wait(); got.Versions != "14" || g.all["said"] != `"done"` {
+			t.Errorf("got outputs %v, want 14 of 40 steps and the script's output", g.all)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		g := newLoops(t, "no stop")
+		g.spec.Fraction = 3
+		g.begin(1, 1)
+		if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "continued after step 14") {
+			t.Errorf("got failure %v, want a permanent one for a script that ignores the stop field", failure)
+		}
+		for _, k := range g.tasks() {
+			k.kill()
+		}
+	})
 }
 
 func TestFailureOfALoopIsToldInItsWords(t *testing.T) {

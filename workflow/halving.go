@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // With halving the runs of a loop train in rounds: all do a ninth of their training, the best third of them goes on to a third, and the best
@@ -47,12 +49,35 @@ func Fraction(children *weirv1.Children, child *weirv1.Child) uint32 {
 
 // TrainingOf returns the name of the step with which a run goes on in its next round.
 func TrainingOf(steps []*weirv1.Step) string {
-	for _, step := range steps {
-		if step.Operator == "train" {
-			return step.Name
-		}
+	if jobs := halvedJobs(steps); len(jobs) > 0 {
+		return jobs[0].Name
 	}
 	return ""
+}
+
+// halvedJobs returns the training jobs among steps to which successive halving applies. A custom loop next to a built-in
+// one is not among them: it trains in full, as it does in releases that cannot pause it.
+func halvedJobs(steps []*weirv1.Step) []*weirv1.Step {
+	var builtIn, custom []*weirv1.Step
+	for _, step := range steps {
+		if traits := TraitsOf(step.Operator); traits.CustomLoop {
+			custom = append(custom, step)
+		} else if traits.Trains {
+			builtIn = append(builtIn, step)
+		}
+	}
+	if len(builtIn) > 0 {
+		return builtIn
+	}
+	return custom
+}
+
+// FractionOfStep returns the run's fraction as it applies to a step: 0 for a custom loop that is not halved.
+func FractionOfStep(run *weirv1.Run, step *weirv1.Step) uint32 {
+	if run.Fraction > 0 && TraitsOf(step.Operator).CustomLoop && TrainingOf(run.Steps) != step.Name {
+		return 0
+	}
+	return run.Fraction
 }
 
 // nextRound returns the rows of runs that have all ended as they are in the next round. It is nil if there is none.
@@ -142,20 +167,20 @@ func (c *compiler) checkSearch(f field, children *weirv1.Children, draws int, st
 	if f.value.get("best") == nil {
 		c.report(at, "'halving' requires 'best', which specifies the metric for ranking the runs")
 	}
-	trainings := 0
 	for _, step := range steps {
-		switch step.Operator {
-		case "train":
-			trainings++
+		switch traits := TraitsOf(step.Operator); {
+		case traits.Trains:
 			config, _ := decodedOrNil(step.Config).(map[string]any)
 			if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
 				c.report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
 			}
-		case "export", "deploy":
+		case traits.SideEffects:
 			c.report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}", step.Name, step.Operator, f.name)
 		}
 	}
-	if trainings != 1 {
-		c.report(at, "'halving' requires exactly one train step in the loop, got %d", trainings)
+	if jobs := halvedJobs(steps); len(jobs) != 1 {
+		c.report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
+	} else if TraitsOf(jobs[0].Operator).CustomLoop {
+		c.since = max(c.since, edition.PausedLoops)
 	}
 }

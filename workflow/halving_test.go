@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // race is a loop whose runs have known scores in each round; NaN is that of a run which fails.
@@ -185,6 +186,49 @@ func TestVersionsOfAPartOfATraining(t *testing.T) {
 			if got := config.VersionsOf(r.fraction); got != test.want[i] {
 				t.Errorf("%d versions, scored every %d: %d up to %s, want %d", test.records, test.validateEvery, got, r.name, test.want[i])
 			}
+		}
+	}
+}
+
+func TestHalvingAppliesToOneTrainingJob(t *testing.T) {
+	const (
+		script = "script: {operator: replicate, cache: true, with: {command: [python3, loop.py]}}"
+		train  = `train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}}}`
+	)
+	for _, test := range []struct{ steps, halved, problem string }{
+		{script, "script", ""},
+		{script + ", " + train, "train", ""},
+		{script + ", " + strings.Replace(script, "script", "other", 1), "", "or else one replicate step, got 2"},
+	} {
+		origin := &weirv1.Run{Spec: `apiVersion: weir/v1
+kind: Workflow
+name: x
+inputs: {data: {type: file, default: a.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  trial: {each: [1, 2], best: lowest script.loss, search: {halving: true}, steps: {` + test.steps + "}}"}
+		w, err := Compile("spec.yaml", origin.Spec, Options{})
+		if test.problem != "" || err != nil {
+			if err == nil || test.problem == "" || !strings.Contains(err.Error(), test.problem) {
+				t.Errorf("%s: got %v, want %q", test.steps, err, test.problem)
+			}
+			continue
+		}
+		pausesScript := test.halved == "script"
+		if w.Edition().Has(edition.PausedLoops) != pausesScript {
+			t.Errorf("%s requires edition %d", test.steps, w.Edition())
+		}
+		child := &weirv1.Run{Parent: "r/trial/0", Body: "#trial", Fraction: 9, OwnFolders: true}
+		if w, err = CompileRun(child, origin, nil); err != nil {
+			t.Fatal(err)
+		}
+		w.Fill(child)
+		if got := TrainingOf(child.Steps); got != test.halved {
+			t.Errorf("%s: step %q is halved, want %q", test.steps, got, test.halved)
+		}
+		fraction, key := FractionOfStep(child, child.Steps[0]), ResultKey(child, child.Steps[0])
+		if (fraction == 9) != pausesScript || (key == "") != pausesScript {
+			t.Errorf("%s: the script has fraction %d and cache key %q", test.steps, fraction, key)
 		}
 	}
 }

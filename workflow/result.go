@@ -30,10 +30,10 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if err != nil || !ok {
 		return ""
 	}
-	if mode := settings["mode"]; step.Operator == "train" && mode != nil && mode != ModeSync && mode != ModeLocal {
+	if mode := settings["mode"]; TraitsOf(step.Operator).Trains && mode != nil && mode != ModeSync && mode != ModeLocal {
 		return "" // Its result depends on timing.
 	}
-	if step.Operator == "train" && run.Fraction > 0 {
+	if TraitsOf(step.Operator).Trains && FractionOfStep(run, step) > 0 {
 		return "" // It goes on from its own checkpoint.
 	}
 	files := byPath(run.Files)
@@ -55,7 +55,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	switch {
 	case run.FileList != nil: // There are very many.
 		content = []any{settings, run.FileList.GetDigest()}
-	case step.Operator != "split":
+	case !TraitsOf(step.Operator).Splits:
 		if content, ok = contentOf(settings, files); !ok {
 			return ""
 		}

@@ -151,7 +151,7 @@ func takenFrom(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 func Reproduce(run, from *weirv1.Run) {
 	for i, step := range run.Steps {
 		before, err := find(from, step.Name)
-		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && (step.Operator == "export" || step.Operator == "deploy") {
+		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && TraitsOf(step.Operator).SideEffects {
 			run.Steps[i] = takenFrom(from, before, step)
 		}
 	}

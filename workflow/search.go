@@ -17,7 +17,7 @@ import (
 
 var searchType = object(
 	Setting{Name: "draws", Alias: "samples", Type: Type{Kind: Integer, Range: between(1, maxEach)}, Doc: "Number of combinations to sample for random search. The sample is determined by the run's seed. Default: all combinations."},
-	Setting{Name: "halving", Since: edition.Halving, Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one train step."},
+	Setting{Name: "halving", Since: edition.Halving, Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one training job: a train or replicate step."},
 )
 
 // interval is where a search draws numbers from: "0.001..0.3", or "log(0.001..0.3)" for numbers whose logarithms are spread evenly.

@@ -243,7 +243,7 @@ func (o owned) spec() *weirv1.TaskSpec {
 	}
 	spec.Operator, spec.Config = o.step.Operator, o.step.Config
 	spec.Seed, spec.Numerics, spec.Edition = o.run.Seed, o.run.Numerics, o.run.Edition
-	spec.StepStartedAt, spec.GraceMs, spec.Fraction = o.step.StartedAt, o.step.GraceMs, o.run.Fraction
+	spec.StepStartedAt, spec.GraceMs, spec.Fraction = o.step.StartedAt, o.step.GraceMs, workflow.FractionOfStep(o.run, o.step)
 	for _, file := range o.run.Files {
 		spec.Files = append(spec.Files, proto.CloneOf(file))
 	}

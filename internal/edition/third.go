@@ -36,6 +36,9 @@ const (
 
 	// FailureValues has the references ${failure.step}, ${failure.reason}, ${run.number} and ${run.id}.
 	FailureValues Edition = 3
+
+	// PausedLoops lets successive halving pause and resume a custom training loop.
+	PausedLoops Edition = 3
 )
 
 // Rules of warm starts.

@@ -44,6 +44,7 @@ class Gang:
     version: int  # of the values: the number of steps that have been made
     values: Values  # of all tensors, one behind the other
     gradient: Values
+    stop: float = math.inf  # step at which the loop must end early, because successive halving pauses the job
     controls = True  # whether a step can have a control; not in runs of editions 1 and 2
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
@@ -114,7 +115,7 @@ class Together(Gang):
             values={"offset": 0, "bytes": start.nbytes},
             gradient={"offset": second, "bytes": start.nbytes},
         )
-        self.version = answer["version"]
+        self.version, self.stop = answer["version"], answer.get("stop", math.inf)
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         self.version = self._ask("step", records=records, loss=loss if math.isfinite(loss) else None, control=control)["version"]

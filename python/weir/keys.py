@@ -82,7 +82,7 @@ class KeyValue:
         """Yield the numbers of the remaining steps, up to `count`. Within a step, push before pulling the new values."""
         if not self._places:
             self._join(count)
-        while self._gang.version < count:
+        while self._gang.version < min(count, self._gang.stop):
             self._exchanged = False
             yield self._gang.version
             self.barrier()

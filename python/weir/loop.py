@@ -252,7 +252,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """
         with torch.no_grad():
             self._join(count)
-        while self._displaced or self._gang.version < count:
+        while self._displaced or self._gang.version < min(count, self._gang.stop):
             if self._displaced:
                 with torch.no_grad():
                     self._restore()
