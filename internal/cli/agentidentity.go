@@ -34,9 +34,6 @@ type agentIdentity struct {
 	joined bool
 }
 
-// exitRemoved says that starting an agent again is of no use: its unit does not.
-const exitRemoved = 5
-
 // enter fills in what the cluster says, and returns how to reach it. keep renews the certificate until its context ends.
 func (i *agentIdentity) enter(ctx context.Context, cfg *agent.Config) (reach control.Config, keep func(context.Context), err error) {
 	i.folder = cmp.Or(i.folder, defaultIdentity(cfg.Node))
@@ -56,7 +53,7 @@ func (i *agentIdentity) enter(ctx context.Context, cfg *agent.Config) (reach con
 	if errors.Is(err, enroll.ErrUnknown) {
 		return reach, nil, usageError("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
 	} else if errors.Is(err, enroll.ErrRemoved) {
-		return reach, nil, exitError{exitRemoved, err}
+		return reach, nil, wrapExit(exitRemoved, err)
 	} else if err != nil {
 		return reach, nil, err
 	}
@@ -145,7 +142,7 @@ type refusable struct {
 func (r refusable) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
 	stream, err := r.Client.Node(ctx)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		r.removed(exitError{exitRemoved, enroll.ErrRemoved})
+		r.removed(wrapExit(exitRemoved, enroll.ErrRemoved))
 	}
 	return stream, err
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weir-ml/weir/agent"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -21,7 +22,7 @@ type logLimitFlag int64
 
 func (f *logLimitFlag) Type() string { return "size" }
 
-func (f *logLimitFlag) String() string { return formatBytes(uint64(*f)) }
+func (f *logLimitFlag) String() string { return humanize.Bytes(uint64(*f)) }
 
 func (f *logLimitFlag) Set(text string) error {
 	bytes, ok := workflow.ParseSize(text)

@@ -53,7 +53,7 @@ trust the CA certificate that --certificate prints. See docs/guides/http-api.md.
 				return err
 			}
 			if showCertificate {
-				return c.writeAuthority(cmd.Context(), cmd.OutOrStdout())
+				return writeAuthority(cmd.Context(), c, cmd.OutOrStdout())
 			}
 			if len(args) == 0 {
 				return usageError("missing PATH; for example, run 'weir api /runs'")
@@ -69,7 +69,7 @@ trust the CA certificate that --certificate prints. See docs/guides/http-api.md.
 			if err != nil {
 				return err
 			}
-			return c.askHTTP(cmd.Context(), method, args[len(args)-1], content, cmd.OutOrStdout())
+			return askHTTP(cmd.Context(), c, method, args[len(args)-1], content, cmd.OutOrStdout())
 		},
 	}
 	cmd.Flags().StringVarP(&body, "data", "d", "", "request body as a JSON object; @FILE reads it from a file, @- from standard input")
@@ -79,7 +79,7 @@ trust the CA certificate that --certificate prints. See docs/guides/http-api.md.
 }
 
 // writeAuthority prints the certificate of the cluster's authority, as the first coordinator that answers shows it.
-func (c clusterContext) writeAuthority(ctx context.Context, out io.Writer) error {
+func writeAuthority(ctx context.Context, c clusterContext, out io.Writer) error {
 	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Everywhere: true}
 	err := errNoCluster(c)
 	for _, address := range c.Addresses {
@@ -114,7 +114,7 @@ func bodyOf(cmd *cobra.Command, argument string) (string, error) {
 }
 
 // askHTTP asks the first coordinator that answers; any of them finds the leader.
-func (c clusterContext) askHTTP(ctx context.Context, method, path, body string, out io.Writer) error {
+func askHTTP(ctx context.Context, c clusterContext, method, path, body string, out io.Writer) error {
 	path = "/" + strings.TrimPrefix(strings.TrimPrefix(path, httpapi.Prefix), "/")
 	dialer := pki.Dialer{Keys: pki.KeyringOf(c.Token), Protocols: []string{"http/1.1"}, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", address)
@@ -136,7 +136,7 @@ func (c clusterContext) askHTTP(ctx context.Context, method, path, body string, 
 				return ctx.Err()
 			}
 			if errors.Is(err, pki.ErrStranger) {
-				return exitError{exitUnreachable, &control.AstrayError{Addresses: []string{address}}}
+				return wrapExit(exitUnreachable, &control.AstrayError{Addresses: []string{address}})
 			}
 			continue
 		}
@@ -157,7 +157,7 @@ func printHTTP(response *http.Response, out io.Writer) error {
 		if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusNotFound {
 			code = exitUsage
 		}
-		return exitError{code, fmt.Errorf("%s", failure.Error)}
+		return wrapExit(code, fmt.Errorf("%s", failure.Error))
 	}
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/json") {
 		_, err := io.Copy(out, response.Body)

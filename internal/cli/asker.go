@@ -21,7 +21,7 @@ type asker struct {
 
 // newAsker returns one for the cluster of the context. In a closed one, other machines take requests by TLS and with a token alone.
 func newAsker(ctx context.Context, closed bool) *asker {
-	known, _ := ctx.Value(knownKey{}).(clusterContext) // Without one, all is on this machine.
+	known := clusterOf(ctx) // Without one, all is on this machine.
 	dialer := pki.Dialer{Keys: pki.KeyringOf(known.Token), Roles: []pki.Role{pki.Node}, Older: func() bool { return !closed }}
 	a := &asker{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,

@@ -21,6 +21,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 )
 
@@ -50,12 +52,12 @@ their access after a restore. Anyone who has such a file has full access to the 
 				if err != nil {
 					return err
 				}
-				written, err := saveBackup(ctx, args[0], &backupReader{stream: stream})
+				written, err := saveBackup(ctx, args[0], newStreamReader(stream.Recv, (*weirv1.BackUpResponse).GetPart))
 				if err != nil {
 					return err
 				}
 				out := cmd.OutOrStdout()
-				fmt.Fprintf(out, "wrote %s (%s)\n", args[0], formatBytes(uint64(written)))
+				fmt.Fprintf(out, "wrote %s (%s)\n", args[0], humanize.Bytes(uint64(written)))
 				if cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{}); err == nil {
 					fmt.Fprintf(out, "Models, checkpoints and files are stored in %s; back that up separately\n", cluster.GetStorage())
 				}
@@ -68,25 +70,6 @@ their access after a restore. Anyone who has such a file has full access to the 
 	}
 	cmd.Flags().BoolVar(&withSecret, "with-secret", false, "include the cluster secret; anyone who has the file then has full access to the cluster")
 	return cmd
-}
-
-// backupReader reads the parts that a leader sends.
-type backupReader struct {
-	stream weirv1.Control_BackUpClient
-	rest   []byte
-}
-
-func (r *backupReader) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		response, err := r.stream.Recv()
-		if err != nil {
-			return 0, err // io.EOF at the end
-		}
-		r.rest = response.GetPart()
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
 }
 
 // saveBackup writes a file that nobody else can read, or an object of a bucket: whole or not at all.
@@ -107,16 +90,11 @@ func saveBackup(ctx context.Context, to string, content io.Reader) (written int6
 		}
 		return int64(len(whole)), err
 	}
-	file, err := os.CreateTemp(filepath.Dir(to), "."+filepath.Base(to)+"-*") // with rights for this user alone
-	if err != nil {
-		return 0, err
-	}
-	defer os.Remove(file.Name()) // It has another name by then if all is well.
-	written, err = io.Copy(file, content)
-	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return 0, err
-	}
-	return written, os.Rename(file.Name(), to)
+	err = atomicfile.Write(to, 0o600, func(w io.Writer) (err error) {
+		written, err = io.Copy(w, content)
+		return err
+	})
+	return written, err
 }
 
 // splitURL divides the URL of an object into that of its folder and its name.

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newCheckpointCommand() *cobra.Command {
@@ -32,7 +33,7 @@ func newCheckpointCommand() *cobra.Command {
 		for _, c := range response.GetCheckpoints() {
 			l.rows = append(l.rows, []string{
 				checkpointName(c), strconv.FormatUint(c.GetVersion(), 10), short(c.GetModelDigest()),
-				formatBytes(c.GetRawBytes()), formatBytes(c.GetStoredBytes()), formatAge(c.GetCommittedAt(), time.Now()),
+				humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()), formatAge(c.GetCommittedAt(), time.Now()),
 			})
 		}
 		return l, err
@@ -148,7 +149,7 @@ func verifySaved(ctx context.Context, client weirv1.ControlClient, w io.Writer, 
 
 func describeSaved(w io.Writer, c *weirv1.Checkpoint) error {
 	_, err := fmt.Fprintf(w, "job        %s\nstep       %d\nfile       %s\nsha256     %s\nsize       %s, %s stored\ncommitted  %s\n",
-		c.GetTraining(), c.GetVersion(), c.GetFile(), c.GetModelDigest(), formatBytes(c.GetRawBytes()), formatBytes(c.GetStoredBytes()),
+		c.GetTraining(), c.GetVersion(), c.GetFile(), c.GetModelDigest(), humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()),
 		c.GetCommittedAt().AsTime().Local().Format(time.DateTime))
 	return err
 }
@@ -183,13 +184,13 @@ func withCheckpoint(ctx context.Context, client weirv1.ControlClient, name strin
 func describeManifest(w io.Writer, m *checkpoint.Manifest) error {
 	raw, stored := m.Sizes()
 	fmt.Fprintf(w, "job           %s\nstep          %d (lineage %d)\nmodel digest  %s\nnumerics      %s\nparameters    %d in %s\nsize          %s, %s stored\ncommitted     %s\n\n",
-		m.Training, m.Version, m.Lineage, m.ModelDigest, m.Numerics, m.NumParameters(), plural(len(m.Parts), "partition", "partitions"),
-		formatBytes(uint64(raw)), formatBytes(uint64(stored)), m.Created.Local().Format(time.DateTime))
+		m.Training, m.Version, m.Lineage, m.ModelDigest, m.Numerics, m.NumParameters(), humanize.Amount(len(m.Parts), "partition"),
+		humanize.Bytes(uint64(raw)), humanize.Bytes(uint64(stored)), m.Created.Local().Format(time.DateTime))
 	rows := [][]string{{"PARTITION", "FIRST", "VALUES", "CHUNKS", "STORED"}}
 	for _, part := range m.Parts {
 		_, stored := part.Sizes()
 		rows = append(rows, []string{
-			strconv.Itoa(int(part.Partition)), strconv.Itoa(part.First), strconv.Itoa(part.Values), strconv.Itoa(part.NumChunks()), formatBytes(uint64(stored)),
+			strconv.Itoa(int(part.Partition)), strconv.Itoa(part.First), strconv.Itoa(part.Values), strconv.Itoa(part.NumChunks()), humanize.Bytes(uint64(stored)),
 		})
 	}
 	return table(w, rows)

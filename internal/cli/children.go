@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -24,9 +25,9 @@ func describeChildren(children *weirv1.Children) string {
 			failed++
 		}
 	}
-	text := fmt.Sprintf("%d of %s finished", ended, plural(len(children.GetList()), "run", "runs"))
+	text := fmt.Sprintf("%d of %s finished", ended, humanize.Amount(len(children.GetList()), "run"))
 	if ended == len(children.GetList()) {
-		text = plural(ended, "run", "runs")
+		text = humanize.Amount(ended, "run")
 	}
 	if failed > 0 {
 		text += fmt.Sprintf(", %d failed", failed)
@@ -92,7 +93,7 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 		if !children.GetLoop() || len(children.GetList()) == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), plural(len(children.GetList()), "child run", "child runs"))
+		fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), humanize.Amount(len(children.GetList()), "child run"))
 		best := workflow.BestChild(children)
 		names := []string{}
 		for _, name := range children.GetWanted() {

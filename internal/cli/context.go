@@ -20,6 +20,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
 // clusterContext says where the cluster is that commands talk to. 'weir dev' writes it; the environment wins over it.
@@ -72,29 +73,22 @@ func (c clusterContext) save(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	// Several commands may write at once, so each has a file of its own, with rights for this user alone.
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
-	if err != nil {
+	return atomicfile.Write(path, 0o600, func(w io.Writer) error { // Several commands may save at the same time.
+		_, err := w.Write(append(content, '\n'))
 		return err
-	}
-	defer os.Remove(file.Name()) // It has another name by then if all is well.
-	_, err = file.Write(append(content, '\n'))
-	if err = errors.Join(err, file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(file.Name(), path)
+	})
 }
 
 // errNoCluster is what a newcomer meets first, so it says what to type.
 func errNoCluster(c clusterContext) error {
 	if len(c.Addresses) == 0 {
-		return exitError{exitUnreachable, errors.New("no cluster is configured\nstart a local cluster:  weir dev\nor log in to one:       weir login TOKEN@HOST")}
+		return wrapExit(exitUnreachable, errors.New("no cluster is configured\nstart a local cluster:  weir dev\nor log in to one:       weir login TOKEN@HOST"))
 	}
 	next := "start a local cluster:  weir dev"
 	if c.Directory == "" { // It is one of other machines.
 		next = "restart a coordinator, or log in to one that is running:  weir login TOKEN@HOST"
 	}
-	return exitError{exitUnreachable, fmt.Errorf("cannot reach a coordinator at %s\n%s", strings.Join(c.Addresses, ", "), next)}
+	return wrapExit(exitUnreachable, fmt.Errorf("cannot reach a coordinator at %s\n%s", strings.Join(c.Addresses, ", "), next))
 }
 
 // connectTimeout bounds the search for a leader; an election on a busy machine takes a few seconds.
@@ -112,45 +106,72 @@ func withCluster(ctx context.Context, f func(ctx context.Context, client weirv1.
 	return c.with(ctx, f)
 }
 
+// with connects to the cluster, calls f, and converts its error with exitcode.FromRPC. While a call waits for a leader,
+// the reason is printed to standard error.
 func (c clusterContext) with(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	if len(c.Addresses) == 0 {
-		return errNoCluster(c)
-	}
-	if !c.anyoneListens(ctx) {
-		return errNoCluster(c)
-	}
-	addresses := leaderFirst(c.Addresses)
-	client, err := control.New(control.Config{Addresses: addresses, Token: c.Token, User: loginName()})
+	client, err := c.connect(ctx, os.Stderr)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	probe, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
 	explained := explainWaits(client.Control(), os.Stderr)
 	defer explained.Stop()
-	cluster, err := client.Control().GetCluster(probe, &weirv1.GetClusterRequest{})
+	return rpcError(f(context.WithValue(ctx, knownKey{}, c), explained))
+}
+
+// connect returns a client once the cluster's leader has accepted the token. It records the leader and the current
+// coordinator addresses for later connections, and writes warnings to log. The caller must close the client.
+func (c clusterContext) connect(ctx context.Context, log io.Writer) (*control.Client, error) {
+	if !c.anyoneListens(ctx) {
+		return nil, errNoCluster(c)
+	}
+	addresses := leaderFirst(c.Addresses)
+	client, err := control.New(control.Config{Addresses: addresses, Token: c.Token, User: loginName()})
 	if err != nil {
-		if astray := new(control.AstrayError); errors.As(err, &astray) {
-			return exitError{exitUnreachable, err}
-		}
-		switch status.Code(err) {
-		case codes.Unauthenticated, codes.PermissionDenied:
-			return fmt.Errorf("the cluster at %s rejected the token: %s", strings.Join(c.Addresses, ", "), status.Convert(err).Message())
-		default:
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return exitError{exitUnreachable, fmt.Errorf("the cluster has no leader: %s", status.Convert(err).Message())}
-		}
+		return nil, err
+	}
+	probe, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	explained := explainWaits(client.Control(), log)
+	defer explained.Stop()
+	cluster, err := explained.GetCluster(probe, &weirv1.GetClusterRequest{})
+	if err != nil {
+		client.Close()
+		return nil, c.connectError(ctx, err)
 	}
 	if leader := client.Leader(); leader != addresses[0] {
 		rememberLeader(leader)
 	}
 	if err := c.follow(cluster); err != nil {
-		fmt.Fprintf(os.Stderr, "warning: cannot save the new coordinator addresses: %v\n", err)
+		fmt.Fprintf(log, "warning: cannot save the new coordinator addresses: %v\n", err)
 	}
-	return rpcError(f(context.WithValue(ctx, knownKey{}, c), explained))
+	return client, nil
+}
+
+// connectError explains why the first call to the cluster failed.
+func (c clusterContext) connectError(ctx context.Context, err error) error {
+	switch astray := new(control.AstrayError); {
+	case errors.As(err, &astray):
+		return wrapExit(exitUnreachable, err)
+	case control.Refused(err):
+		return fmt.Errorf("the cluster at %s rejected the token: %s", strings.Join(c.Addresses, ", "), status.Convert(err).Message())
+	case ctx.Err() != nil:
+		return ctx.Err()
+	}
+	return wrapExit(exitUnreachable, fmt.Errorf("the cluster has no leader: %s", status.Convert(err).Message()))
+}
+
+// clusterOf returns the cluster of the enclosing call of Cluster.With, or the zero Cluster.
+func clusterOf(ctx context.Context) clusterContext {
+	c, _ := ctx.Value(knownKey{}).(clusterContext)
+	return c
+}
+
+// stopExplaining stops a client of Cluster.With from printing why it waits for a leader.
+func stopExplaining(client weirv1.ControlClient) {
+	if c, ok := client.(explainedClient); ok {
+		c.Stop()
+	}
 }
 
 // knownKey is where the context of a command has the clusterContext that it talks to.
@@ -252,17 +273,17 @@ func rpcError(err error) error {
 		s = status.New(s.Code(), strings.Replace(err.Error(), said.Err().Error(), said.Message(), 1))
 	}
 	if control.IsStoreUnavailable(s) {
-		return exitError{exitUnreachable, errors.New(s.Message())}
+		return wrapExit(exitUnreachable, errors.New(s.Message()))
 	}
 	switch s.Code() {
 	case codes.Unavailable, codes.DeadlineExceeded:
-		return exitError{exitUnreachable, errors.New(s.Message())}
+		return wrapExit(exitUnreachable, errors.New(s.Message()))
 	case codes.InvalidArgument, codes.NotFound:
-		return exitError{exitUsage, errors.New(s.Message())}
+		return wrapExit(exitUsage, errors.New(s.Message()))
 	case codes.Unimplemented:
 		return errors.New("the coordinators run an older release that does not support this operation; upgrade them")
 	case codes.Canceled:
-		return exitError{exitCancelled, errors.New("interrupted")}
+		return errInterrupted
 	default:
 		return errors.New(s.Message())
 	}

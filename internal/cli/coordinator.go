@@ -131,11 +131,8 @@ is needed.`,
 	return cmd
 }
 
-// hasRecord reports whether a folder says who its coordinator is.
-func hasRecord(folder string) bool {
-	_, err := os.Stat(filepath.Join(folder, recordFile))
-	return err == nil
-}
+// hasRecord reports whether a data directory records the identity of its coordinator.
+func hasRecord(dir string) bool { return fileExists(filepath.Join(dir, recordFile)) }
 
 // configurePeers is for coordinators that are told who the others are, and have the secret of the cluster.
 func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {

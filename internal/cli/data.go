@@ -41,7 +41,7 @@ The file extension selects the format: .csv, .csv.gz, .csv.zst or .parquet.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := clicks.Check(); err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
 			write, err := clicksWriter(clicks, args[0])
 			if err != nil {

@@ -32,8 +32,6 @@ func newDeployCommand() *cobra.Command {
 		isolated, changeInputs, follow bool
 		traffic, log                   share
 		canary, test, shadow           string
-		settings                       = make(map[string]any)
-		flagged                        = func(cmd *cobra.Command, flag string) bool { return cmd.Flags().Changed(flag) }
 	)
 	cmd := &cobra.Command{
 		Use:   "deploy MODEL[@VERSION]",
@@ -74,22 +72,23 @@ To evaluate the new version (the candidate) alongside the current one, start a r
   weir deploy --follow-run last --name live`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			for _, flag := range []string{"canary", "test", "shadow"} {
-				if len(args) > 1 && flagged(cmd, flag) {
+				if len(args) > 1 && cmd.Flags().Changed(flag) {
 					return fmt.Errorf("--%s: settings must follow an equals sign; write --%[1]s='%s'", flag, args[len(args)-1])
 				}
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			settings := make(map[string]any)
 			for flag, value := range map[string]any{
 				"name": name, "replicas": replicas, "isolated": isolated, "memory": memory, "traffic": traffic, "by": by, "log": log, "change-inputs": changeInputs, "follow": follow, "follow-run": followRun,
 			} {
-				if flagged(cmd, flag) {
+				if cmd.Flags().Changed(flag) {
 					settings[strings.ReplaceAll(flag, "-", "_")] = value
 				}
 			}
 			for flag, text := range map[string]string{"canary": canary, "test": test, "shadow": shadow, "replicas": replicas} {
-				if !flagged(cmd, flag) {
+				if !cmd.Flags().Changed(flag) {
 					continue
 				}
 				var value any
@@ -155,7 +154,7 @@ func wishedDeployments(args []string, file string, settings map[string]any) ([]s
 		content, err = os.ReadFile(file)
 	}
 	if err != nil {
-		return nil, exitError{exitUsage, err}
+		return nil, wrapExit(exitUsage, err)
 	}
 	list, err := readList(content)
 	if err != nil {

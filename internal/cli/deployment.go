@@ -13,11 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newDeploymentCommand() *cobra.Command {
 	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (listing, error) {
-		deployments, err := allDeployments(ctx, client)
+		deployments, err := listAllDeployments(ctx, client, new(weirv1.ListDeploymentsRequest))
 		return listDeployments(deployments), err
 	}
 	cmd := newGroupCommand("deployment", "Inspect, scale, promote and roll back deployments",
@@ -67,14 +68,9 @@ func removeDeployments(ctx context.Context, client weirv1.ControlClient, out io.
 	}
 	err := errors.Join(problems...)
 	if exit := (exitError{}); errors.As(err, &exit) {
-		return exitError{exit.code, errors.New(err.Error())} // all of them, with the code of the first
+		return wrapExit(exit.code, errors.New(err.Error())) // all of them, with the code of the first
 	}
 	return err
-}
-
-// allDeployments asks for page after page.
-func allDeployments(ctx context.Context, client weirv1.ControlClient) ([]*weirv1.Deployment, error) {
-	return listAllDeployments(ctx, client, new(weirv1.ListDeploymentsRequest))
 }
 
 // listAllDeployments returns all pages of the deployments that match a request.
@@ -146,7 +142,7 @@ func printDeployment(w io.Writer, shown *weirv1.ShowDeploymentResponse, records 
 	for _, v := range shown.GetVersions() {
 		if r := v.GetTopRejection(); r != nil {
 			fmt.Fprintf(w, "Most frequent 4xx of %s@%d: %d %s (%s)\n",
-				v.GetModel(), v.GetVersion(), r.GetStatus(), oneLine(r.GetMessage()), plural(int(r.GetRequests()), "request", "requests"))
+				v.GetModel(), v.GetVersion(), r.GetStatus(), oneLine(r.GetMessage()), humanize.Amount(int(r.GetRequests()), "request"))
 		}
 	}
 	if err := printRecords(w, records); err != nil {

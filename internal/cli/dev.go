@@ -63,6 +63,7 @@ again. Press Ctrl-C to shut down gracefully, and again to kill the processes.`,
 			}
 			options.contextPath = path
 			options.logLevel, options.logFormat = logLevel(cmd), logFormat(cmd)
+			options.logger = slog.New(logHandler(cmd.OutOrStdout(), options.logFormat, slog.LevelInfo))
 			return runDev(cmd.Context(), options, cmd.OutOrStdout(), nil)
 		},
 	}
@@ -84,6 +85,8 @@ type devOptions struct {
 	contextPath string
 	logLevel    string
 	logFormat   string
+	// logger receives the warnings of the supervisor itself; nil discards them.
+	logger *slog.Logger
 	// nodes is how many agents there are; 0 means one with the name of this machine.
 	nodes int
 	// faults is a folder where processes find what shall happen to them on purpose, see followFaults; empty for none.
@@ -159,7 +162,7 @@ func runDev(ctx context.Context, options devOptions, out io.Writer, ready func(c
 		defer forgetContext(options.contextPath, here)
 	}
 
-	logger := slog.New(logHandler(out, options.logFormat, slog.LevelInfo))
+	logger := cmp.Or(options.logger, slog.New(slog.DiscardHandler))
 	if _, warning := cluster.storageAndWarning(); warning != "" {
 		logger.Warn(warning)
 	}
@@ -188,6 +191,22 @@ func runDev(ctx context.Context, options devOptions, out io.Writer, ready func(c
 		return nil
 	}
 	return err
+}
+
+// withDevCluster starts a cluster without any output, calls f with a connection to it, and stops the cluster.
+func withDevCluster(ctx context.Context, options devOptions, f func(ctx context.Context, client weirv1.ControlClient) error) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	ready, stopped := make(chan clusterContext, 1), make(chan error, 1)
+	go func() { stopped <- runDev(ctx, options, io.Discard, func(c clusterContext) { ready <- c }) }()
+	select {
+	case cluster := <-ready:
+		err := cluster.with(ctx, f)
+		stop()
+		return cmp.Or(err, <-stopped)
+	case err := <-stopped:
+		return errors.Join(err, ctx.Err())
+	}
 }
 
 // killOnSecondSignal waits for ctx to end and then for another signal. The returned function stops the wait.

@@ -18,6 +18,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // finding is what one check of 'weir doctor' came to.
@@ -61,7 +62,7 @@ func newDoctorCommand() *cobra.Command {
 				return nil
 			})
 			if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.State == "error" }) {
-				return exitError{code: exitFailed}
+				return silentExit(exitFailed)
 			}
 			return err
 		},
@@ -82,7 +83,7 @@ func checkResources() finding {
 	if err != nil {
 		return finding{"machine", "error", err.Error()}
 	}
-	f := finding{"machine", "ok", fmt.Sprintf("%.1f cores and %s of memory for tasks", float64(r.GetCpuMillis())/1000, formatBytes(r.GetMemoryBytes()))}
+	f := finding{"machine", "ok", fmt.Sprintf("%.1f cores and %s of memory for tasks", float64(r.GetCpuMillis())/1000, humanize.Bytes(r.GetMemoryBytes()))}
 	if r.GetMemoryBytes() < 1<<30 {
 		f.State, f.Detail = "warning", f.Detail+"; even a small training job needs 1 GiB"
 	}
@@ -107,7 +108,7 @@ func checkDisk(directory string) finding {
 		return finding{"disk", "error", fmt.Sprintf("%s: %v", folder, err)}
 	}
 	free := s.Bavail * uint64(s.Bsize)
-	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", formatBytes(free), folder)}
+	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", humanize.Bytes(free), folder)}
 	if free < low {
 		f.State, f.Detail = "warning", f.Detail+"; coordinators stop writing when the disk is full"
 	}

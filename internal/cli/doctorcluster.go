@@ -48,7 +48,7 @@ func examineCluster(ctx context.Context, out io.Writer, format outputFormat) err
 		return err
 	}
 	if slices.ContainsFunc(findings, func(f *weirv1.Examined) bool { return f.State == "error" }) {
-		return exitError{code: exitFailed}
+		return silentExit(exitFailed)
 	}
 	return nil
 }

@@ -13,21 +13,16 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 )
 
 func newDrillCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "drill",
-		Short:   "Inject faults into a training job and verify that the result is unchanged",
-		Example: "  weir drill run examples/drills/kills.yaml",
-		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newDrillRunCommand(), newDrillPointsCommand())
-	return cmd
+	cmd := newGroupCommand("drill", "Inject faults into a training job and verify that the result is unchanged", newDrillRunCommand(), newDrillPointsCommand())
+	return addExamples(cmd, "weir drill run examples/drills/kills.yaml")
 }
 
 func newDrillPointsCommand() *cobra.Command {
@@ -98,16 +93,16 @@ either the plan is invalid, or none of its faults occurred.`,
 			}
 			source, err := os.ReadFile(args[0])
 			if err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
 			plan, err := drill.Read(args[0], string(source))
 			if err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
-			o.file, o.plan, o.story = args[0], plan, cmd.ErrOrStderr()
+			o.file, o.plan, o.story, o.uploadProgress = args[0], plan, cmd.ErrOrStderr(), tellUpload
 			result, err := runDrill(cmd.Context(), o)
 			if err != nil && cmd.Context().Err() != nil {
-				return exitError{exitCancelled, errors.New("interrupted")}
+				return errInterrupted
 			}
 			if err != nil {
 				return err
@@ -122,7 +117,7 @@ either the plan is invalid, or none of its faults occurred.`,
 			if len(violations) == 0 {
 				return nil
 			}
-			return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), o.again())
+			return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), o.again())
 		},
 	}
 	flags := cmd.Flags()
@@ -143,6 +138,8 @@ type drillOptions struct {
 	tries int
 	// story is told how the drill goes.
 	story io.Writer
+	// uploadProgress returns the progress reporter for one upload of input files.
+	uploadProgress func() client.Progress
 }
 
 // again is the line that repeats the drill.
@@ -259,7 +256,7 @@ func (d *driller) deal(ctx context.Context, result *drill.Result, blows []drill.
 func describeRecovery(r drill.Recovery) string {
 	text := r.Hit.Fault.String()
 	if r.Known {
-		text += fmt.Sprintf(": recovered in %v, %s repeated", r.Took.Round(time.Millisecond), plural(r.Repeated, "step", "steps"))
+		text += fmt.Sprintf(": recovered in %v, %s repeated", r.Took.Round(time.Millisecond), humanize.Amount(r.Repeated, "step"))
 	}
 	if r.LastCopy {
 		text += "; the last copy of a partition was lost"

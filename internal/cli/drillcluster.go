@@ -3,9 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // drillCluster is started for a drill and may be broken by it.
@@ -36,33 +36,19 @@ func ownCluster(ctx context.Context, o drillOptions) (result *drill.Result, err 
 			return nil, err
 		}
 	}
-	fmt.Fprintf(o.story, "starting a cluster with %s\n", plural(o.plan.Nodes, "node", "nodes"))
-	running, stop := context.WithCancel(ctx)
-	defer stop()
-	ready, ended := make(chan clusterContext, 1), make(chan error, 1)
+	fmt.Fprintf(o.story, "starting a cluster with %s\n", humanize.Amount(o.plan.Nodes, "node"))
 	options := devOptions{
 		directory: filepath.Join(folder, "cluster"), nodes: o.plan.Nodes, faults: filepath.Join(folder, "faults"),
 		environment: []string{"TMPDIR=" + filepath.Join(folder, "tmp")},
 	}
-	go func() { ended <- runDev(running, options, io.Discard, func(c clusterContext) { ready <- c }) }()
-	var cluster clusterContext
-	select {
-	case cluster = <-ready:
-	case err := <-ended:
-		return nil, errors.Join(err, ctx.Err())
-	}
 	own := &drillCluster{folder: folder}
-	err = cluster.with(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+	err = withDevCluster(ctx, options, func(ctx context.Context, client weirv1.ControlClient) error {
 		if err := awaitNodes(ctx, client, o.plan.Nodes); err != nil {
 			return err
 		}
 		result, err = (&driller{drillOptions: o, client: client, cluster: own}).run(ctx)
 		return err
 	})
-	stop()
-	if endErr := <-ended; err == nil {
-		err = endErr
-	}
 	if err != nil || len(result.Verdicts) == 0 {
 		return result, err
 	}
@@ -120,11 +106,7 @@ func (c *drillCluster) strike(ctx context.Context, client weirv1.ControlClient, 
 	}
 	told := f.Fault
 	told.Version = 0 // It is about versions of the training, and this blow is due.
-	path := filepath.Join(c.folder, "faults", name)
-	if err := os.WriteFile(path+".new", []byte(told.String()), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.Replace(filepath.Join(c.folder, "faults", name), []byte(told.String()))
 }
 
 // hits returns what happened to agents and coordinators since some time.

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/workflow"
@@ -42,7 +45,7 @@ func (d *driller) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.R
 	if !filepath.IsAbs(file) {
 		file = filepath.Join(filepath.Dir(d.file), file)
 	}
-	submission, err := prepare(ctx, file, parameters)
+	submission, err := client.Prepare(ctx, file, parameters)
 	if err != nil {
 		return nil, "", usageError("%s: the plan's 'workflow' or 'with' setting is invalid:\n%w", d.file, err)
 	}
@@ -64,7 +67,7 @@ func (d *driller) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.R
 	for _, f := range request.Faults {
 		f.Step = step
 	}
-	if err := submission.Store(ctx, d.client, tellUpload()); err != nil {
+	if err := submission.Store(ctx, d.client, d.uploadProgress()); err != nil {
 		return nil, "", err
 	}
 	response, err := d.client.SubmitRun(ctx, request)
@@ -235,7 +238,7 @@ func (d *driller) follow(ctx context.Context, faults []*weirv1.Fault, blows []dr
 		if w.run.GetEndedAt() == nil { // Nobody waits for it any more.
 			ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
 			defer cancel()
-			_, _ = d.client.CancelRun(ending, &weirv1.CancelRunRequest{RequestId: newRequestID(), Run: run.GetId()})
+			_, _ = d.client.CancelRun(ending, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.GetId()})
 		}
 	}()
 	began := time.Now()
@@ -451,7 +454,7 @@ func (w *drilled) conclude() {
 		return
 	}
 	if step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		w.o.Failure = cmp.Or(step.GetReason(), w.run.GetFailure().GetMessage(), word(step.GetState()))
+		w.o.Failure = cmp.Or(step.GetReason(), w.run.GetFailure().GetMessage(), apijson.Enum(step.GetState().Descriptor(), step.GetState().Number()))
 		return
 	}
 	err := errors.Join(output(step, "digest", &w.o.Digest), output(step, "versions", &w.o.Versions), output(step, "lost", &w.o.Undone))

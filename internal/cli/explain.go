@@ -26,7 +26,7 @@ func printExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	default:
 		return err
 	}
-	if !ended(run) {
+	if run.GetEndedAt() == nil {
 		return nil // Its steps say how they go.
 	}
 	fmt.Fprintf(w, "\n%s\n", explained.GetSentence())

@@ -31,15 +31,11 @@ Existing files are never overwritten. If PATH is -, the content is written to st
 		Args: cobra.RangeArgs(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				stream, err := client.ReadFile(ctx, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
+				file, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
 				if err != nil {
 					return err
 				}
-				file, err := stream.Recv()
-				if err != nil {
-					return err
-				}
-				content, path := &receivedFile{stream: stream}, filepath.Base(file.GetName())
+				path := filepath.Base(file.GetName())
 				if len(args) > 2 {
 					path = args[2]
 				}
@@ -68,7 +64,7 @@ func fetchLargeOutputs(ctx context.Context, client weirv1.ControlClient, run *we
 			var content []byte
 			stream, err := client.ReadFile(ctx, &weirv1.ReadFileRequest{Run: run.GetId(), Output: prefix + name})
 			if err == nil {
-				content, err = io.ReadAll(&receivedFile{stream: stream})
+				content, err = io.ReadAll(newStreamReader(stream.Recv, (*weirv1.ReadFileResponse).GetContent))
 			}
 			if err != nil {
 				fmt.Fprintf(stderr, "warning: output %s%s is shown as a reference, because its value cannot be read: %v\n", prefix, name, err)
@@ -121,21 +117,36 @@ func keepFile(file *weirv1.ReadFileResponse, content io.Reader, path string) (er
 	return os.Rename(part, path)
 }
 
-// receivedFile is the content of the messages of a stream.
-type receivedFile struct {
-	stream weirv1.Control_ReadFileClient
-	rest   []byte
+// openDownload starts a download and returns the file's description and content.
+func openDownload(ctx context.Context, client weirv1.ControlClient, request *weirv1.ReadFileRequest) (*weirv1.ReadFileResponse, io.Reader, error) {
+	stream, err := client.ReadFile(ctx, request)
+	if err != nil {
+		return nil, nil, err
+	}
+	file, err := stream.Recv()
+	return file, newStreamReader(stream.Recv, (*weirv1.ReadFileResponse).GetContent), err
 }
 
-func (r *receivedFile) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		message, err := r.stream.Recv()
+// newStreamReader returns a reader of the concatenated payloads of a gRPC stream's messages.
+func newStreamReader[M any](recv func() (M, error), payload func(M) []byte) io.Reader {
+	return &streamReader[M]{recv: recv, payload: payload}
+}
+
+type streamReader[M any] struct {
+	recv    func() (M, error)
+	payload func(M) []byte
+	unread  []byte
+}
+
+func (r *streamReader[M]) Read(p []byte) (int, error) {
+	for len(r.unread) == 0 {
+		message, err := r.recv()
 		if err != nil {
 			return 0, err // io.EOF at the end
 		}
-		r.rest = message.GetContent()
+		r.unread = r.payload(message)
 	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
 	return n, nil
 }

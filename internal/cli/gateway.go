@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -49,10 +48,14 @@ Signals:
 			if err := os.MkdirAll(folder, 0o700); err != nil {
 				return err
 			}
-			if os.Getenv(gatewayChild) != "" {
-				return answerPredictions(cmd.Context(), folder, logger)
+			if !isGatewayChild() {
+				return keepGateway(cmd.Context(), folder, address, logger)
 			}
-			return keepGateway(cmd.Context(), folder, address, logger)
+			registry := telemetry.NewTaskRegistry()
+			cfg := gateway.Config{Folder: folder, Logger: logger, Version: currentVersion().Version, Registry: registry}
+			return answerPredictions(cmd.Context(), cfg, func(ctx context.Context) {
+				telemetry.Record(ctx, filepath.Join(folder, discovery.MetricsFile), registry, logger)
+			})
 		},
 	}
 	cmd.Flags().StringVar(&folder, "dir", "", "the agent's --serving directory, which contains the routing table")
@@ -67,8 +70,12 @@ const (
 	fileParent            // ends with the parent
 )
 
-// answerPredictions is the process that answers, on its parent's socket.
-func answerPredictions(ctx context.Context, folder string, logger *slog.Logger) error {
+// isGatewayChild reports whether Supervise started this process, which must then call RunChild.
+func isGatewayChild() bool { return os.Getenv(gatewayChild) != "" }
+
+// answerPredictions runs a gateway on the supervisor's socket until ctx is done or another supervisor has taken over.
+// It sets cfg.DrainTimeout. recordMetrics runs concurrently, and its context is canceled when the gateway starts to drain.
+func answerPredictions(ctx context.Context, cfg gateway.Config, recordMetrics func(context.Context)) error {
 	socket := os.NewFile(fileSocket, "socket")
 	listener, err := net.FileListener(socket)
 	_ = socket.Close() // The listener has a duplicate. One that stays open would go on taking connections that nobody accepts.
@@ -81,24 +88,23 @@ func answerPredictions(ctx context.Context, folder string, logger *slog.Logger) 
 	pid := os.Getppid()
 	go func() { // ends with the process
 		_, _ = parent.Read(make([]byte, 1)) // It never says anything.
-		awaitSuccessor(ctx, folder, pid)
+		awaitSuccessor(ctx, cfg.Folder, pid)
 		cancel()
 	}()
-	version := currentVersion().Version
-	registry := telemetry.NewTaskRegistry()
-	g, err := gateway.New(gateway.Config{Folder: folder, Logger: logger, Version: version, DrainTimeout: gatewayDrainTime, Registry: registry})
+	cfg.DrainTimeout = gatewayDrainTime
+	g, err := gateway.New(cfg)
 	if err != nil {
 		return err
 	}
 	recording, stop := context.WithCancel(ctx)
 	var recorded sync.WaitGroup
-	recorded.Go(func() { telemetry.Record(recording, filepath.Join(folder, discovery.MetricsFile), registry, logger) })
+	recorded.Go(func() { recordMetrics(recording) })
 	defer recorded.Wait()
 	defer stop()
-	place := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: version}
+	place := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
 	return g.Run(ctx, listener, func() error {
 		defer ready.Close()
-		return discovery.Tell(folder, place)
+		return discovery.Tell(cfg.Folder, place)
 	})
 }
 

@@ -30,6 +30,8 @@ const (
 	gatewayKept = "WEIR_GATEWAY_KEPT"
 
 	gatewayStartTime = 30 * time.Second
+	// The backoff before a restart of a child that failed at startup doubles between these bounds.
+	minRestartBackoff, maxRestartBackoff = 100 * time.Millisecond, 5 * time.Second
 )
 
 // gatewayParent keeps the socket of a gateway.
@@ -91,7 +93,7 @@ func keepGateway(ctx context.Context, folder, address string, logger *slog.Logge
 			child = nil
 			logger.Warn("gateway process exited; restarting it")
 		}
-		if pause = min(max(2*pause, firstRestartPause), lastRestartPause); time.Since(began) > time.Second {
+		if pause = min(max(2*pause, minRestartBackoff), maxRestartBackoff); time.Since(began) > time.Second {
 			pause = 0 // What has worked is started again at once.
 		}
 		select {

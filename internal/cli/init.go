@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
@@ -62,10 +63,10 @@ func writeWorkflow(ctx context.Context, directory string, from column, out, prog
 	if data == "" {
 		found, err := source.Find(ctx, directory)
 		if err != nil {
-			return exitError{exitUsage, err}
+			return wrapExit(exitUsage, err)
 		}
 		if len(found) != 1 {
-			return usageError("%s contains %s; choose one with --data", directory, plural(len(found), "data file", "data files"))
+			return usageError("%s contains %s; choose one with --data", directory, humanize.Amount(len(found), "data file"))
 		}
 		data = found[0]
 	}
@@ -78,7 +79,7 @@ func writeWorkflow(ctx context.Context, directory string, from column, out, prog
 	}
 	p, err := proposal.New(data, profile, from.label)
 	if err != nil {
-		return exitError{exitUsage, err}
+		return wrapExit(exitUsage, err)
 	}
 	p.Read = from.read
 	absolute, err := filepath.Abs(directory)
@@ -92,7 +93,7 @@ func writeWorkflow(ctx context.Context, directory string, from column, out, prog
 	}
 	text, err := p.WorkflowFor(proposal.Wishes{Name: proposal.NameOf(filepath.Base(absolute)), Class: from.class})
 	if err != nil && from.class != "" {
-		return exitError{exitUsage, err}
+		return wrapExit(exitUsage, err)
 	}
 	if err != nil {
 		return fmt.Errorf("the generated workflow for %s is invalid, which is a bug in 'weir init': %w", data, err)
@@ -113,12 +114,12 @@ func announce(p *proposal.Proposal, out io.Writer, target string, profile *datal
 		kind = "regression"
 	}
 	fmt.Fprintf(out, "wrote %s: predicts %s (%s) from %s and %s, based on %s\n", target, p.Label, kind,
-		plural(p.Features, "numeric column", "numeric columns"), plural(len(p.Categories), "categorical column", "categorical columns"), seen(profile))
+		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"), seen(profile))
 	for _, warning := range p.ColumnWarnings(nil) {
 		fmt.Fprintln(out, warning)
 	}
 	if p.BadRecords > 0 {
-		fmt.Fprintf(out, "the workflow skips up to %s that cannot be parsed; the first is %s\n", plural(p.BadRecords, "record", "records"), p.Bad[0])
+		fmt.Fprintf(out, "the workflow skips up to %s that cannot be parsed; the first is %s\n", humanize.Amount(p.BadRecords, "record"), p.Bad[0])
 	}
 	if len(profile.Empty) > 0 {
 		fmt.Fprintln(out, passedOver(profile))

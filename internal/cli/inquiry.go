@@ -98,10 +98,10 @@ func (q *inquiry) connect(ctx context.Context) error {
 			return usageError("%s", unknown.message)
 		}
 		if !q.answered {
-			return exitError{exitUnreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", q.deployment, q.deployment)}
+			return wrapExit(exitUnreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", q.deployment, q.deployment))
 		}
 		if time.Since(began) > patience {
-			return exitError{exitUnreachable, fmt.Errorf("request to %s: %w", q.deployment, err)}
+			return wrapExit(exitUnreachable, fmt.Errorf("request to %s: %w", q.deployment, err))
 		}
 		select {
 		case <-ctx.Done():
@@ -261,7 +261,7 @@ func predict(ctx context.Context, client weirv1.ControlClient, deployment string
 			return nil, usageError("record has %d values, but the model expects %d", len(record), width)
 		}
 		if _, err := p.add(record); err != nil {
-			return nil, exitError{exitUsage, err}
+			return nil, wrapExit(exitUsage, err)
 		}
 	}
 	return q.ask(ctx, p)

@@ -6,18 +6,17 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
@@ -57,7 +56,7 @@ the data size. For very large data, use --records to read only the first records
 				i.proposal.Read = look.read
 				i.Split = i.proposal.Settings()
 			} else if label != "" {
-				return exitError{exitUsage, i.problem}
+				return wrapExit(exitUsage, i.problem)
 			}
 			return format.write(cmd.OutOrStdout(), i, i.print)
 		},
@@ -115,7 +114,7 @@ func inspectFiles(ctx context.Context, names []string, look look, out io.Writer)
 		err = errors.New(asFlags(err.Error()))
 	}
 	if err != nil {
-		return nil, nil, exitError{exitUsage, err}
+		return nil, nil, wrapExit(exitUsage, err)
 	}
 	for _, f := range table.Files {
 		files = append(files, f.Path)
@@ -127,7 +126,7 @@ func inspectFiles(ctx context.Context, names []string, look look, out io.Writer)
 	profile, err = dataloader.Look{Records: look.records, Header: look.header}.InspectFiles(ctx, progress.open, table.Files, table.Notes)
 	progress.clear()
 	if err != nil {
-		return nil, nil, exitError{exitUsage, err}
+		return nil, nil, wrapExit(exitUsage, err)
 	}
 	for _, note := range profile.Notes[len(table.Notes):] {
 		fmt.Fprintf(out, "warning: %s\n", note)
@@ -138,14 +137,14 @@ func inspectFiles(ctx context.Context, names []string, look look, out io.Writer)
 // seen says how many records a profile is about.
 func seen(p *dataloader.Profile) string {
 	if p.Partial {
-		return "the first " + plural(p.Records, "record", "records")
+		return "the first " + humanize.Amount(p.Records, "record")
 	}
-	return plural(p.Records, "record", "records")
+	return humanize.Amount(p.Records, "record")
 }
 
 // passedOver names the files that hold nothing.
 func passedOver(p *dataloader.Profile) string {
-	return fmt.Sprintf("skipped %s with no content, such as %s", plural(len(p.Empty), "file", "files"), p.Empty[0])
+	return fmt.Sprintf("skipped %s with no content, such as %s", humanize.Amount(len(p.Empty), "file"), p.Empty[0])
 }
 
 // inspection is what 'weir data inspect' prints.
@@ -167,9 +166,9 @@ const maxListedColumns = 40
 func (i inspection) print(w io.Writer) error {
 	name := i.Files[0]
 	if len(i.Files) > 1 {
-		name = plural(len(i.Files), "file", "files")
+		name = humanize.Amount(len(i.Files), "file")
 	}
-	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, seen(i.Profile), plural(len(i.Columns), "column", "columns"))
+	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, seen(i.Profile), humanize.Amount(len(i.Columns), "column"))
 	rows := [][]string{inspectionHead}
 	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
 		rows = append(rows, columnRow(c, i.Records))
@@ -178,10 +177,10 @@ func (i inspection) print(w io.Writer) error {
 		return err
 	}
 	if more := len(i.Columns) - maxListedColumns; more > 0 {
-		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", plural(more, "more", "more"))
+		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
 	}
 	if i.Unreadable > 0 {
-		fmt.Fprintf(w, "\n%s cannot be parsed:\n", plural(i.Unreadable, "record", "records"))
+		fmt.Fprintf(w, "\n%s cannot be parsed:\n", humanize.Amount(i.Unreadable, "record"))
 		for _, text := range i.Errors {
 			fmt.Fprintf(w, "  %s\n", text)
 		}
@@ -274,7 +273,7 @@ type readProgress struct {
 // open opens a file whose reading is shown.
 func (p *readProgress) open(ctx context.Context, path string) (dataloader.Input, error) {
 	in, err := source.Open(ctx, path)
-	if out, ok := p.out.(*os.File); err != nil || !ok || !term.IsTerminal(int(out.Fd())) {
+	if err != nil || !isTerminal(p.out) {
 		return in, err
 	}
 	p.file++

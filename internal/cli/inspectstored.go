@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -43,7 +44,7 @@ func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 		return err
 	}
 	if more := len(columns) - maxListedColumns; more > 0 {
-		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", plural(more, "more", "more"))
+		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
 	}
 	head := "\nnotes:\n"
 	for _, c := range columns {

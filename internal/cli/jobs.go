@@ -18,6 +18,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
@@ -77,7 +78,7 @@ func mistaken(call *slurmCall, err error) error {
 	default:
 		call.errorf("%s", mistake.Text)
 	}
-	return slurmExit(mistake.Code)
+	return silentExit(mistake.Code)
 }
 
 // locate says in a spec where it is submitted.
@@ -117,8 +118,8 @@ func submitJob(ctx context.Context, call *slurmCall, client weirv1.ControlClient
 		}
 	}
 	if request.Has("verbose") {
-		call.notef("job %d gets %s, %s, %s and %s, in team %s with %s priority", job.Id, plural(int(job.NodeCount), "node", "nodes"),
-			plural(int(job.Cpus), "CPU", "CPUs"), plural(int(job.Gpus), "GPU", "GPUs"), slurm.FormatSize(job.MemoryBytes), job.Team, job.Priority)
+		call.notef("job %d gets %s, %s, %s and %s, in team %s with %s priority", job.Id, humanize.Amount(int(job.NodeCount), "node"),
+			humanize.Amount(int(job.Cpus), "CPU"), humanize.Amount(int(job.Gpus), "GPU"), slurm.FormatSize(job.MemoryBytes), job.Team, job.Priority)
 	}
 	if !request.Has("test-only") {
 		return job, nil
@@ -129,7 +130,7 @@ func submitJob(ctx context.Context, call *slurmCall, client weirv1.ControlClient
 	}
 	call.notef("Job %d to start at %s using %d processors on nodes %s in partition %s", job.Id, slurm.FormatMoment(start), job.Cpus,
 		cmp.Or(slurm.CompressHosts(job.Nodes), "(busy)"), cmp.Or(job.Spec.GetPartition(), slurm.DefaultPartition))
-	return nil, slurmExit(0)
+	return nil, silentExit(0)
 }
 
 // failedSubmission puts the words for a failure in front of the last line of a refusal.
@@ -149,9 +150,7 @@ func failedSubmission(err error, request *batch.Request, failure string) error {
 // watchJob calls f with a job at once and after each change of its state, until f returns true or the job is over. It outlasts changes of
 // the leader, and returns the last that it has heard.
 func watchJob(ctx context.Context, client weirv1.ControlClient, id uint64, f func(*weirv1.WatchJobResponse) bool) (last *weirv1.WatchJobResponse, err error) {
-	if explained, ok := client.(explainedClient); ok {
-		explained.Stop() // A job may wait for days.
-	}
+	stopExplaining(client) // A job may wait for days.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for {

@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
@@ -39,7 +40,7 @@ func prepareLike(ctx context.Context, path string, parameters []string, like str
 	}
 	submission, err := client.PrepareLike(ctx, path, parameters, run)
 	if err != nil {
-		err = exitError{exitUsage, err}
+		err = wrapExit(exitUsage, err)
 	}
 	return submission, err
 }
@@ -55,7 +56,7 @@ func otherInputs(ctx context.Context, control weirv1.ControlClient, run string, 
 	}
 	values, files, warnings, err := client.InputsWithWarnings(ctx, fmt.Sprintf("spec of run %d", response.GetRun().GetNumber()), response.GetRun().GetSpec(), parameters)
 	if err != nil {
-		return nil, nil, exitError{exitUsage, err}
+		return nil, nil, wrapExit(exitUsage, err)
 	}
 	for _, warning := range warnings {
 		fmt.Fprintln(stderr, "warning:", warning)
@@ -66,7 +67,7 @@ func otherInputs(ctx context.Context, control weirv1.ControlClient, run string, 
 // inTeamOf returns a context whose calls act for the team of a run, which has the names and secrets that the run uses.
 // It returns ctx if the user has selected a team, or may not submit to that of the run.
 func inTeamOf(ctx context.Context, cmd *cobra.Command, api weirv1.ControlClient, run string) (context.Context, error) {
-	if run == "" || cmd.Root().PersistentFlags().Lookup("team").Value.String() != "" {
+	if run == "" || selectedTeam(cmd) != "" {
 		return ctx, nil
 	}
 	response, err := api.GetRun(ctx, &weirv1.GetRunRequest{Run: run})
@@ -148,7 +149,7 @@ func compareResults(w io.Writer, before, after *weirv1.Run) error {
 		return err
 	}
 	if differences > 0 {
-		return exitError{exitFailed, fmt.Errorf("%s", plural(differences, "result differs", "results differ"))}
+		return wrapExit(exitFailed, fmt.Errorf("%s", humanize.Plural(differences, "result differs", "results differ")))
 	}
 	return nil
 }

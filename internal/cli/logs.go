@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newRunLogsCommand() *cobra.Command {
@@ -90,7 +91,7 @@ func printLines(ctx context.Context, client weirv1.ControlClient, part *weirv1.R
 		}
 		if len(response.GetLines()) == 0 {
 			if printed == 0 {
-				_, err = fmt.Fprintf(w, "the log has %s\n", plural(int(response.GetTotal()), "line", "lines"))
+				_, err = fmt.Fprintf(w, "the log has %s\n", humanize.Amount(int(response.GetTotal()), "line"))
 			}
 			return err
 		}
@@ -118,7 +119,7 @@ func searchLog(ctx context.Context, client weirv1.ControlClient, part *weirv1.Re
 	if shown := len(response.GetLines()); uint64(shown) < response.GetTotal() {
 		more = fmt.Sprintf("; showing the first %d", shown)
 	}
-	_, err = fmt.Fprintf(w, "%s matching %q%s\n", plural(int(response.GetTotal()), "line", "lines"), text, more)
+	_, err = fmt.Fprintf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, more)
 	return err
 }
 

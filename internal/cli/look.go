@@ -43,3 +43,15 @@ func optional(args []string) string {
 	}
 	return args[0]
 }
+
+// selectedTeam returns the value of the global flag --team. Some commands have a local flag with the same name.
+func selectedTeam(cmd *cobra.Command) string {
+	return cmd.Root().PersistentFlags().Lookup("team").Value.String()
+}
+
+// connected adapts run to cobra's RunE: it connects to the current cluster and calls run with the connection.
+func connected(run func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error { return run(ctx, cmd, client, args) })
+	}
+}

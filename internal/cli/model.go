@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/apijson"
-	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newModelCommand() *cobra.Command {
@@ -119,7 +119,7 @@ func unknownName(what, name string, names []string) error {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	hint := ""
-	if best := workflow.Closest(name, names); best != "" {
+	if best := humanize.Closest(name, names); best != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", best)
 	}
 	return usageError("%s %q not found%s; available: %s", what, name, hint, strings.Join(names, ", "))

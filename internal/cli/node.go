@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/explain/health"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newNodeCommand() *cobra.Command {
@@ -36,7 +37,7 @@ func listNodes(nodes []*weirv1.Node) listing {
 		l.rows = append(l.rows, []string{
 			n.GetName(), health.NodeState(n, time.Now()), strconv.Itoa(int(n.GetTasks())),
 			fmt.Sprintf("%.1f of %.1f", float64(n.GetUsed().GetCpuMillis())/1000, float64(n.GetCapacity().GetCpuMillis())/1000),
-			fmt.Sprintf("%s of %s", formatBytes(n.GetUsed().GetMemoryBytes()), formatBytes(n.GetCapacity().GetMemoryBytes())),
+			fmt.Sprintf("%s of %s", humanize.Bytes(n.GetUsed().GetMemoryBytes()), humanize.Bytes(n.GetCapacity().GetMemoryBytes())),
 			usedDevices(n), strings.Join(labelsOf(n), " "), n.GetHost(), n.GetNumerics(), n.GetVersion(),
 		})
 	}

@@ -76,7 +76,7 @@ func newOperatorShowCommand() *cobra.Command {
 			}
 			about, err := workflow.Describe(args[0], text, files)
 			if err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
 			return printInterface(out, args[0], about)
 		},

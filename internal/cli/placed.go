@@ -76,7 +76,7 @@ func newPlacedCommand() *cobra.Command {
 				return err
 			}
 			if lost != nil && parts == 1 { // The cluster knows why. Where there are other parts, an engine may end them for such a code.
-				return exitError{code: max(int(lost.GetCode()), exitFailed)}
+				return silentExit(max(int(lost.GetCode()), exitFailed))
 			}
 			return nil
 		},

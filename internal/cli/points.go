@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/csv"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -101,7 +100,7 @@ func (v *pointsView) print(ctx context.Context, client weirv1.ControlClient, run
 			case <-time.After(pointsPause):
 				continue
 			case <-ctx.Done():
-				return exitError{exitCancelled, errors.New("interrupted")}
+				return errInterrupted
 			}
 		case v.follow:
 			return nil

@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 )
 
@@ -97,7 +97,7 @@ func (q *questions) ask(ctx context.Context, inquiry *inquiry, to *answers) erro
 			return to.add(answer)
 		}
 		if to.records > 0 {
-			err = fmt.Errorf("after the first %s: %w", plural(to.records, "record", "records"), err)
+			err = fmt.Errorf("after the first %s: %w", humanize.Amount(to.records, "record"), err)
 		}
 		return err
 	}
@@ -126,7 +126,7 @@ func (q *questions) ask(ctx context.Context, inquiry *inquiry, to *answers) erro
 				err = fmt.Errorf("%s is a file; to read records from a file, use --file %s", q.values[0], shell.Quote(q.values[0]))
 			}
 		}
-		return exitError{exitUsage, err}
+		return wrapExit(exitUsage, err)
 	}
 	if to.records == 0 {
 		return usageError("%s: no records", q.file)
@@ -157,7 +157,7 @@ func (q *questions) open(ctx context.Context, path string) (dataloader.Input, er
 			return newStream(file), err
 		}
 	}
-	if out, ok := q.out.(*os.File); ok && term.IsTerminal(int(out.Fd())) {
+	if isTerminal(q.out) {
 		return source.Open(ctx, path)
 	}
 	return q.progress.open(ctx, path)

@@ -40,11 +40,7 @@ other runtimes or import again with 'weir model push'.`,
 				if !strings.Contains(name, "@") {
 					name += "@" + workflow.Latest
 				}
-				stream, err := client.ReadFile(ctx, &weirv1.ReadFileRequest{Model: name})
-				if err != nil {
-					return err
-				}
-				folder, err := stream.Recv()
+				folder, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Model: name})
 				if err != nil {
 					return err
 				}
@@ -52,7 +48,7 @@ other runtimes or import again with 'weir model push'.`,
 				if len(args) > 1 {
 					path = args[1]
 				}
-				if err := keepFile(folder, &receivedFile{stream: stream}, path); err != nil {
+				if err := keepFile(folder, content, path); err != nil {
 					return err
 				}
 				if format == formatONNX {

@@ -30,7 +30,7 @@ The model is first tested on synthetic records, and is rejected if it cannot be 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			found, err := runtime.Inspect(cmd.Context(), args[1], chosen)
 			if err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
 			if found.Fallback != nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)

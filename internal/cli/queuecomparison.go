@@ -54,14 +54,14 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, figur
 		c.Results = append(c.Results, policyResult{"recorded", trace.Measure(t, t.Recorded)})
 	}
 	if n := figures[0].NeverRan; n > 0 { // The first policy has no limits.
-		c.Warnings = append(c.Warnings, fmt.Sprintf("the nodes are too small for %s, which the simulation skips; specify other nodes with --nodes", plural(n, "job", "jobs")))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the nodes are too small for %s, which the simulation skips; specify other nodes with --nodes", humanize.Amount(n, "job")))
 	}
 	for i, policy := range policies {
 		c.Results = append(c.Results, policyResult{policy.Name, figures[i]})
 		warnings := slices.Concat(schedule.Overcommitted(policy.Settings, t.Nodes),
 			strangersTo(figures[i].Teams, policy.Settings.GetTeams(), "teams"), strangersTo(figures[i].People, policy.Settings.GetPeople(), "users"))
 		if n := figures[i].NeverRan - figures[0].NeverRan; n > 0 {
-			warnings = append(warnings, fmt.Sprintf("its quotas and limits prevent %s from ever starting, so its results cover less work", plural(n, "job", "jobs")))
+			warnings = append(warnings, fmt.Sprintf("its quotas and limits prevent %s from ever starting, so its results cover less work", humanize.Amount(n, "job")))
 		}
 		for _, warning := range warnings {
 			c.Warnings = append(c.Warnings, policy.Name+": "+warning)
@@ -112,21 +112,21 @@ func (c *comparison) write(w io.Writer, by string) error {
 func (c *comparison) writeHead(w io.Writer) {
 	first, cluster := c.Results[0], fmt.Sprintf("%.10g CPU", c.CPU)
 	if c.Memory > 0 {
-		cluster += ", " + formatBytes(c.Memory)
+		cluster += ", " + humanize.Bytes(c.Memory)
 	}
 	if c.GPUs > 0 {
-		cluster += ", " + plural(c.GPUs, "GPU", "GPUs")
+		cluster += ", " + humanize.Amount(c.GPUs, "GPU")
 	}
-	fmt.Fprintf(w, "%s from %s in %s, on %s (%s)\n", plural(c.Jobs, "job", "jobs"), plural(len(first.People), "user", "users"),
-		plural(len(first.Teams), "team", "teams"), plural(c.Nodes, "node", "nodes"), cluster)
+	fmt.Fprintf(w, "%s from %s in %s, on %s (%s)\n", humanize.Amount(c.Jobs, "job"), humanize.Amount(len(first.People), "user"),
+		humanize.Amount(len(first.Teams), "team"), humanize.Amount(c.Nodes, "node"), cluster)
 	if len(c.LeftOut) > 0 {
 		fmt.Fprintln(w, "Skipped: "+omissions(c.LeftOut))
 	}
 	if c.Overran > 0 {
-		fmt.Fprintf(w, "Cut off at the time limit, although they ran longer in the trace: %s\n", plural(c.Overran, "job", "jobs"))
+		fmt.Fprintf(w, "Cut off at the time limit, although they ran longer in the trace: %s\n", humanize.Amount(c.Overran, "job"))
 	}
 	if c.Preemptible > 0 {
-		fmt.Fprintf(w, "Preemptible: %s; a preemption costs %gs to checkpoint and %gs to restart\n", plural(c.Preemptible, "job", "jobs"), c.Handover, c.Restart)
+		fmt.Fprintf(w, "Preemptible: %s; a preemption costs %gs to checkpoint and %gs to restart\n", humanize.Amount(c.Preemptible, "job"), c.Handover, c.Restart)
 	}
 	fmt.Fprintln(w)
 }

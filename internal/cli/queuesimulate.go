@@ -16,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/term"
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -78,7 +77,7 @@ of time that their jobs spend running rather than waiting.`,
 			s.assumeCosts(cmd)
 			err := s.run(cmd)
 			if cmd.Context().Err() != nil {
-				return exitError{exitCancelled, errors.New("interrupted")}
+				return errInterrupted
 			}
 			return err
 		},
@@ -307,7 +306,7 @@ func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, cos
 		}
 		done <- group.Wait()
 	}()
-	if file, ok := status.(*os.File); !ok || !term.IsTerminal(int(file.Fd())) || os.Getenv("TERM") == "dumb" {
+	if !isTerminal(status) || os.Getenv("TERM") == "dumb" {
 		return figures, <-done
 	}
 	ticker := time.NewTicker(250 * time.Millisecond)

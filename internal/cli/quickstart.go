@@ -105,26 +105,8 @@ func quickstart(ctx context.Context, out io.Writer, verbose bool) (*quickstartRe
 		return nil, fmt.Errorf("unpack the example: %w", err)
 	}
 	fmt.Fprintln(out, "[1/5] Starting a temporary cluster: 3 coordinators and 1 agent")
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	ready, ended := make(chan clusterContext, 1), make(chan error, 1)
-	options := devOptions{directory: filepath.Join(folder, "cluster")}
-	go func() {
-		ended <- runDev(ctx, options, io.Discard, func(c clusterContext) { ready <- c })
-	}()
-	var cluster clusterContext
-	select {
-	case cluster = <-ready:
-	case err := <-ended:
-		return nil, errors.Join(err, ctx.Err())
-	}
 	tour := tour{out: out, verbose: verbose, spec: filepath.Join(folder, "examples", "digits", "digits.yaml")}
-	err = cluster.with(ctx, tour.run)
-	stop()
-	if stopErr := <-ended; err == nil {
-		err = stopErr
-	}
-	if err != nil {
+	if err := withDevCluster(ctx, devOptions{directory: filepath.Join(folder, "cluster")}, tour.run); err != nil {
 		return nil, err
 	}
 	program := "weir"

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newDataAddCommand() *cobra.Command {
@@ -28,7 +29,7 @@ content of an older version creates a new version, which becomes the latest.`,
 			return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
 				version, warnings, err := client.StoreDataWithWarnings(ctx, control, args[1:], tellUpload())
 				if err != nil {
-					return exitError{exitUsage, err}
+					return wrapExit(exitUsage, err)
 				}
 				for _, warning := range warnings {
 					fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
@@ -56,7 +57,7 @@ func register(ctx context.Context, control weirv1.ControlClient, version *weirv1
 	} else if same > 0 {
 		note = fmt.Sprintf(", with the same content as %s@%d", added.GetName(), same)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), formatBytes(added.GetBytes()), note)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), humanize.Bytes(added.GetBytes()), note)
 	return err
 }
 
@@ -83,7 +84,7 @@ machine, as train-clicks@3 or train-clicks@latest. Its inputs become the operato
 		RunE: func(cmd *cobra.Command, args []string) error {
 			submission, err := client.PrepareOperator(cmd.Context(), args[0])
 			if err != nil {
-				return exitError{exitUsage, err}
+				return wrapExit(exitUsage, err)
 			}
 			warn(cmd.ErrOrStderr(), submission)
 			return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
@@ -105,7 +106,7 @@ func (n named) versionsCommand(empty string) *cobra.Command {
 			l := listing{value: messages(response.GetVersions()), empty: empty, head: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, narrow: 5}
 			for _, v := range response.GetVersions() {
 				l.rows = append(l.rows, []string{
-					fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), commas(v.GetAliases()), formatBytes(v.GetBytes()),
+					fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), commas(v.GetAliases()), humanize.Bytes(v.GetBytes()),
 					formatAge(v.GetCreatedAt(), time.Now()), usedBy(v.GetLineage()), v.GetDigest(),
 				})
 			}

@@ -2,12 +2,12 @@ package cli
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
 // replaceFile writes a file as a whole or not at all: it gets its name when it is complete. Whatever had the name before stays if write
@@ -23,25 +23,16 @@ func replaceFile(ctx context.Context, path string, write func(io.Writer) error) 
 			return err
 		}
 	}
-	temporary := path + "." + rand.Text()[:8] + ".new"
-	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return exitError{exitUsage, err}
-	}
-	err = write(interruptible{ctx, file})
-	if err == nil {
-		err = file.Sync()
-	}
-	err = errors.Join(err, file.Close())
-	if err == nil {
-		err = os.Rename(temporary, path)
-	}
-	if err == nil {
-		return nil
-	}
-	_ = os.Remove(temporary) // The first error says more.
-	if ctx.Err() != nil {
-		return exitError{exitCancelled, fmt.Errorf("interrupted: %s was not written", path)}
+	created := false
+	err := atomicfile.Write(path, mode, func(w io.Writer) error {
+		created = true
+		return write(interruptible{ctx, w})
+	})
+	switch {
+	case !created:
+		return wrapExit(exitUsage, err)
+	case err != nil && ctx.Err() != nil:
+		return wrapExit(exitCancelled, fmt.Errorf("interrupted: %s was not written", path))
 	}
 	return err
 }

@@ -42,11 +42,7 @@ If DIR exists, new files are added to it. Nothing is overwritten.`,
 				request.Since = timestamppb.New(time.Now().Add(-since))
 			}
 			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				stream, err := client.ReadFile(ctx, request)
-				if err != nil {
-					return err
-				}
-				file, err := stream.Recv()
+				file, content, err := openDownload(ctx, client, request)
 				if err != nil {
 					return err
 				}
@@ -54,7 +50,7 @@ If DIR exists, new files are added to it. Nothing is overwritten.`,
 				if len(args) > 1 {
 					path = args[1]
 				}
-				added, err := addFiles(file, &receivedFile{stream: stream}, path)
+				added, err := addFiles(file, content, path)
 				if err != nil {
 					return err
 				}

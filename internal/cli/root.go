@@ -17,33 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// Exit codes of every command.
-const (
-	exitFailed      = 1
-	exitUsage       = 2
-	exitCancelled   = 3
-	exitUnreachable = 4
-)
-
-// exitError ends the command with a code of its own. A nil err prints nothing: the command has said it all.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e exitError) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
-func (e exitError) Unwrap() error { return e.err }
-
-func usageError(format string, args ...any) error {
-	return exitError{exitUsage, fmt.Errorf(format, args...)}
-}
-
 // Main runs the command that os.Args specifies and returns the exit code. buildVersion is the version that was set at
 // link time, if any.
 func Main(buildVersion string) int {
@@ -56,10 +29,9 @@ func Main(buildVersion string) int {
 
 // execute runs what the command line says. Under the name of one of Slurm's commands the program is that command.
 func execute(ctx context.Context) error {
-	for i, word := range os.Args[:min(len(os.Args), 2)] { // Scripts call these in loops, so they skip all that other commands need.
-		if command, ok := findSlurmCommand(word); ok && (i == 0 || word == command.name) {
-			return command.execute(ctx, os.Args[i+1:])
-		}
+	// Scripts call Slurm's commands in loops, so these skip the setup that other commands need.
+	if found, err := executeSlurm(ctx, os.Args); found {
+		return err
 	}
 	trustBundledRoots()
 	cobra.EnableCommandSorting = false // Help lists the most used commands of each group first.
@@ -73,7 +45,7 @@ func report(err error) int {
 	}
 	var exit exitError
 	if !errors.As(err, &exit) {
-		exit = exitError{exitFailed, err}
+		exit = exitError{code: exitFailed, err: err}
 	}
 	if exit.err != nil {
 		fmt.Fprintln(os.Stderr, "weir:", exit.err)
@@ -106,7 +78,7 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 				cmd.SetContext(control.Whole(cmd.Context())) // Programs read it.
 			}
 			if !startsOwnCluster(cmd) {
-				cmd.SetContext(control.For(cmd.Context(), cmd.Root().PersistentFlags().Lookup("team").Value.String()))
+				cmd.SetContext(control.For(cmd.Context(), selectedTeam(cmd)))
 			}
 			return nil
 		},

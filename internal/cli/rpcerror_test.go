@@ -20,7 +20,7 @@ func TestClusterErrorsKeepTheirExitCodes(t *testing.T) {
 	}{
 		{storeDown, exitUnreachable},
 		{usageError("upload: %w", storeDown), exitUnreachable},
-		{exitError{exitUsage, fmt.Errorf("upload: %w", status.Error(codes.Unavailable, "no leader"))}, exitUnreachable},
+		{wrapExit(exitUsage, fmt.Errorf("upload: %w", status.Error(codes.Unavailable, "no leader"))), exitUnreachable},
 		{usageError("no such file"), exitUsage},
 	} {
 		var exit exitError

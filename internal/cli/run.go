@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/cli/progress"
 	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -156,8 +157,8 @@ func printRecord(w io.Writer, run *weirv1.Run, verbose bool) {
 				fence = fmt.Sprintf(", fence %d", a.GetFence().GetIndex())
 			}
 			fmt.Fprintf(w, "%-9s %s on %s, %s on %s%s%s\n", step.GetName(),
-				plural(int(a.GetReplicas()), "replica", "replicas"), plural(len(a.GetWorkers()), "worker", "workers"),
-				plural(int(a.GetPartitions()), "partition", "partitions"), plural(len(a.GetServers()), "server", "servers"), copies, fence)
+				humanize.Amount(int(a.GetReplicas()), "replica"), humanize.Amount(len(a.GetWorkers()), "worker"),
+				humanize.Amount(int(a.GetPartitions()), "partition"), humanize.Amount(len(a.GetServers()), "server"), copies, fence)
 		}
 	}
 }
@@ -187,7 +188,7 @@ func fileOutput(value string) string {
 	if file.Folder {
 		name += "/"
 	}
-	return fmt.Sprintf("%s (%s, sha256 %s)", name, formatBytes(uint64(file.Bytes)), short(file.Digest))
+	return fmt.Sprintf("%s (%s, sha256 %s)", name, humanize.Bytes(uint64(file.Bytes)), short(file.Digest))
 }
 
 // printOutputs shows the small outputs of every step; data sets and models are for machines (-o json).
@@ -303,7 +304,7 @@ execute; cancel again to stop them too.`,
 					}
 					run := response.GetRun()
 					text := "run %d is %s\n"
-					if !ended(run) {
+					if run.GetEndedAt() == nil {
 						text = "run %d is still %s because it has steps that always run; cancel it again to stop them too\n"
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), text, run.GetNumber(), word(run.GetState()))

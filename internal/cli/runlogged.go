@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // shownFiles is how many files of a run a person wants to see at once.
@@ -41,7 +42,7 @@ func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total
 	fmt.Fprintf(w, "\nfiles     (download with 'weir run fetch %d PATH')\n", run.GetNumber())
 	rows := [][]string{}
 	for _, f := range files[:min(len(files), shownFiles)] {
-		rows = append(rows, []string{"  " + oneLine(f.GetPath()), formatBytes(f.GetBytes())})
+		rows = append(rows, []string{"  " + oneLine(f.GetPath()), humanize.Bytes(f.GetBytes())})
 	}
 	_ = table(w, rows)
 	if more := int(total) - len(rows); more > 0 {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newRunRemoveCommand() *cobra.Command {
@@ -57,7 +58,7 @@ quota immediately.`,
 					}
 					children := ""
 					if count := len(response.GetNumbers()) - 1; count > 0 {
-						children = " and " + plural(count, "child run", "child runs")
+						children = " and " + humanize.Amount(count, "child run")
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
 				}

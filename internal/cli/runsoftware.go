@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/software"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // fewPackages are listed without --packages.
@@ -30,7 +31,7 @@ func printSoftware(w io.Writer, run *weirv1.Run, allPackages bool) {
 	}
 	for _, s := range distinct {
 		fmt.Fprintf(w, "python    %s (%s) with %s, in %s\n", oneLine(s.GetPython()), oneLine(s.GetExecutable()),
-			plural(int(s.GetPackageCount()), "package", "packages"), strings.Join(steps[s.GetDigest()], ", "))
+			humanize.Amount(int(s.GetPackageCount()), "package"), strings.Join(steps[s.GetDigest()], ", "))
 		if !allPackages && len(s.GetPackages()) > fewPackages {
 			fmt.Fprintf(w, "          'weir run show %d --packages' lists their versions\n", run.GetNumber())
 			continue

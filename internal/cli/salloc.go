@@ -63,7 +63,7 @@ func salloc(ctx context.Context, call *slurmCall) error {
 		notef("Relinquishing job allocation %d", ticket.Job)
 		allocation.Release(int32(code), 0)
 	}
-	return cmp.Or(err, slurmExit(code))
+	return cmp.Or(err, silentExit(code))
 }
 
 // noting returns what tells the user a line, unless they want quiet.
@@ -172,7 +172,7 @@ func allocate(ctx context.Context, call *slurmCall, request *batch.Request, fail
 		case ticket.Address != "":
 		case ctx.Err() != nil || err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED:
 			call.notef("Job allocation %d has been revoked", job.Id)
-			return abandon(ctx, job.Id, slurmExit(exitFailed))
+			return abandon(ctx, job.Id, silentExit(exitFailed))
 		case waiting.Err() != nil:
 			return abandon(ctx, job.Id, fmt.Errorf("%s: Requested nodes are busy", failure))
 		case err != nil:

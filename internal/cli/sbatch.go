@@ -105,14 +105,14 @@ func announceJob(ctx context.Context, call *slurmCall, client weirv1.ControlClie
 	}
 	last, err := watchJob(ctx, client, id, func(*weirv1.WatchJobResponse) bool { return false })
 	if ctx.Err() != nil {
-		return slurmExit(interrupted) // The job goes on.
+		return silentExit(interrupted) // The job goes on.
 	} else if err != nil {
 		return err
 	}
 	if note := last.GetJob().GetNote(); note != "" && !request.Has("quiet") {
 		call.notef("%s", note)
 	}
-	return slurmExit(int(batch.ExitCode(last.GetJob())))
+	return silentExit(int(batch.ExitCode(last.GetJob())))
 }
 
 // interrupted is the exit code after Ctrl-C.

@@ -123,7 +123,7 @@ func signalJobs(ctx context.Context, client weirv1.ControlClient, call *slurmCal
 				call.errorf("Kill job error on job id %s: %s", refusedID(refusal), refusal.GetMessage())
 			}
 			if !harmless {
-				failure = slurmExit(exitFailed)
+				failure = silentExit(exitFailed)
 			}
 		}
 	}

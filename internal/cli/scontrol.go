@@ -184,7 +184,7 @@ func showNodes(ctx context.Context, client weirv1.ControlClient, call *slurmCall
 	printed, missing := show(response.GetNodes(), names)
 	if len(missing) > 0 { // Slurm says so on stdout.
 		fmt.Fprintf(call.stdout, "%s%s %s not found\n", printed, kind, missing[0])
-		return "", slurmExit(exitFailed)
+		return "", silentExit(exitFailed)
 	}
 	return printed, nil
 }

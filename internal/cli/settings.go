@@ -47,7 +47,7 @@ func readSettings() (settingsFile, error) {
 		return file, nil
 	}
 	if err != nil {
-		return file, exitError{exitUsage, err}
+		return file, wrapExit(exitUsage, err)
 	}
 	if err := yaml.UnmarshalWithOptions(content, &file.values, yaml.Strict()); err != nil {
 		return file, usageError("%s: %s", path, yaml.FormatError(err, false, true))

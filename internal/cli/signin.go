@@ -15,7 +15,6 @@ import (
 
 	"github.com/pkg/browser"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/weir-ml/weir/coordinator/console"
 	"github.com/weir-ml/weir/internal/security/pki"
@@ -65,7 +64,7 @@ func stranger(cmd *cobra.Command, address string, authority pki.Digest) (asking,
 	defer transport.CloseIdleConnections()
 	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(cmd.Context(), "tcp", address)
 	if err != nil {
-		return nil, exitError{exitUnreachable, fmt.Errorf("cannot reach a coordinator at %s", address)}
+		return nil, wrapExit(exitUnreachable, fmt.Errorf("cannot reach a coordinator at %s", address))
 	}
 	near := pki.ThisMachine(conn)
 	conn.Close() // It has told what it shall.
@@ -101,7 +100,7 @@ func stranger(cmd *cobra.Command, address string, authority pki.Digest) (asking,
 		}
 		response, err := client.Do(request)
 		if err != nil {
-			return exitError{exitUnreachable, err}
+			return wrapExit(exitUnreachable, err)
 		}
 		defer response.Body.Close()
 		if response.StatusCode != http.StatusOK {
@@ -126,9 +125,4 @@ func compare(cmd *cobra.Command, address string, authority pki.Digest) error {
 		return usageError("login canceled; no credentials were sent to the cluster")
 	}
 	return nil
-}
-
-func isTerminal(in io.Reader) bool {
-	file, ok := in.(*os.File)
-	return ok && term.IsTerminal(int(file.Fd()))
 }

@@ -47,7 +47,7 @@ type slurmCommand struct {
 	options slurm.Options
 	// launches is for commands that start a program: its name ends the options, and a mistake in them exits with 255.
 	launches bool
-	// run does the work. An error is printed as "name: error: …", line by line, and exits with 1; one of slurmExit has its own code.
+	// run does the work. An error is printed as "name: error: …", line by line, and exits with 1; one from exitcode.Silent has its own code.
 	run func(ctx context.Context, call *slurmCall) error
 }
 
@@ -74,11 +74,8 @@ func (c *slurmCall) errorf(format string, args ...any) {
 // failf prints a message without the command's name, as Slurm does with some, and returns the error that exits with 1.
 func (c *slurmCall) failf(format string, args ...any) error {
 	fmt.Fprintf(c.stderr, format+"\n", args...)
-	return slurmExit(exitFailed)
+	return silentExit(exitFailed)
 }
-
-// slurmExit ends a command that has said all with a code.
-func slurmExit(code int) error { return exitError{code, nil} }
 
 // withJobs connects one of these commands to the cluster. Within a job it calls as that job's owner.
 func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.ControlClient) error) error {
@@ -86,6 +83,17 @@ func withJobs(ctx context.Context, f func(ctx context.Context, client weirv1.Con
 		return withTicket(ctx, ticket, f)
 	}
 	return withCluster(ctx, f)
+}
+
+// executeSlurm runs a Slurm command if args, the arguments of the process, name one: either the program is a link with
+// that name, or the name is its first argument. found is false otherwise.
+func executeSlurm(ctx context.Context, args []string) (found bool, err error) {
+	for i, word := range args[:min(len(args), 2)] {
+		if command, ok := findSlurmCommand(word); ok && (i == 0 || word == command.name) {
+			return true, command.execute(ctx, args[i+1:])
+		}
+	}
+	return false, nil
 }
 
 // findSlurmCommand returns the command that a program of this path stands for.
@@ -110,12 +118,12 @@ func (c slurmCommand) execute(ctx context.Context, words []string) error {
 	case errors.As(err, &mistake):
 		call.notef("%v\nTry \"%s --help\" for more information", err, c.name)
 		if c.launches {
-			return slurmExit(255)
+			return silentExit(255)
 		}
 	default:
 		call.errorf("%v", err)
 	}
-	return slurmExit(exitFailed)
+	return silentExit(exitFailed)
 }
 
 func (c slurmCommand) dispatch(ctx context.Context, call *slurmCall, words []string) (err error) {

@@ -70,7 +70,7 @@ func srun(ctx context.Context, call *slurmCall) error {
 	lasting := context.WithoutCancel(ctx) // Signals are for the tasks from here on.
 	if request.Has("jobid") {
 		end, err := runStep(lasting, call, request, job, step)
-		return cmp.Or(err, slurmExit(launch.ExitCode(end)))
+		return cmp.Or(err, silentExit(launch.ExitCode(end)))
 	}
 	allocation, err := job.Hold(lasting)
 	if err != nil {
@@ -90,7 +90,7 @@ func srun(ctx context.Context, call *slurmCall) error {
 	case weirv1.JobState_JOB_STATE_CANCELLED:
 		call.notef("Force Terminated job %d", ticket.Job)
 	}
-	return slurmExit(launch.ExitCode(end))
+	return silentExit(launch.ExitCode(end))
 }
 
 // ofJobs are the options of srun that only a new job can follow.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -64,7 +65,7 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	}
 	rows := [][]string{{"KIND", "OWNER", "OBJECTS", "SIZE"}}
 	for _, share := range shown {
-		rows = append(rows, []string{share.GetKind(), ownerName(ctx, client, share), strconv.FormatUint(share.GetObjects(), 10), formatBytes(share.GetBytes())})
+		rows = append(rows, []string{share.GetKind(), ownerName(ctx, client, share), strconv.FormatUint(share.GetObjects(), 10), humanize.Bytes(share.GetBytes())})
 	}
 	if err := table(w, rows); err != nil {
 		return err
@@ -76,9 +77,9 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 		return err
 	}
 	doomed = max(doomed, response.GetGarbageBytes()) // Older coordinators send only the list.
-	_, err := fmt.Fprintf(w, "\n%s in total", formatBytes(total))
+	_, err := fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
 	if err == nil && doomed > 0 {
-		_, err = fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", formatBytes(doomed))
+		_, err = fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(doomed))
 	}
 	if err == nil {
 		_, err = fmt.Fprintln(w)
@@ -94,11 +95,11 @@ func printTeamUsage(w io.Writer, teams []*weirv1.TeamStoreUsage) error {
 	for _, team := range teams {
 		quota := "none"
 		if limit := team.GetQuotaBytes(); limit > 0 {
-			if quota = formatBytes(limit); team.GetBytes() >= limit {
+			if quota = humanize.Bytes(limit); team.GetBytes() >= limit {
 				quota += " (exceeded)"
 			}
 		}
-		rows = append(rows, []string{team.GetTeam(), strconv.FormatUint(team.GetObjects(), 10), formatBytes(team.GetBytes()), quota})
+		rows = append(rows, []string{team.GetTeam(), strconv.FormatUint(team.GetObjects(), 10), humanize.Bytes(team.GetBytes()), quota})
 	}
 	fmt.Fprintln(w)
 	return table(w, rows)
@@ -123,7 +124,7 @@ exceed the quota. The size "none" removes the quota; 'weir store' shows the usag
 						"B, kB, MB, GB, TB, KiB, MiB, GiB or TiB, such as 1.5GB, or none", args[1])
 				}
 				request.Bytes = uint64(size)
-				result = "has a store quota of " + formatBytes(request.Bytes)
+				result = "has a store quota of " + humanize.Bytes(request.Bytes)
 			}
 			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 				if _, err := client.SetStoreQuota(ctx, request); err != nil {
@@ -188,14 +189,14 @@ Data is deleted only after it has been unused for the retention period
 					if !strings.Contains(name, "/") {
 						name = short(name)
 					}
-					fmt.Fprintf(cmd.OutOrStdout(), "%s  %s  last used %s\n", name, formatBytes(o.GetBytes()), o.GetUsedAt().AsTime().Local().Format("2006-01-02"))
+					fmt.Fprintf(cmd.OutOrStdout(), "%s  %s  last used %s\n", name, humanize.Bytes(o.GetBytes()), o.GetUsedAt().AsTime().Local().Format("2006-01-02"))
 				}
 				if bytes > total {
-					fmt.Fprintf(cmd.OutOrStdout(), "and %s not listed above\n", formatBytes(bytes-total))
+					fmt.Fprintf(cmd.OutOrStdout(), "and %s not listed above\n", humanize.Bytes(bytes-total))
 				}
 				// Older coordinators send only the list.
 				count, total = max(count, uint64(len(objects))), max(bytes, total)
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s\n", plural(int(count), "object", "objects"), verb, formatBytes(total))
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
 				return err
 			})
 		},

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -23,10 +22,7 @@ func defaultStorage(parent, coordinatorDirectory string) (url, warning string) {
 }
 
 // hasRaftLog reports whether a coordinator of any release has run in a directory.
-func hasRaftLog(directory string) bool {
-	_, err := os.Stat(filepath.Join(directory, "log.db"))
-	return err == nil
-}
+func hasRaftLog(dir string) bool { return fileExists(filepath.Join(dir, "log.db")) }
 
 // checkFragment rejects a storage URL with '#', which cuts off the rest of the path. Existing clusters have their data
 // at the shortened path, so they only log the error.

@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -36,10 +37,10 @@ This command does not need a cluster.`,
 				return err
 			}
 			if problems := submission.Workflow.UnreachableHandlers(); problems != nil { // submit only warns.
-				return exitError{exitUsage, problems}
+				return wrapExit(exitUsage, problems)
 			}
 			warn(cmd.ErrOrStderr(), submission)
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n", args[0], submission.Workflow.Name, plural(len(submission.Workflow.Steps()), "step", "steps"))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n", args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
 			return err
 		},
 	}
@@ -203,7 +204,7 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRequest) error {
 	fmt.Fprintf(w, "workflow %s, seed %d\n", plan.Name, plan.Seed)
 	for _, file := range request.GetFiles() {
-		fmt.Fprintf(w, "  reads %s (%s, sha256 %s)\n", file.GetPath(), formatBytes(file.GetBytes()), short(file.GetSha256()))
+		fmt.Fprintf(w, "  reads %s (%s, sha256 %s)\n", file.GetPath(), humanize.Bytes(file.GetBytes()), short(file.GetSha256()))
 	}
 	for _, step := range plan.Steps() {
 		fmt.Fprintf(w, "\n%s: %s", step.GetName(), step.GetOperator())
@@ -216,7 +217,7 @@ func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRe
 		fmt.Fprintln(w)
 		for _, group := range step.GetGroups() {
 			r := group.GetResources()
-			fmt.Fprintf(w, "  %v × %s with %.2g CPUs and %s\n", workflow.CountOf(group), word(group.GetRole()), float64(r.GetCpuMillis())/1000, formatBytes(r.GetMemoryBytes()))
+			fmt.Fprintf(w, "  %v × %s with %.2g CPUs and %s\n", workflow.CountOf(group), word(group.GetRole()), float64(r.GetCpuMillis())/1000, humanize.Bytes(r.GetMemoryBytes()))
 		}
 		settings, err := yaml.JSONToYAML([]byte(step.GetConfig()))
 		if err != nil {
@@ -242,7 +243,7 @@ func printSubmitted(w io.Writer, run *weirv1.Run, watching bool) error {
 func prepare(ctx context.Context, path string, parameters []string) (*client.Submission, error) {
 	submission, err := client.Prepare(ctx, path, parameters)
 	if err != nil {
-		err = exitError{exitUsage, err}
+		err = wrapExit(exitUsage, err)
 	}
 	return submission, err
 }
@@ -256,7 +257,7 @@ func tellUpload() client.Progress {
 	return func(stored, total int64) {
 		if time.Since(told) >= uploadPause {
 			told = time.Now()
-			fmt.Fprintf(os.Stderr, "uploading input files: %s of %s\n", formatBytes(uint64(stored)), formatBytes(uint64(total)))
+			fmt.Fprintf(os.Stderr, "uploading input files: %s of %s\n", humanize.Bytes(uint64(stored)), humanize.Bytes(uint64(total)))
 		}
 	}
 }
@@ -314,7 +315,7 @@ func parseFault(text string) (*weirv1.Fault, error) {
 			}
 		}
 		hint := "; 'weir drill points' lists the injection points"
-		if best := workflow.Closest(point, names); best != "" {
+		if best := humanize.Closest(point, names); best != "" {
 			hint = fmt.Sprintf(" (did you mean %q?)", best)
 		}
 		return nil, usageError("--fault %s: role %s has no injection point %q%s", text, parts[1], point, hint)

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // usualVerbs maps the words that other tools use to the names of the subcommands that do the same here.
@@ -100,7 +100,7 @@ func closestCommand(commands []*cobra.Command, word string) string {
 	for _, c := range commands {
 		names = append(names, c.Name())
 	}
-	if best := workflow.Closest(word, names); best != "" {
+	if best := humanize.Closest(word, names); best != "" {
 		return best
 	}
 	if i := slices.IndexFunc(names, func(name string) bool { return strings.HasPrefix(name, word) }); i >= 0 && len(word) > 2 {
@@ -137,7 +137,7 @@ func flagError(cmd *cobra.Command, err error) error {
 				names = append(names, flag.Name)
 			}
 		})
-		if best := workflow.Closest(unknown.GetSpecifiedName(), names); best != "" {
+		if best := humanize.Closest(unknown.GetSpecifiedName(), names); best != "" {
 			hint = fmt.Sprintf("; did you mean --%s?", best)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -48,7 +49,7 @@ func printTakes(w io.Writer, d *weirv1.DescribeModelResponse, name string) error
 	if d.GetAbout() != "" {
 		fmt.Fprintf(w, "\n%s\n", d.GetAbout())
 	}
-	fmt.Fprintf(w, "\nVersion %d expects %s per record, in this order:\n\n", d.GetVersion(), plural(len(s.Inputs), "value", "values"))
+	fmt.Fprintf(w, "\nVersion %d expects %s per record, in this order:\n\n", d.GetVersion(), humanize.Amount(len(s.Inputs), "value"))
 	rows := [][]string{{"POSITION", "INPUT", "KIND", "OPTIONAL"}}
 	for i, input := range s.Inputs[:min(len(s.Inputs), maxListed)] {
 		kind, missing := string(input.Kind), "no"

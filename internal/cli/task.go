@@ -235,7 +235,7 @@ func joined(ctx context.Context, session *control.Session, work func(context.Con
 
 // logLevel is what --verbose or --log-level asks for.
 func logLevel(cmd *cobra.Command) string {
-	if verbose, _ := cmd.Flags().GetBool("verbose"); verbose { // the root command has this flag, and the next
+	if isVerbose(cmd) {
 		return "debug"
 	}
 	level, _ := cmd.Flags().GetString("log-level")

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newTopCommand() *cobra.Command {
@@ -67,7 +68,7 @@ func drawScreen(file *os.File, text string) {
 	var out strings.Builder
 	out.WriteString("\x1b[H")
 	for _, line := range lines {
-		fmt.Fprintf(&out, "%s\x1b[K\r\n", clip(line, width))
+		fmt.Fprintf(&out, "%s\x1b[K\r\n", cut(line, width))
 	}
 	out.WriteString("\x1b[J")
 	_, _ = io.WriteString(file, out.String()) // nothing useful can be done about a terminal that is gone
@@ -84,7 +85,7 @@ func printTop(ctx context.Context, client weirv1.ControlClient, out io.Writer) e
 	}
 	for _, c := range cluster.GetCoordinators() {
 		if c.GetLeader() {
-			fmt.Fprintf(out, "%s  leader %s, %s, term %d\n\n", time.Now().Format(time.TimeOnly), c.GetId(), plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), cluster.GetTerm())
+			fmt.Fprintf(out, "%s  leader %s, %s, term %d\n\n", time.Now().Format(time.TimeOnly), c.GetId(), humanize.Amount(len(cluster.GetCoordinators()), "coordinator"), cluster.GetTerm())
 		}
 	}
 	if err := listNodes(nodes.GetNodes()).write(out, "text"); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // printUsage shows what the processes of each step have used of their resources, to set those by. Processes that lived too
@@ -29,7 +30,7 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 			if u := byRole[role]; u.peak > 0 {
 				rows = append(rows, []string{
 					"  " + step.GetName(), word(role), formatDuration(time.Duration(u.cpu*float64(time.Second))) + " CPU time",
-					fmt.Sprintf("peak memory %s of %s", formatBytes(u.peak), formatBytes(u.asked)),
+					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.asked)),
 				})
 			}
 		}

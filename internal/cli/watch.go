@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/cli/progress"
 	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -34,7 +35,7 @@ func watchRun(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClie
 	stopLogs()
 	if ctx.Err() != nil && last != nil {
 		fmt.Fprintf(out, "stopped watching; the run continues. To watch it again: weir run watch %d\n", last.GetNumber())
-		return last, exitError{code: exitCancelled}
+		return last, silentExit(exitCancelled)
 	}
 	return last, err
 }
@@ -63,9 +64,7 @@ const lookEvery = 500 * time.Millisecond
 // followRun shows every state of the run until it has ended, and the last one again while nothing changes. It outlives a change
 // of leader.
 func followRun(ctx context.Context, client weirv1.ControlClient, run string, view watcher) (*weirv1.Run, error) {
-	if c, ok := client.(explainedClient); ok {
-		c.Stop() // The view says it.
-	}
+	stopExplaining(client) // The view says it.
 	receiving, stop := context.WithCancel(ctx)
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
@@ -102,7 +101,7 @@ func receiveRun(ctx context.Context, client weirv1.ControlClient, run string, up
 				return ctx.Err()
 			}
 			run, seen = update.GetRun().GetId(), true
-			if ended(update.GetRun()) {
+			if update.GetRun().GetEndedAt() != nil {
 				return nil
 			}
 		}
@@ -128,15 +127,13 @@ func leaderless(client weirv1.ControlClient) string {
 	return ""
 }
 
-func ended(run *weirv1.Run) bool { return run.GetEndedAt() != nil }
-
 // runExit is the exit code that tells how a run ended.
 func runExit(run *weirv1.Run) error {
 	switch run.GetState() {
 	case weirv1.RunState_RUN_STATE_FAILED:
-		return exitError{code: exitFailed}
+		return silentExit(exitFailed)
 	case weirv1.RunState_RUN_STATE_CANCELLED:
-		return exitError{code: exitCancelled}
+		return silentExit(exitCancelled)
 	default:
 		return nil
 	}
@@ -203,10 +200,10 @@ func (b *liveBlock) show(run *weirv1.Run, reports []*weirv1.Progress, leaderless
 	if leaderless != "" {
 		lines = append(lines, progress.Wrap("  ! ", leaderless, width)...)
 	}
-	if said := b.said.Load(); said != nil && !ended(run) {
+	if said := b.said.Load(); said != nil && run.GetEndedAt() == nil {
 		lines = append(lines, fmt.Sprintf("  %s: %s", nameOfTask(said), oneLine(said.GetText())))
 	}
-	if _, height, err := term.GetSize(int(b.out.Fd())); err == nil && height > 2 && !ended(run) {
+	if _, height, err := term.GetSize(int(b.out.Fd())); err == nil && height > 2 && run.GetEndedAt() == nil {
 		lines = fitHeight(lines, height-1)
 	}
 	var text strings.Builder
@@ -214,7 +211,7 @@ func (b *liveBlock) show(run *weirv1.Run, reports []*weirv1.Progress, leaderless
 		fmt.Fprintf(&text, "\x1b[%dA", b.lines)
 	}
 	for _, line := range lines {
-		fmt.Fprintf(&text, "\x1b[2K%s\n", clip(line, width))
+		fmt.Fprintf(&text, "\x1b[2K%s\n", cut(line, width)) // A wrapped line would break the count of lines to redraw.
 	}
 	text.WriteString("\x1b[J") // a line that was there before may be gone
 	b.lines = len(lines)
@@ -273,15 +270,6 @@ func fitHeight(lines []string, height int) []string {
 		kept = append(kept, line)
 	}
 	return append(kept[:height-1], fmt.Sprintf("  … %d more lines", len(lines)-height+1))
-}
-
-// clip keeps a line from wrapping, which would spoil the count of lines to draw over.
-func clip(line string, width int) string {
-	runes := []rune(line)
-	if len(runes) <= width {
-		return line
-	}
-	return string(runes[:width-1]) + "…"
 }
 
 var stepMarks = map[weirv1.StepState]string{
@@ -377,10 +365,10 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, lost 
 		words = append(words, fmt.Sprintf("%d of %d..%d workers", len(step.GetAssignment().GetWorkers()), workers.Count, workers.Most))
 	}
 	if n := int(step.GetPreemptions()); n > 0 {
-		words = append(words, plural(n, "preemption", "preemptions"))
+		words = append(words, humanize.Amount(n, "preemption"))
 	}
 	if n := replaced(step); n > 0 {
-		text := plural(n, "process", "processes") + " replaced"
+		text := humanize.Plural(n, "process", "processes") + " replaced"
 		if lost != "" {
 			text += ", last: " + lost
 		}
@@ -397,11 +385,4 @@ func elasticWorkers(step *weirv1.Step) *weirv1.TaskGroup {
 		}
 	}
 	return nil
-}
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }
