@@ -23,20 +23,18 @@ clients and agents can connect unencrypted until you run this command. Afterward
 need a CLI that supports TLS, and API clients must use https:// URLs.`,
 		Example: "  weir admin require-tls",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				answer, err := client.RequireTLS(ctx, &weirv1.RequireTLSRequest{RequestId: newRequestID(), Force: force})
-				if err != nil {
-					return err
-				}
-				text := "TLS is now required for connections from other machines"
-				if answer.GetUnchanged() {
-					text = "TLS is already required for connections from other machines"
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			answer, err := client.RequireTLS(ctx, &weirv1.RequireTLSRequest{RequestId: newRequestID(), Force: force})
+			if err != nil {
 				return err
-			})
-		},
+			}
+			text := "TLS is now required for connections from other machines"
+			if answer.GetUnchanged() {
+				text = "TLS is already required for connections from other machines"
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
+			return err
+		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "disconnect agents that do not use TLS")
 	return cmd
@@ -61,15 +59,13 @@ a token.`,
   # Complete the rotation even if some nodes are offline
   weir admin rotate-secret --finish`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				answer, err := client.RotateSecret(ctx, &weirv1.RotateSecretRequest{RequestId: newRequestID(), Finish: finish})
-				if err != nil {
-					return err
-				}
-				return writeRotation(cmd.OutOrStdout(), answer)
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			answer, err := client.RotateSecret(ctx, &weirv1.RotateSecretRequest{RequestId: newRequestID(), Finish: finish})
+			if err != nil {
+				return err
+			}
+			return writeRotation(cmd.OutOrStdout(), answer)
+		}),
 	}
 	cmd.Flags().BoolVar(&finish, "finish", false, "complete the rotation without waiting for nodes; nodes without a new certificate must rejoin")
 	return cmd

@@ -30,20 +30,7 @@ const numServePorts = 100
 const defaultTaskPorts = "20000-20999"
 
 func newAgentCommand() *cobra.Command {
-	var (
-		cfg            agent.Config
-		who            agentIdentity
-		taskPorts      string
-		servePort      int
-		metricsAddress string
-		quota          bool
-		cacheSize      uint64
-		startGateway   bool
-		sandboxed      bool
-		engines        engineFlags
-		devices        deviceFlags
-		ids            string
-	)
+	var opts agentOptions
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Join this machine to a cluster and run tasks on it",
@@ -61,122 +48,139 @@ running while the agent is down, and the agent reattaches to them when it restar
 		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
   weir agent --cpus 16 --memory 60GiB --label zone=a`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx := cmd.Context()
-			if err := chooseKernels(); err != nil {
-				return err
-			}
-			if servePort != 0 {
-				cfg.ServePorts = agent.PortRange{First: servePort, Last: servePort + numServePorts - 1}
-			}
-			var err error
-			if cfg.TaskPorts, err = portrange.Parse(taskPorts); err != nil {
-				return usageError("--task-ports: %w", err)
-			}
-			if cfg.Logger, err = newLogger(cmd); err != nil {
-				return err
-			}
-			var groups *agent.Groups
-			if engines.name == "" {
-				if groups, err = openGroups(quota, cfg.Logger); err != nil {
-					return err
-				}
-				defer closeGroups(groups, cfg.Logger)
-				// After the tasks of a killed agent are gone: their memory is free again.
-				if cfg.Resources, err = agent.Detect(); err != nil {
-					return err
-				}
-				if err := devices.apply(&cfg); err != nil {
-					return err
-				}
-			}
-			cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.Class(), kernel.Numerics, currentVersion().Version
-			cfg.TaskLogLevel, cfg.TaskLogFormat = logLevel(cmd), logFormat(cmd)
-			if cfg.Node == "" {
-				if cfg.Node, err = os.Hostname(); err != nil {
-					return fmt.Errorf("get host name: %w; set the node name with --name", err)
-				}
-			}
-			cfg.CacheBytes = cacheSize << 30
-			if cfg.Cache == "" {
-				cfg.Cache = defaultCache(cfg.Logger)
-			}
-			cfg.GatewayApart, cfg.NoSandbox = !startGateway, !sandboxed
-			cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
-			cfg.EndsAll = cfg.WhileLocked != ""
-			cfg.Faults = followFaults(ctx, cfg.Logger)
-			reach, keep, err := who.enter(ctx, &cfg)
-			if err != nil {
-				return err
-			}
-			cfg.Environment, cfg.Private = os.Environ(), []string{who.folder}
-			if cfg.Serving == "" {
-				cfg.Serving = defaultServing(cfg.Node, cfg.Storage)
-			}
-			if cfg.UserIDs, err = userIDs(ids, who.joined, cfg.Logger); err != nil {
-				return err
-			}
-			store, err := bucket.Open(ctx, cfg.Storage)
-			if err != nil {
-				return err
-			}
-			defer store.Close()
-			if cfg.Engine, err = engines.open(ctx, cfg.Node, store, cfg.Logger); err != nil {
-				return err
-			}
-			cfg.Keys = reach.Keys
-			client, err := control.New(reach)
-			if err != nil {
-				return err
-			}
-			defer client.Close()
-			registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
-			cfg.Registry = registry
-			ctx, giveUp := context.WithCancelCause(ctx)
-			defer giveUp(nil)
-			keeping, stopKeeping := context.WithCancel(ctx)
-			var renewing sync.WaitGroup
-			renewing.Go(func() { keep(keeping) })
-			defer renewing.Wait()
-			defer stopKeeping()
-			var ending error // why this agent gives up
-			same := &sameStore{url: cfg.Storage, store: store, mark: client.StoreMark, giveUp: func(err error) { ending = err; giveUp(err) }}
-			cfg.Admit = same.check
-			a, err := agent.New(cfg, refusable{client, same.giveUp}, store, agent.Processes{Groups: groups})
-			if err != nil {
-				return err
-			}
-			stop, err := serveMetrics(ctx, metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), guardOfAgent(client, cfg.Keys, cfg.Certificate), cfg.Logger)
-			if err != nil {
-				return err
-			}
-			defer stop()
-			err = a.Run(ctx)
-			return errors.Join(err, ending)
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&who.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
-	flags.StringVar(&who.folder, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
-	flags.StringVar(&who.coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
-	flags.StringVar(&cfg.Node, "name", "", "node name (default: the host name)")
-	flags.StringVar(&cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
-	flags.StringVar(&cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
-	flags.StringVar(&cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
-	flags.Uint64Var(&cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
-	flags.StringVar(&cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
-	flags.BoolVar(&startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
-	flags.StringVar(&cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
-	flags.StringVar(&taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
-	flags.IntVar(&servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
-	flags.StringVar(&ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
-	flags.BoolVar(&sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
-	flags.BoolVar(&quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
-	flags.StringVar(&metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
-	registerLimitFlags(flags, &cfg)
-	engines.register(flags)
-	devices.register(flags)
+	flags.StringVar(&opts.who.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
+	flags.StringVar(&opts.who.folder, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
+	flags.StringVar(&opts.who.coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+	flags.StringVar(&opts.cfg.Node, "name", "", "node name (default: the host name)")
+	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
+	flags.Uint64Var(&opts.cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
+	flags.StringVar(&opts.cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
+	flags.BoolVar(&opts.startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
+	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
+	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
+	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
+	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
+	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
+	flags.BoolVar(&opts.quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
+	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	registerLimitFlags(flags, &opts.cfg)
+	opts.engines.register(flags)
+	opts.devices.register(flags)
 	return cmd
+}
+
+type agentOptions struct {
+	cfg            agent.Config
+	who            agentIdentity
+	taskPorts      string
+	servePort      int
+	metricsAddress string
+	quota          bool
+	cacheSize      uint64
+	startGateway   bool
+	sandboxed      bool
+	engines        engineFlags
+	devices        deviceFlags
+	ids            string
+}
+
+func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
+	ctx := cmd.Context()
+	if err := chooseKernels(); err != nil {
+		return err
+	}
+	if opts.servePort != 0 {
+		opts.cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
+	}
+	var err error
+	if opts.cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
+		return usageError("--task-ports: %w", err)
+	}
+	if opts.cfg.Logger, err = newLogger(cmd); err != nil {
+		return err
+	}
+	var groups *agent.Groups
+	if opts.engines.name == "" {
+		if groups, err = openGroups(opts.quota, opts.cfg.Logger); err != nil {
+			return err
+		}
+		defer closeGroups(groups, opts.cfg.Logger)
+		// After the tasks of a killed agent are gone: their memory is free again.
+		if opts.cfg.Resources, err = agent.Detect(); err != nil {
+			return err
+		}
+		if err := opts.devices.apply(&opts.cfg); err != nil {
+			return err
+		}
+	}
+	opts.cfg.CPUClass, opts.cfg.Numerics, opts.cfg.Version = kernel.Class(), kernel.Numerics, currentVersion().Version
+	opts.cfg.TaskLogLevel, opts.cfg.TaskLogFormat = logLevel(cmd), logFormat(cmd)
+	if opts.cfg.Node == "" {
+		if opts.cfg.Node, err = os.Hostname(); err != nil {
+			return fmt.Errorf("get host name: %w; set the node name with --name", err)
+		}
+	}
+	opts.cfg.CacheBytes = opts.cacheSize << 30
+	if opts.cfg.Cache == "" {
+		opts.cfg.Cache = defaultCache(opts.cfg.Logger)
+	}
+	opts.cfg.GatewayApart, opts.cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	opts.cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
+	opts.cfg.EndsAll = opts.cfg.WhileLocked != ""
+	opts.cfg.Faults = followFaults(ctx, opts.cfg.Logger)
+	reach, keep, err := opts.who.enter(ctx, &opts.cfg)
+	if err != nil {
+		return err
+	}
+	opts.cfg.Environment, opts.cfg.Private = os.Environ(), []string{opts.who.folder}
+	if opts.cfg.Serving == "" {
+		opts.cfg.Serving = defaultServing(opts.cfg.Node, opts.cfg.Storage)
+	}
+	if opts.cfg.UserIDs, err = userIDs(opts.ids, opts.who.joined, opts.cfg.Logger); err != nil {
+		return err
+	}
+	store, err := bucket.Open(ctx, opts.cfg.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if opts.cfg.Engine, err = opts.engines.open(ctx, opts.cfg.Node, store, opts.cfg.Logger); err != nil {
+		return err
+	}
+	opts.cfg.Keys = reach.Keys
+	client, err := control.New(reach)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	registry := telemetry.NewRegistry(opts.cfg.Version, opts.cfg.Numerics)
+	opts.cfg.Registry = registry
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	keeping, stopKeeping := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() { keep(keeping) })
+	defer renewing.Wait()
+	defer stopKeeping()
+	var ending error // why this agent gives up
+	same := &sameStore{url: opts.cfg.Storage, store: store, mark: client.StoreMark, giveUp: func(err error) { ending = err; giveUp(err) }}
+	opts.cfg.Admit = same.check
+	a, err := agent.New(opts.cfg, refusable{client, same.giveUp}, store, agent.Processes{Groups: groups})
+	if err != nil {
+		return err
+	}
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), guardOfAgent(client, opts.cfg.Keys, opts.cfg.Certificate), opts.cfg.Logger)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	err = a.Run(ctx)
+	return errors.Join(err, ending)
 }
 
 // userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who

@@ -22,8 +22,7 @@ import (
 )
 
 func newAPICommand() *cobra.Command {
-	var body string
-	var showToken, showCertificate bool
+	var opts apiOptions
 	cmd := &cobra.Command{
 		Use:   "api [METHOD] PATH",
 		Short: "Send a request to the HTTP API",
@@ -40,42 +39,49 @@ trust the CA certificate that --certificate prints. See docs/guides/http-api.md.
   weir api --certificate > weir.pem
   curl --cacert weir.pem -H "Authorization: Bearer $(weir api --token)" https://10.0.0.1:7070/api/v1/runs`,
 		Args: cobra.MaximumNArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := loadContext()
-			if err != nil {
-				return err
-			}
-			if showToken {
-				if c.Token == "" {
-					return errNoCluster(c)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), c.Token)
-				return err
-			}
-			if showCertificate {
-				return writeAuthority(cmd.Context(), c, cmd.OutOrStdout())
-			}
-			if len(args) == 0 {
-				return usageError("missing PATH; for example, run 'weir api /runs'")
-			}
-			method := http.MethodGet
-			if body != "" {
-				method = http.MethodPost
-			}
-			if len(args) == 2 {
-				method = strings.ToUpper(args[0])
-			}
-			content, err := bodyOf(cmd, body)
-			if err != nil {
-				return err
-			}
-			return askHTTP(cmd.Context(), c, method, args[len(args)-1], content, cmd.OutOrStdout())
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVarP(&body, "data", "d", "", "request body as a JSON object; @FILE reads it from a file, @- from standard input")
-	cmd.Flags().BoolVar(&showToken, "token", false, "print your API token and exit")
-	cmd.Flags().BoolVar(&showCertificate, "certificate", false, "print the cluster's CA certificate in PEM format and exit")
+	cmd.Flags().StringVarP(&opts.body, "data", "d", "", "request body as a JSON object; @FILE reads it from a file, @- from standard input")
+	cmd.Flags().BoolVar(&opts.showToken, "token", false, "print your API token and exit")
+	cmd.Flags().BoolVar(&opts.showCertificate, "certificate", false, "print the cluster's CA certificate in PEM format and exit")
 	return cmd
+}
+
+type apiOptions struct {
+	body                       string
+	showToken, showCertificate bool
+}
+
+func (opts *apiOptions) run(cmd *cobra.Command, args []string) error {
+	c, err := loadContext()
+	if err != nil {
+		return err
+	}
+	if opts.showToken {
+		if c.Token == "" {
+			return errNoCluster(c)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), c.Token)
+		return err
+	}
+	if opts.showCertificate {
+		return writeAuthority(cmd.Context(), c, cmd.OutOrStdout())
+	}
+	if len(args) == 0 {
+		return usageError("missing PATH; for example, run 'weir api /runs'")
+	}
+	method := http.MethodGet
+	if opts.body != "" {
+		method = http.MethodPost
+	}
+	if len(args) == 2 {
+		method = strings.ToUpper(args[0])
+	}
+	content, err := bodyOf(cmd, opts.body)
+	if err != nil {
+		return err
+	}
+	return askHTTP(cmd.Context(), c, method, args[len(args)-1], content, cmd.OutOrStdout())
 }
 
 // writeAuthority prints the certificate of the cluster's authority, as the first coordinator that answers shows it.

@@ -13,9 +13,7 @@ import (
 )
 
 func newAuditCommand() *cobra.Command {
-	var request weirv1.ReadAuditRequest
-	var since lifetime
-	var format outputFormat
+	var opts auditOptions
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Show the audit log",
@@ -31,33 +29,41 @@ crashes, up to one second of records may be lost.`,
   weir admin audit --user anna -o json
   weir admin audit --refused`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if since.given && since.Duration > 0 {
-				request.Since = timestamppb.New(time.Now().Add(-since.Duration))
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ReadAudit(ctx, &request)
-				if err != nil {
-					return err
-				}
-				if err := listAudit(response.GetRecords()).write(cmd.OutOrStdout(), format); err != nil {
-					return err
-				}
-				if response.GetDamage() != "" { // A script has to notice.
-					return fmt.Errorf("audit log failed its integrity check: %s", response.Damage)
-				}
-				return nil
-			})
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.Var(&since, "since", "show only records newer than this, such as 7d or 12h")
-	flags.StringVar(&request.Person, "user", "", "show only calls by this user or service account")
+	flags.Var(&opts.since, "since", "show only records newer than this, such as 7d or 12h")
+	flags.StringVar(&opts.request.Person, "user", "", "show only calls by this user or service account")
 	aliasFlag(flags, "user", "person")
-	flags.BoolVar(&request.Refused, "refused", false, "show only unsuccessful calls: those that were denied or returned an error")
-	flags.Uint32VarP(&request.Limit, "limit", "n", 100, "maximum number of records")
-	addListFlag(cmd, &format)
+	flags.BoolVar(&opts.request.Refused, "refused", false, "show only unsuccessful calls: those that were denied or returned an error")
+	flags.Uint32VarP(&opts.request.Limit, "limit", "n", 100, "maximum number of records")
+	addListFlag(cmd, &opts.format)
 	return cmd
+}
+
+type auditOptions struct {
+	request weirv1.ReadAuditRequest
+	since   lifetime
+	format  outputFormat
+}
+
+func (opts *auditOptions) run(cmd *cobra.Command, _ []string) error {
+	if opts.since.given && opts.since.Duration > 0 {
+		opts.request.Since = timestamppb.New(time.Now().Add(-opts.since.Duration))
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.ReadAudit(ctx, &opts.request)
+		if err != nil {
+			return err
+		}
+		if err := listAudit(response.GetRecords()).write(cmd.OutOrStdout(), opts.format); err != nil {
+			return err
+		}
+		if response.GetDamage() != "" { // A script has to notice.
+			return fmt.Errorf("audit log failed its integrity check: %s", response.Damage)
+		}
+		return nil
+	})
 }
 
 func listAudit(records []*weirv1.AuditRecord) listing {

@@ -27,7 +27,7 @@ import (
 )
 
 func newBackupCommand() *cobra.Command {
-	var withSecret bool
+	var opts backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup FILE|URL",
 		Short: "Back up the cluster state while the cluster is running",
@@ -46,30 +46,32 @@ their access after a restore. Anyone who has such a file has full access to the 
 		Example: `  weir admin backup weir-$(date +%F).backup
   weir admin backup s3://backups/weir/monday.backup`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				stream, err := client.BackUp(ctx, &weirv1.BackUpRequest{WithSecret: withSecret})
-				if err != nil {
-					return err
-				}
-				written, err := saveBackup(ctx, args[0], newStreamReader(stream.Recv, (*weirv1.BackUpResponse).GetPart))
-				if err != nil {
-					return err
-				}
-				out := cmd.OutOrStdout()
-				fmt.Fprintf(out, "wrote %s (%s)\n", args[0], humanize.Bytes(uint64(written)))
-				if cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{}); err == nil {
-					fmt.Fprintf(out, "Models, checkpoints and files are stored in %s; back that up separately\n", cluster.GetStorage())
-				}
-				if !withSecret {
-					fmt.Fprintln(out, "The backup does not contain the cluster secret; store it separately, or all nodes and users must join again after a restore")
-				}
-				return nil
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	cmd.Flags().BoolVar(&withSecret, "with-secret", false, "include the cluster secret; anyone who has the file then has full access to the cluster")
+	cmd.Flags().BoolVar(&opts.withSecret, "with-secret", false, "include the cluster secret; anyone who has the file then has full access to the cluster")
 	return cmd
+}
+
+type backupOptions struct{ withSecret bool }
+
+func (opts *backupOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	stream, err := client.BackUp(ctx, &weirv1.BackUpRequest{WithSecret: opts.withSecret})
+	if err != nil {
+		return err
+	}
+	written, err := saveBackup(ctx, args[0], newStreamReader(stream.Recv, (*weirv1.BackUpResponse).GetPart))
+	if err != nil {
+		return err
+	}
+	out := cmd.OutOrStdout()
+	fmt.Fprintf(out, "wrote %s (%s)\n", args[0], humanize.Bytes(uint64(written)))
+	if cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{}); err == nil {
+		fmt.Fprintf(out, "Models, checkpoints and files are stored in %s; back that up separately\n", cluster.GetStorage())
+	}
+	if !opts.withSecret {
+		fmt.Fprintln(out, "The backup does not contain the cluster secret; store it separately, or all nodes and users must join again after a restore")
+	}
+	return nil
 }
 
 // saveBackup writes a file that nobody else can read, or an object of a bucket: whole or not at all.

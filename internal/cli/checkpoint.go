@@ -47,16 +47,14 @@ func newCheckpointCommand() *cobra.Command {
 'weir checkpoint ls' lists the names.` + directAccessHelp,
 		Example: `  weir checkpoint show 01MAS6GX8M7YJRMFWYPKPNZWHY/train/000000000144-1`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if c, err := savedCheckpoint(ctx, client, args[0]); c != nil || err != nil {
-					return errors.Join(err, format.write(cmd.OutOrStdout(), c, func(w io.Writer) error { return describeSaved(w, c) }))
-				}
-				return withCheckpoint(ctx, client, args[0], func(_ blob.Store, m *checkpoint.Manifest) error {
-					return format.write(cmd.OutOrStdout(), m, func(w io.Writer) error { return describeManifest(w, m) })
-				})
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if c, err := savedCheckpoint(ctx, client, args[0]); c != nil || err != nil {
+				return errors.Join(err, format.write(cmd.OutOrStdout(), c, func(w io.Writer) error { return describeSaved(w, c) }))
+			}
+			return withCheckpoint(ctx, client, args[0], func(_ blob.Store, m *checkpoint.Manifest) error {
+				return format.write(cmd.OutOrStdout(), m, func(w io.Writer) error { return describeManifest(w, m) })
 			})
-		},
+		}),
 	}
 	addOutputFlag(show, &format)
 	verify := &cobra.Command{
@@ -65,20 +63,18 @@ func newCheckpointCommand() *cobra.Command {
 		Long:    `Read an entire checkpoint and verify every digest.` + directAccessHelp,
 		Example: `  weir checkpoint verify 01MAS6GX8M7YJRMFWYPKPNZWHY/train/000000000144-1`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if c, err := savedCheckpoint(ctx, client, args[0]); c != nil || err != nil {
-					return errors.Join(err, verifySaved(ctx, client, cmd.OutOrStdout(), c))
-				}
-				return withCheckpoint(ctx, client, args[0], func(store blob.Store, m *checkpoint.Manifest) error {
-					if err := m.Verify(ctx, store); err != nil {
-						return err
-					}
-					_, err := fmt.Fprintf(cmd.OutOrStdout(), "checkpoint %s is intact: step %d, model digest %s\n", args[0], m.Version, m.ModelDigest)
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if c, err := savedCheckpoint(ctx, client, args[0]); c != nil || err != nil {
+				return errors.Join(err, verifySaved(ctx, client, cmd.OutOrStdout(), c))
+			}
+			return withCheckpoint(ctx, client, args[0], func(store blob.Store, m *checkpoint.Manifest) error {
+				if err := m.Verify(ctx, store); err != nil {
 					return err
-				})
+				}
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "checkpoint %s is intact: step %d, model digest %s\n", args[0], m.Version, m.ModelDigest)
+				return err
 			})
-		},
+		}),
 	}
 	return newGroupCommand("checkpoint", "List, inspect and verify checkpoints", list, show, verify)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func newConsoleCommand() *cobra.Command {
-	var open bool
+	var opts consoleOptions
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Print a login link for the web console",
@@ -26,30 +26,34 @@ after an hour. The browser session lasts a week.`,
   # For a remote cluster, forward the port first
   ssh -L 7070:127.0.0.1:7070 HOST`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := loadContext()
-			if err != nil {
-				return err
-			}
-			var address string
-			if err := c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				address, err = c.consoleAddress(ctx, client)
-				return err
-			}); err != nil {
-				return err
-			}
-			if _, err := fmt.Fprintln(cmd.OutOrStdout(), address); err != nil || !open {
-				return err
-			}
-			browser.Stdout, browser.Stderr = io.Discard, io.Discard // What the browser itself has to say concerns nobody here.
-			if err := browser.OpenURL(address); err != nil {
-				return fmt.Errorf("cannot start a browser; open the URL manually")
-			}
-			return nil
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().BoolVar(&open, "open", false, "also open the link in the default browser")
+	cmd.Flags().BoolVar(&opts.open, "open", false, "also open the link in the default browser")
 	return cmd
+}
+
+type consoleOptions struct{ open bool }
+
+func (opts *consoleOptions) run(cmd *cobra.Command, _ []string) error {
+	c, err := loadContext()
+	if err != nil {
+		return err
+	}
+	var address string
+	if err := c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		address, err = c.consoleAddress(ctx, client)
+		return err
+	}); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), address); err != nil || !opts.open {
+		return err
+	}
+	browser.Stdout, browser.Stderr = io.Discard, io.Discard // What the browser itself has to say concerns nobody here.
+	if err := browser.OpenURL(address); err != nil {
+		return fmt.Errorf("cannot start a browser; open the URL manually")
+	}
+	return nil
 }
 
 // consoleAddress returns where a browser is let into the console, once.

@@ -16,13 +16,7 @@ import (
 )
 
 func newCoordinatorCommand() *cobra.Command {
-	var (
-		cfg            coordinator.Config
-		where          place
-		peers          string
-		metricsAddress string
-		signIn         signInFlags
-	)
+	var opts coordinatorOptions
 	cmd := &cobra.Command{
 		Use:   "coordinator",
 		Short: "Run a coordinator, a member of the control plane",
@@ -44,91 +38,101 @@ is needed.`,
   # Add a coordinator to it
   env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir coordinator --dir /var/lib/weir`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			logger, err := newLogger(cmd)
-			if err != nil {
-				return err
-			}
-			if err := checkFragment(cfg.Storage); err != nil && !hasRaftLog(cfg.Directory) {
-				return err
-			}
-			founded := false
-			if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && where.host == "" && !strings.Contains(where.join, "@") && !hasRecord(cfg.Directory) {
-				err = configurePeers(&cfg, peers, where.join)
-			} else {
-				founded, err = where.settle(cmd.Context(), &cfg)
-			}
-			if err != nil {
-				return err
-			}
-			cfg.Development = os.Getenv(developmentVariable) == "true"
-			cfg.Numerics, cfg.Version = kernel.Numerics, currentVersion().Version
-			if cfg.Storage == "" {
-				absolute, err := filepath.Abs(cfg.Directory)
-				if err != nil {
-					return err
-				}
-				var warning string
-				if cfg.Storage, warning = defaultStorage(absolute, absolute); warning != "" {
-					logger.Warn(warning)
-				}
-			} else if err := checkFragment(cfg.Storage); err != nil {
-				logger.Warn(err.Error())
-			}
-			if folder := os.Getenv("WEIR_CONSOLE_FILES"); folder != "" {
-				cfg.Console = os.DirFS(folder) // for those who work on the console
-			}
-			store, err := bucket.Open(cmd.Context(), cfg.Storage)
-			if err != nil {
-				return err
-			}
-			defer store.Close()
-			registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
-			cfg.Registry = registry
-			if err := coordinator.CollectRaft(registry); err != nil {
-				return err
-			}
-			if cfg.SignIn, err = signIn.provider(); err != nil {
-				return err
-			}
-			cfg.Faults = followFaults(cmd.Context(), logger)
-			c, err := coordinator.New(cfg, coordinator.Network{}, nil, store, logger)
-			if err != nil {
-				return err
-			}
-			stop, err := serveMetrics(cmd.Context(), metricsAddress, registry, c.Checks(), c.Guard(), logger)
-			if err != nil {
-				return err
-			}
-			defer stop()
-			telling, silence := context.WithCancel(cmd.Context())
-			var told sync.WaitGroup
-			defer told.Wait()
-			defer silence()
-			if founded {
-				told.Go(func() { firstSteps(telling, cfg, os.Stdout, logger) })
-			}
-			return c.Run(cmd.Context())
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.ID, "id", "c1", "ID of this coordinator in --peers")
-	flags.StringVar(&peers, "peers", "c1=127.0.0.1:7070/127.0.0.1:7073", "comma-separated list of all coordinators, each as ID=API_ADDRESS/RAFT_ADDRESS")
-	flags.StringVar(&where.host, "host", "", "address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
-	flags.IntVar(&where.port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
-	flags.StringVar(&where.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
-	flags.StringVar(&cfg.Listen, "listen", "", "bind address for all traffic except Raft, such as 0.0.0.0 (default: the advertised host)")
-	flags.StringSliceVar(&cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
-	flags.StringVar(&cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
-	flags.StringVar(&cfg.Key, "key", "", "file with the private key for --certificate")
-	flags.StringVar(&cfg.Directory, "dir", "weir-coordinator", "data directory for the Raft log and snapshots")
-	flags.StringVar(&cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: a directory in --dir)")
-	flags.StringVar(&cfg.Profile, "profile", "", "Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
-	flags.DurationVar(&cfg.Keep, "keep-files", coordinator.Keep, "retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
-	flags.StringVar(&metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
-	signIn.add(flags)
+	flags.StringVar(&opts.cfg.ID, "id", "c1", "ID of this coordinator in --peers")
+	flags.StringVar(&opts.peers, "peers", "c1=127.0.0.1:7070/127.0.0.1:7073", "comma-separated list of all coordinators, each as ID=API_ADDRESS/RAFT_ADDRESS")
+	flags.StringVar(&opts.where.host, "host", "", "address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
+	flags.IntVar(&opts.where.port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
+	flags.StringVar(&opts.where.join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
+	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address for all traffic except Raft, such as 0.0.0.0 (default: the advertised host)")
+	flags.StringSliceVar(&opts.cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
+	flags.StringVar(&opts.cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
+	flags.StringVar(&opts.cfg.Key, "key", "", "file with the private key for --certificate")
+	flags.StringVar(&opts.cfg.Directory, "dir", "weir-coordinator", "data directory for the Raft log and snapshots")
+	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: a directory in --dir)")
+	flags.StringVar(&opts.cfg.Profile, "profile", "", "Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
+	flags.DurationVar(&opts.cfg.Keep, "keep-files", coordinator.Keep, "retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
+	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
+	opts.signIn.add(flags)
 	cmd.AddCommand(newCoordinatorListCommand(), newCoordinatorRemoveCommand())
 	return cmd
+}
+
+type coordinatorOptions struct {
+	cfg            coordinator.Config
+	where          place
+	peers          string
+	metricsAddress string
+	signIn         signInFlags
+}
+
+func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
+	logger, err := newLogger(cmd)
+	if err != nil {
+		return err
+	}
+	if err := checkFragment(opts.cfg.Storage); err != nil && !hasRaftLog(opts.cfg.Directory) {
+		return err
+	}
+	founded := false
+	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.where.host == "" && !strings.Contains(opts.where.join, "@") && !hasRecord(opts.cfg.Directory) {
+		err = configurePeers(&opts.cfg, opts.peers, opts.where.join)
+	} else {
+		founded, err = opts.where.settle(cmd.Context(), &opts.cfg)
+	}
+	if err != nil {
+		return err
+	}
+	opts.cfg.Development = os.Getenv(developmentVariable) == "true"
+	opts.cfg.Numerics, opts.cfg.Version = kernel.Numerics, currentVersion().Version
+	if opts.cfg.Storage == "" {
+		absolute, err := filepath.Abs(opts.cfg.Directory)
+		if err != nil {
+			return err
+		}
+		var warning string
+		if opts.cfg.Storage, warning = defaultStorage(absolute, absolute); warning != "" {
+			logger.Warn(warning)
+		}
+	} else if err := checkFragment(opts.cfg.Storage); err != nil {
+		logger.Warn(err.Error())
+	}
+	if folder := os.Getenv("WEIR_CONSOLE_FILES"); folder != "" {
+		opts.cfg.Console = os.DirFS(folder) // for those who work on the console
+	}
+	store, err := bucket.Open(cmd.Context(), opts.cfg.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	registry := telemetry.NewRegistry(opts.cfg.Version, opts.cfg.Numerics)
+	opts.cfg.Registry = registry
+	if err := coordinator.CollectRaft(registry); err != nil {
+		return err
+	}
+	if opts.cfg.SignIn, err = opts.signIn.provider(); err != nil {
+		return err
+	}
+	opts.cfg.Faults = followFaults(cmd.Context(), logger)
+	c, err := coordinator.New(opts.cfg, coordinator.Network{}, nil, store, logger)
+	if err != nil {
+		return err
+	}
+	stop, err := serveMetrics(cmd.Context(), opts.metricsAddress, registry, c.Checks(), c.Guard(), logger)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	telling, silence := context.WithCancel(cmd.Context())
+	var told sync.WaitGroup
+	defer told.Wait()
+	defer silence()
+	if founded {
+		told.Go(func() { firstSteps(telling, opts.cfg, os.Stdout, logger) })
+	}
+	return c.Run(cmd.Context())
 }
 
 // hasRecord reports whether a data directory records the identity of its coordinator.

@@ -26,8 +26,7 @@ the columns of each format.`
 }
 
 func newSynthCommand() *cobra.Command {
-	clicks := synth.Clicks{}
-	var format outputFormat
+	opts := synthOptions{clicks: synth.Clicks{}}
 	cmd := &cobra.Command{
 		Use:   "synth FILE",
 		Short: "Generate a synthetic click dataset",
@@ -39,37 +38,44 @@ The file extension selects the format: .csv, .csv.gz, .csv.zst or .parquet.`,
 		Example: `  weir data synth clicks.parquet
   weir data synth day-2.csv --records 50000 --offset 50000`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := clicks.Check(); err != nil {
-				return wrapExit(exitUsage, err)
-			}
-			write, err := clicksWriter(clicks, args[0])
-			if err != nil {
-				return err
-			}
-			var truth synth.Truth
-			err = replaceFile(cmd.Context(), args[0], func(w io.Writer) (err error) {
-				truth, err = write(w)
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			return format.write(cmd.OutOrStdout(), truth, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "wrote %s: %d records, %.1f%% with a click\nbest possible scores on these records: AUC %.4f, log loss %.4f\n",
-					args[0], clicks.Records, 100*truth.Clicked, truth.AUC, truth.LogLoss)
-				return err
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().IntVar(&clicks.Records, "records", 1_000_000, "number of records")
-	cmd.Flags().IntVar(&clicks.First, "offset", 0, "index of the first record; use it to generate more files with the same users and items")
+	cmd.Flags().IntVar(&opts.clicks.Records, "records", 1_000_000, "number of records")
+	cmd.Flags().IntVar(&opts.clicks.First, "offset", 0, "index of the first record; use it to generate more files with the same users and items")
 	aliasFlag(cmd.Flags(), "offset", "first")
-	cmd.Flags().IntVar(&clicks.Users, "users", 10_000, "number of users; a few of them appear in many records")
-	cmd.Flags().IntVar(&clicks.Items, "items", 1000, "number of items")
-	cmd.Flags().Uint64Var(&clicks.Seed, "seed", 1, "random seed")
-	addOutputFlag(cmd, &format)
+	cmd.Flags().IntVar(&opts.clicks.Users, "users", 10_000, "number of users; a few of them appear in many records")
+	cmd.Flags().IntVar(&opts.clicks.Items, "items", 1000, "number of items")
+	cmd.Flags().Uint64Var(&opts.clicks.Seed, "seed", 1, "random seed")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type synthOptions struct {
+	clicks synth.Clicks
+	format outputFormat
+}
+
+func (opts *synthOptions) run(cmd *cobra.Command, args []string) error {
+	if err := opts.clicks.Check(); err != nil {
+		return wrapExit(exitUsage, err)
+	}
+	write, err := clicksWriter(opts.clicks, args[0])
+	if err != nil {
+		return err
+	}
+	var truth synth.Truth
+	err = replaceFile(cmd.Context(), args[0], func(w io.Writer) (err error) {
+		truth, err = write(w)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return opts.format.write(cmd.OutOrStdout(), truth, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "wrote %s: %d records, %.1f%% with a click\nbest possible scores on these records: AUC %.4f, log loss %.4f\n",
+			args[0], opts.clicks.Records, 100*truth.Clicked, truth.AUC, truth.LogLoss)
+		return err
+	})
 }
 
 // clicksWriter returns what writes clicks in the format that a name tells.

@@ -24,15 +24,7 @@ import (
 const maxDeployments = 5000
 
 func newDeployCommand() *cobra.Command {
-	var (
-		file                           string
-		noWait                         bool
-		name, replicas, by, followRun  string
-		memory                         string
-		isolated, changeInputs, follow bool
-		traffic, log                   share
-		canary, test, shadow           string
-	)
+	var opts deployOptions
 	cmd := &cobra.Command{
 		Use:   "deploy MODEL[@VERSION]",
 		Short: "Deploy a model version, or start a rollout",
@@ -78,55 +70,67 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			settings := make(map[string]any)
-			for flag, value := range map[string]any{
-				"name": name, "replicas": replicas, "isolated": isolated, "memory": memory, "traffic": traffic, "by": by, "log": log, "change-inputs": changeInputs, "follow": follow, "follow-run": followRun,
-			} {
-				if cmd.Flags().Changed(flag) {
-					settings[strings.ReplaceAll(flag, "-", "_")] = value
-				}
-			}
-			for flag, text := range map[string]string{"canary": canary, "test": test, "shadow": shadow, "replicas": replicas} {
-				if !cmd.Flags().Changed(flag) {
-					continue
-				}
-				var value any
-				if err := yaml.Unmarshal([]byte(text), &value); err != nil {
-					return usageError("--%s: %s", flag, yaml.FormatError(err, false, false))
-				}
-				settings[flag] = value
-			}
-			wishes, err := wishedDeployments(args, file, settings)
-			if err != nil {
-				return err
-			}
-			for _, warning := range workflow.DeploymentWarnings(wishes) {
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				return deploy(ctx, client, wishes, !noWait, cmd.OutOrStdout())
-			})
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&file, "file", "f", "", "YAML or JSON file with a list of deployments; - reads standard input")
-	flags.StringVar(&name, "name", "", "deployment name (default: the model name)")
-	flags.StringVar(&replicas, "replicas", "", "number of replicas, such as 2, or an autoscaling range, such as 1..8 (default: unchanged, initially 1)")
-	flags.BoolVar(&isolated, "isolated", false, "run the deployment in dedicated serving processes")
-	flags.StringVar(&memory, "memory", "", "memory per replica, such as 2GiB; implies dedicated serving processes")
-	flags.Var(&traffic, "traffic", "`fraction` of requests to send to the candidate, such as 0.1 or 10%")
-	flags.StringVar(&canary, "canary", "", "start a canary rollout, which rolls back automatically on errors or high latency")
-	flags.StringVar(&test, "test", "", "start an A/B test against the current version; the outcomes that clients report (feedback) determine the winner")
-	flags.StringVar(&shadow, "shadow", "", "mirror all requests, or the given fraction, to the candidate")
-	flags.StringVar(&by, "by", "", "input field to use as the sticky routing key, such as \"user\"; requests with the same value go to the same version")
-	flags.Var(&log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
-	flags.BoolVar(&follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
-	flags.StringVar(&followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
-	flags.BoolVar(&changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
-	flags.BoolVar(&noWait, "no-wait", false, "return without waiting until the version is serving")
+	flags.StringVarP(&opts.file, "file", "f", "", "YAML or JSON file with a list of deployments; - reads standard input")
+	flags.StringVar(&opts.name, "name", "", "deployment name (default: the model name)")
+	flags.StringVar(&opts.replicas, "replicas", "", "number of replicas, such as 2, or an autoscaling range, such as 1..8 (default: unchanged, initially 1)")
+	flags.BoolVar(&opts.isolated, "isolated", false, "run the deployment in dedicated serving processes")
+	flags.StringVar(&opts.memory, "memory", "", "memory per replica, such as 2GiB; implies dedicated serving processes")
+	flags.Var(&opts.traffic, "traffic", "`fraction` of requests to send to the candidate, such as 0.1 or 10%")
+	flags.StringVar(&opts.canary, "canary", "", "start a canary rollout, which rolls back automatically on errors or high latency")
+	flags.StringVar(&opts.test, "test", "", "start an A/B test against the current version; the outcomes that clients report (feedback) determine the winner")
+	flags.StringVar(&opts.shadow, "shadow", "", "mirror all requests, or the given fraction, to the candidate")
+	flags.StringVar(&opts.by, "by", "", "input field to use as the sticky routing key, such as \"user\"; requests with the same value go to the same version")
+	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
+	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
+	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
+	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
+	flags.BoolVar(&opts.noWait, "no-wait", false, "return without waiting until the version is serving")
 	flags.Lookup("canary").NoOptDefVal, flags.Lookup("test").NoOptDefVal, flags.Lookup("shadow").NoOptDefVal = "{}", "{}", "true"
 	return cmd
+}
+
+type deployOptions struct {
+	file                           string
+	noWait                         bool
+	name, replicas, by, followRun  string
+	memory                         string
+	isolated, changeInputs, follow bool
+	traffic, log                   share
+	canary, test, shadow           string
+}
+
+func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
+	settings := make(map[string]any)
+	for flag, value := range map[string]any{
+		"name": opts.name, "replicas": opts.replicas, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic, "by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun,
+	} {
+		if cmd.Flags().Changed(flag) {
+			settings[strings.ReplaceAll(flag, "-", "_")] = value
+		}
+	}
+	for flag, text := range map[string]string{"canary": opts.canary, "test": opts.test, "shadow": opts.shadow, "replicas": opts.replicas} {
+		if !cmd.Flags().Changed(flag) {
+			continue
+		}
+		var value any
+		if err := yaml.Unmarshal([]byte(text), &value); err != nil {
+			return usageError("--%s: %s", flag, yaml.FormatError(err, false, false))
+		}
+		settings[flag] = value
+	}
+	wishes, err := wishedDeployments(args, opts.file, settings)
+	if err != nil {
+		return err
+	}
+	for _, warning := range workflow.DeploymentWarnings(wishes) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		return deploy(ctx, client, wishes, !opts.noWait, cmd.OutOrStdout())
+	})
 }
 
 // wishedDeployments returns the settings of all that shall be deployed, as JSON. Those of the command line count where a file says nothing.

@@ -43,11 +43,9 @@ zero), the model is loaded when a request arrives.`, weirv1.DeploymentAction_DEP
 		&cobra.Command{
 			Use: "rm DEPLOYMENT...", Short: "Remove deployments, keeping their models in the registry", Args: cobra.MinimumNArgs(1),
 			Example: "  weir deployment rm digits",
-			RunE: func(cmd *cobra.Command, args []string) error {
-				return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-					return removeDeployments(ctx, client, cmd.OutOrStdout(), args)
-				})
-			},
+			RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+				return removeDeployments(ctx, client, cmd.OutOrStdout(), args)
+			}),
 		})
 	return cmd
 }
@@ -94,18 +92,16 @@ func newDeploymentShowCommand() *cobra.Command {
 		Use: "show DEPLOYMENT", Short: "Show a deployment's status, latency, drift and history", Args: cobra.ExactArgs(1),
 		Example: `  weir deployment show digits
   weir deployment show digits -o json`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: args[0]})
-				if err != nil {
-					return err
-				}
-				return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-					records, _ := client.ShowRecords(ctx, &weirv1.ShowRecordsRequest{Name: args[0]}) // Without them, the rest is shown.
-					return printDeployment(w, response, records, time.Now())
-				})
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			response, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
+				records, _ := client.ShowRecords(ctx, &weirv1.ShowRecordsRequest{Name: args[0]}) // Without them, the rest is shown.
+				return printDeployment(w, response, records, time.Now())
 			})
-		},
+		}),
 	}
 	addOutputFlag(cmd, &format)
 	return cmd
@@ -200,30 +196,37 @@ func percent(share float64) string { return threeDigits(share*100) + " %" }
 func milliseconds(seconds float64) string { return threeDigits(seconds*1000) + " ms" }
 
 func newDeploymentChangeCommand(use, short, long string, action weirv1.DeploymentAction) *cobra.Command {
-	reason := ""
+	opts := deploymentChangeOptions{action: action, reason: ""}
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Args: cobra.ExactArgs(len(strings.Fields(use)) - 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			request := &weirv1.ChangeDeploymentRequest{RequestId: newRequestID(), Name: args[0], Action: action, Reason: reason}
-			switch action {
-			case weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE:
-				request.Replicas = args[1]
-			case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
-				share, err := readShare(args[1])
-				if err != nil {
-					return err
-				}
-				request.Share = share
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				return changeDeployment(ctx, client, request, cmd.OutOrStdout())
-			})
-		},
+		RunE: opts.run,
 	}
-	if action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
-		cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the deployment's history")
+	if opts.action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
+		cmd.Flags().StringVar(&opts.reason, "reason", "", "reason to record in the deployment's history")
 	}
 	return cmd
+}
+
+type deploymentChangeOptions struct {
+	action weirv1.DeploymentAction
+	reason string
+}
+
+func (opts *deploymentChangeOptions) run(cmd *cobra.Command, args []string) error {
+	request := &weirv1.ChangeDeploymentRequest{RequestId: newRequestID(), Name: args[0], Action: opts.action, Reason: opts.reason}
+	switch opts.action {
+	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE:
+		request.Replicas = args[1]
+	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
+		share, err := readShare(args[1])
+		if err != nil {
+			return err
+		}
+		request.Share = share
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		return changeDeployment(ctx, client, request, cmd.OutOrStdout())
+	})
 }
 
 // share is a flag that takes 0.1 and 10%. Whoever gets the number finds out whether it fits.

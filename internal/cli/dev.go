@@ -35,7 +35,7 @@ import (
 const numCoordinators = 3
 
 func newDevCommand() *cobra.Command {
-	var options devOptions
+	var opts devFlags
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Start a local development cluster",
@@ -49,31 +49,35 @@ again. Press Ctrl-C to shut down gracefully, and again to kill the processes.`,
   weir dev --port 0 --serve-port 0  # use any free ports
   weir dev --clean                  # delete all state and start an empty cluster`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if options.directory == "" {
-				directory, err := defaultDirectory()
-				if err != nil {
-					return err
-				}
-				options.directory = directory
-			}
-			path, err := contextPath()
-			if err != nil {
-				return err
-			}
-			options.contextPath = path
-			options.logLevel, options.logFormat = logLevel(cmd), logFormat(cmd)
-			options.logger = slog.New(logHandler(cmd.OutOrStdout(), options.logFormat, slog.LevelInfo))
-			return runDev(cmd.Context(), options, cmd.OutOrStdout(), nil)
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&options.directory, "dir", "", "data directory (default ~/.local/share/weir/dev)")
-	flags.IntVar(&options.port, "port", 7070, "start of a range of ten ports: six for the coordinators, four for metrics; 0 picks free ports")
-	flags.IntVar(&options.servePort, "serve-port", 8000, "start of the port range for serving predictions; 0 picks free ports")
-	flags.StringVar(&options.storage, "storage", "", "blob store for checkpoints, models and logs: file:///path or s3://bucket (default: in the data directory)")
-	flags.BoolVar(&options.clean, "clean", false, "delete the existing cluster state in the data directory first")
+	flags.StringVar(&opts.options.directory, "dir", "", "data directory (default ~/.local/share/weir/dev)")
+	flags.IntVar(&opts.options.port, "port", 7070, "start of a range of ten ports: six for the coordinators, four for metrics; 0 picks free ports")
+	flags.IntVar(&opts.options.servePort, "serve-port", 8000, "start of the port range for serving predictions; 0 picks free ports")
+	flags.StringVar(&opts.options.storage, "storage", "", "blob store for checkpoints, models and logs: file:///path or s3://bucket (default: in the data directory)")
+	flags.BoolVar(&opts.options.clean, "clean", false, "delete the existing cluster state in the data directory first")
 	return cmd
+}
+
+type devFlags struct{ options devOptions }
+
+func (opts *devFlags) run(cmd *cobra.Command, _ []string) error {
+	if opts.options.directory == "" {
+		directory, err := defaultDirectory()
+		if err != nil {
+			return err
+		}
+		opts.options.directory = directory
+	}
+	path, err := contextPath()
+	if err != nil {
+		return err
+	}
+	opts.options.contextPath = path
+	opts.options.logLevel, opts.options.logFormat = logLevel(cmd), logFormat(cmd)
+	opts.options.logger = slog.New(logHandler(cmd.OutOrStdout(), opts.options.logFormat, slog.LevelInfo))
+	return runDev(cmd.Context(), opts.options, cmd.OutOrStdout(), nil)
 }
 
 type devOptions struct {

@@ -30,47 +30,51 @@ type finding struct {
 }
 
 func newDoctorCommand() *cobra.Command {
-	var (
-		format    outputFormat
-		directory string
-		cluster   bool
-	)
+	var opts doctorOptions
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check this machine and the cluster for problems",
 		Example: `  weir doctor
   weir doctor --cluster`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cluster {
-				return examineCluster(cmd.Context(), cmd.OutOrStdout(), format)
-			}
-			if directory == "" {
-				var err error
-				if directory, err = defaultDirectory(); err != nil {
-					return err
-				}
-			}
-			findings := slices.Concat([]finding{
-				checkProgram(), checkResources(), checkDisk(directory), checkFsync(directory), checkClock(), checkIsolation(), checkPorts7070(),
-			}, checkSandbox(), checkCluster(cmd.Context()))
-			err := format.write(cmd.OutOrStdout(), findings, func(w io.Writer) error {
-				marks := map[string]string{"ok": "✓", "warning": "!", "error": "✗"}
-				for _, f := range findings {
-					fmt.Fprintf(w, "%s %-10s %s\n", marks[f.State], f.Check, f.Detail)
-				}
-				return nil
-			})
-			if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.State == "error" }) {
-				return silentExit(exitFailed)
-			}
-			return err
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&directory, "dir", "", "data directory to check (default: the one that 'weir dev' uses)")
-	cmd.Flags().BoolVar(&cluster, "cluster", false, "check every machine in the cluster: blob store access, clock, disk, connectivity, Weir version and certificate")
-	addOutputFlag(cmd, &format)
+	cmd.Flags().StringVar(&opts.directory, "dir", "", "data directory to check (default: the one that 'weir dev' uses)")
+	cmd.Flags().BoolVar(&opts.cluster, "cluster", false, "check every machine in the cluster: blob store access, clock, disk, connectivity, Weir version and certificate")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type doctorOptions struct {
+	format    outputFormat
+	directory string
+	cluster   bool
+}
+
+func (opts *doctorOptions) run(cmd *cobra.Command, _ []string) error {
+	if opts.cluster {
+		return examineCluster(cmd.Context(), cmd.OutOrStdout(), opts.format)
+	}
+	if opts.directory == "" {
+		var err error
+		if opts.directory, err = defaultDirectory(); err != nil {
+			return err
+		}
+	}
+	findings := slices.Concat([]finding{
+		checkProgram(), checkResources(), checkDisk(opts.directory), checkFsync(opts.directory), checkClock(), checkIsolation(), checkPorts7070(),
+	}, checkSandbox(), checkCluster(cmd.Context()))
+	err := opts.format.write(cmd.OutOrStdout(), findings, func(w io.Writer) error {
+		marks := map[string]string{"ok": "✓", "warning": "!", "error": "✗"}
+		for _, f := range findings {
+			fmt.Fprintf(w, "%s %-10s %s\n", marks[f.State], f.Check, f.Detail)
+		}
+		return nil
+	})
+	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.State == "error" }) {
+		return silentExit(exitFailed)
+	}
+	return err
 }
 
 func checkProgram() finding {

@@ -26,10 +26,7 @@ func newDrillCommand() *cobra.Command {
 }
 
 func newDrillPointsCommand() *cobra.Command {
-	var (
-		format outputFormat
-		role   string
-	)
+	var opts drillPointsOptions
 	cmd := &cobra.Command{
 		Use:   "points",
 		Short: "List the fault injection points",
@@ -41,34 +38,38 @@ see it.`,
 		Example: `  weir drill points
   weir drill points --role ps`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			list := listing{head: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, empty: "no fault points for this role; use ps, worker, agent or coordinator"}
-			var places []fault.Place
-			for _, place := range fault.Places() {
-				if role != "" && !place.In(fault.Role(role)) {
-					continue
-				}
-				places = append(places, place)
-				var roles []string
-				for _, r := range place.Roles {
-					roles = append(roles, string(r))
-				}
-				list.rows = append(list.rows, []string{string(place.Point), strings.Join(roles, ", "), place.Says, place.Only})
-			}
-			list.value = places
-			return list.write(cmd.OutOrStdout(), format)
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&role, "role", "", "list only the points of this role: ps, worker, agent or coordinator")
-	addListFlag(cmd, &format)
+	cmd.Flags().StringVar(&opts.role, "role", "", "list only the points of this role: ps, worker, agent or coordinator")
+	addListFlag(cmd, &opts.format)
 	return cmd
 }
 
+type drillPointsOptions struct {
+	format outputFormat
+	role   string
+}
+
+func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
+	list := listing{head: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, empty: "no fault points for this role; use ps, worker, agent or coordinator"}
+	var places []fault.Place
+	for _, place := range fault.Places() {
+		if opts.role != "" && !place.In(fault.Role(opts.role)) {
+			continue
+		}
+		places = append(places, place)
+		var roles []string
+		for _, r := range place.Roles {
+			roles = append(roles, string(r))
+		}
+		list.rows = append(list.rows, []string{string(place.Point), strings.Join(roles, ", "), place.Says, place.Only})
+	}
+	list.value = places
+	return list.write(cmd.OutOrStdout(), opts.format)
+}
+
 func newDrillRunCommand() *cobra.Command {
-	var (
-		format outputFormat
-		o      drillOptions
-	)
+	var opts drillRunOptions
 	cmd := &cobra.Command{
 		Use:   "run PLAN",
 		Short: "Run a fault drill and compare the model with a fault-free run",
@@ -87,46 +88,53 @@ reproduces the violation, and exits with code 1. Exit code 2 means that nothing 
 either the plan is invalid, or none of its faults occurred.`,
 		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := format.check(); err != nil {
-				return err
-			}
-			source, err := os.ReadFile(args[0])
-			if err != nil {
-				return wrapExit(exitUsage, err)
-			}
-			plan, err := drill.Read(args[0], string(source))
-			if err != nil {
-				return wrapExit(exitUsage, err)
-			}
-			o.file, o.plan, o.story, o.uploadProgress = args[0], plan, cmd.ErrOrStderr(), tellUpload
-			result, err := runDrill(cmd.Context(), o)
-			if err != nil && cmd.Context().Err() != nil {
-				return errInterrupted
-			}
-			if err != nil {
-				return err
-			}
-			if err := format.write(cmd.OutOrStdout(), result.Report(), result.Write); err != nil {
-				return err
-			}
-			violations := result.Violations()
-			if len(violations) == 0 && result.Report().Faults == 0 {
-				return usageError("%s: none of the faults occurred, so nothing was tested", o.file)
-			}
-			if len(violations) == 0 {
-				return nil
-			}
-			return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), o.again())
-		},
+		RunE:    opts.run,
 	}
 	flags := cmd.Flags()
-	flags.Uint64Var(&o.seed, "seed", 1, "seed for random faults; the same seed produces the same faults")
-	flags.BoolVar(&o.local, "local", false, "run on a temporary local cluster, even if a cluster is configured")
-	flags.DurationVar(&o.time, "time", 0, "repeat the drill with new random faults for this long")
-	flags.IntVar(&o.tries, "shrink", 8, "maximum number of reruns used to find the smallest set of faults that reproduces a violation")
-	addOutputFlag(cmd, &format)
+	flags.Uint64Var(&opts.o.seed, "seed", 1, "seed for random faults; the same seed produces the same faults")
+	flags.BoolVar(&opts.o.local, "local", false, "run on a temporary local cluster, even if a cluster is configured")
+	flags.DurationVar(&opts.o.time, "time", 0, "repeat the drill with new random faults for this long")
+	flags.IntVar(&opts.o.tries, "shrink", 8, "maximum number of reruns used to find the smallest set of faults that reproduces a violation")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type drillRunOptions struct {
+	format outputFormat
+	o      drillOptions
+}
+
+func (opts *drillRunOptions) run(cmd *cobra.Command, args []string) error {
+	if err := opts.format.check(); err != nil {
+		return err
+	}
+	source, err := os.ReadFile(args[0])
+	if err != nil {
+		return wrapExit(exitUsage, err)
+	}
+	plan, err := drill.Read(args[0], string(source))
+	if err != nil {
+		return wrapExit(exitUsage, err)
+	}
+	opts.o.file, opts.o.plan, opts.o.story, opts.o.uploadProgress = args[0], plan, cmd.ErrOrStderr(), tellUpload
+	result, err := runDrill(cmd.Context(), opts.o)
+	if err != nil && cmd.Context().Err() != nil {
+		return errInterrupted
+	}
+	if err != nil {
+		return err
+	}
+	if err := opts.format.write(cmd.OutOrStdout(), result.Report(), result.Write); err != nil {
+		return err
+	}
+	violations := result.Violations()
+	if len(violations) == 0 && result.Report().Faults == 0 {
+		return usageError("%s: none of the faults occurred, so nothing was tested", opts.o.file)
+	}
+	if len(violations) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), opts.o.again())
 }
 
 type drillOptions struct {

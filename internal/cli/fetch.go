@@ -29,28 +29,28 @@ Existing files are never overwritten. If PATH is -, the content is written to st
   weir run fetch 12 predict.table monday.csv
   weir run fetch 12 predict.table - | head`,
 		Args: cobra.RangeArgs(2, 3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				file, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
-				if err != nil {
-					return err
-				}
-				path := filepath.Base(file.GetName())
-				if len(args) > 2 {
-					path = args[2]
-				}
-				if path == "-" {
-					_, err := io.Copy(cmd.OutOrStdout(), content)
-					return err
-				}
-				if err := keepFile(file, content, path); err != nil {
-					return err
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
-				return err
-			})
-		},
+		RunE: connected(runRunFetch),
 	}
+}
+
+func runRunFetch(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	file, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
+	if err != nil {
+		return err
+	}
+	path := filepath.Base(file.GetName())
+	if len(args) > 2 {
+		path = args[2]
+	}
+	if path == "-" {
+		_, err := io.Copy(cmd.OutOrStdout(), content)
+		return err
+	}
+	if err := keepFile(file, content, path); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
+	return err
 }
 
 // fetchLargeOutputs puts into a run the outputs that were too large for the response that described it. One that

@@ -17,7 +17,7 @@ import (
 )
 
 func newGatewayCommand() *cobra.Command {
-	var folder, address string
+	var opts gatewayOptions
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run a gateway, which routes prediction requests to all deployments",
@@ -34,33 +34,37 @@ Signals:
   HUP   restart without dropping requests; if the agent was upgraded, switch to its binary`,
 		Example: "  weir gateway --dir /var/lib/weir/serving --listen 10.0.0.2:8000",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			logger, err := newLogger(cmd)
-			if err != nil {
-				return err
-			}
-			if folder == "" {
-				return usageError("--dir is missing; pass the agent's --serving directory")
-			}
-			if folder, err = filepath.Abs(folder); err != nil {
-				return err
-			}
-			if err := os.MkdirAll(folder, 0o700); err != nil {
-				return err
-			}
-			if !isGatewayChild() {
-				return keepGateway(cmd.Context(), folder, address, logger)
-			}
-			registry := telemetry.NewTaskRegistry()
-			cfg := gateway.Config{Folder: folder, Logger: logger, Version: currentVersion().Version, Registry: registry}
-			return answerPredictions(cmd.Context(), cfg, func(ctx context.Context) {
-				telemetry.Record(ctx, filepath.Join(folder, discovery.MetricsFile), registry, logger)
-			})
-		},
+		RunE:    opts.run,
 	}
-	cmd.Flags().StringVar(&folder, "dir", "", "the agent's --serving directory, which contains the routing table")
-	cmd.Flags().StringVar(&address, "listen", "127.0.0.1:8000", "listen address for prediction requests")
+	cmd.Flags().StringVar(&opts.folder, "dir", "", "the agent's --serving directory, which contains the routing table")
+	cmd.Flags().StringVar(&opts.address, "listen", "127.0.0.1:8000", "listen address for prediction requests")
 	return cmd
+}
+
+type gatewayOptions struct{ folder, address string }
+
+func (opts *gatewayOptions) run(cmd *cobra.Command, _ []string) error {
+	logger, err := newLogger(cmd)
+	if err != nil {
+		return err
+	}
+	if opts.folder == "" {
+		return usageError("--dir is missing; pass the agent's --serving directory")
+	}
+	if opts.folder, err = filepath.Abs(opts.folder); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(opts.folder, 0o700); err != nil {
+		return err
+	}
+	if !isGatewayChild() {
+		return keepGateway(cmd.Context(), opts.folder, opts.address, logger)
+	}
+	registry := telemetry.NewTaskRegistry()
+	cfg := gateway.Config{Folder: opts.folder, Logger: logger, Version: currentVersion().Version, Registry: registry}
+	return answerPredictions(cmd.Context(), cfg, func(ctx context.Context) {
+		telemetry.Record(ctx, filepath.Join(opts.folder, discovery.MetricsFile), registry, logger)
+	})
 }
 
 // Files that a gateway's parent gives to the process that answers, by their numbers.

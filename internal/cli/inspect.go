@@ -21,9 +21,7 @@ import (
 )
 
 func newInspectCommand() *cobra.Command {
-	var label string
-	var look look
-	var format outputFormat
+	var opts inspectOptions
 	cmd := &cobra.Command{
 		Use:   "inspect FILE...",
 		Short: "Show column statistics and suggest a train/test split step",
@@ -38,33 +36,41 @@ the data size. For very large data, use --records to read only the first records
   weir data inspect flights@latest
   weir data inspect 's3://bucket/days/*.csv.gz' -o json`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			data := args[0]
-			if isStoredData(args) {
-				return inspectStored(cmd.Context(), data, label, format, cmd.OutOrStdout())
-			}
-			if len(args) > 1 { // A shell has replaced a glob by what it means.
-				data = source.CommonDirectory(args)
-			}
-			files, profile, err := inspectFiles(cmd.Context(), args, look, cmd.ErrOrStderr())
-			if err != nil {
-				return err
-			}
-			i := inspection{Files: files, Profile: profile}
-			i.proposal, i.problem = proposal.New(data, profile, label)
-			if i.problem == nil {
-				i.proposal.Read = look.read
-				i.Split = i.proposal.Settings()
-			} else if label != "" {
-				return wrapExit(exitUsage, i.problem)
-			}
-			return format.write(cmd.OutOrStdout(), i, i.print)
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
-	look.addFlags(cmd)
-	addOutputFlag(cmd, &format)
+	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	opts.look.addFlags(cmd)
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type inspectOptions struct {
+	label  string
+	look   look
+	format outputFormat
+}
+
+func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
+	data := args[0]
+	if isStoredData(args) {
+		return inspectStored(cmd.Context(), data, opts.label, opts.format, cmd.OutOrStdout())
+	}
+	if len(args) > 1 { // A shell has replaced a glob by what it means.
+		data = source.CommonDirectory(args)
+	}
+	files, profile, err := inspectFiles(cmd.Context(), args, opts.look, cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	i := inspection{Files: files, Profile: profile}
+	i.proposal, i.problem = proposal.New(data, profile, opts.label)
+	if i.problem == nil {
+		i.proposal.Read = opts.look.read
+		i.Split = i.proposal.Settings()
+	} else if opts.label != "" {
+		return wrapExit(exitUsage, i.problem)
+	}
+	return opts.format.write(cmd.OutOrStdout(), i, i.print)
 }
 
 // look says how to look at files: how many records to read, 0 for all, and what names the columns have if the first line is a record.

@@ -96,34 +96,34 @@ permission to submit to that team.
 ` + runArgument,
 		Example: `  weir run reproduce 12`,
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				before, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: runOrLast(args)})
-				if err != nil {
-					return err
-				}
-				if ctx, err = inTeamOf(ctx, cmd, client, before.GetRun().GetId()); err != nil {
-					return err
-				}
-				response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: newRequestID(), Like: before.GetRun().GetId(), Anew: true})
-				if err != nil {
-					return err
-				}
-				out := cmd.OutOrStdout()
-				if err := printSubmitted(out, response.GetRun(), true); err != nil {
-					return err
-				}
-				after, err := watchRun(ctx, cmd, client, response.GetRun().GetId())
-				if err != nil {
-					return err
-				}
-				if after.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
-					return runExit(after)
-				}
-				return compareResults(out, before.GetRun(), after)
-			})
-		},
+		RunE:    connected(runRunReproduce),
 	}
+}
+
+func runRunReproduce(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	before, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: runOrLast(args)})
+	if err != nil {
+		return err
+	}
+	if ctx, err = inTeamOf(ctx, cmd, client, before.GetRun().GetId()); err != nil {
+		return err
+	}
+	response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: newRequestID(), Like: before.GetRun().GetId(), Anew: true})
+	if err != nil {
+		return err
+	}
+	out := cmd.OutOrStdout()
+	if err := printSubmitted(out, response.GetRun(), true); err != nil {
+		return err
+	}
+	after, err := watchRun(ctx, cmd, client, response.GetRun().GetId())
+	if err != nil {
+		return err
+	}
+	if after.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		return runExit(after)
+	}
+	return compareResults(out, before.GetRun(), after)
 }
 
 // compareResults shows what two runs of one workflow made, and returns an error if it differs.

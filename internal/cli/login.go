@@ -22,7 +22,7 @@ import (
 )
 
 func newLoginCommand() *cobra.Command {
-	var name string
+	var opts loginOptions
 	cmd := &cobra.Command{
 		Use:   "login [TOKEN@HOST | HOST | CLUSTER]",
 		Short: "Log in to a cluster, or switch between clusters",
@@ -45,51 +45,55 @@ The environment variables WEIR_ADDR and WEIR_TOKEN override the current cluster 
   # Switch back to the local development cluster
   weir login dev`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			out := cmd.OutOrStdout()
-			known, err := knownClusters()
-			if err != nil {
-				return err
-			}
-			if len(args) == 0 {
-				return tellClusters(out, known)
-			}
-			if name != "" {
-				if err := checkClusterName(name); err != nil {
-					return err
-				}
-			}
-			c, found := known[args[0]]
-			if !found {
-				if c, err = contextFor(cmd, args[0]); err != nil {
-					return err
-				}
-			}
-			c.Name = name
-			c.Name = c.label()
-			if found && name == "" {
-				c.Name = args[0]
-			}
-			return c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
-				if err != nil {
-					return err
-				}
-				c.Addresses = addressesOf(c, cluster)
-				caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
-				if err != nil {
-					return err
-				}
-				if err := c.use(); err != nil {
-					return err
-				}
-				fmt.Fprintf(out, "The current cluster is now %s.\n", c.Name)
-				return tellCaller(out, c, caller)
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&name, "as", "", "name under which to save the cluster (default: the host name)")
+	cmd.Flags().StringVar(&opts.name, "as", "", "name under which to save the cluster (default: the host name)")
 	return cmd
+}
+
+type loginOptions struct{ name string }
+
+func (opts *loginOptions) run(cmd *cobra.Command, args []string) error {
+	out := cmd.OutOrStdout()
+	known, err := knownClusters()
+	if err != nil {
+		return err
+	}
+	if len(args) == 0 {
+		return tellClusters(out, known)
+	}
+	if opts.name != "" {
+		if err := checkClusterName(opts.name); err != nil {
+			return err
+		}
+	}
+	c, found := known[args[0]]
+	if !found {
+		if c, err = contextFor(cmd, args[0]); err != nil {
+			return err
+		}
+	}
+	c.Name = opts.name
+	c.Name = c.label()
+	if found && opts.name == "" {
+		c.Name = args[0]
+	}
+	return c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
+		if err != nil {
+			return err
+		}
+		c.Addresses = addressesOf(c, cluster)
+		caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+		if err != nil {
+			return err
+		}
+		if err := c.use(); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "The current cluster is now %s.\n", c.Name)
+		return tellCaller(out, c, caller)
+	})
 }
 
 func tellClusters(out io.Writer, known map[string]clusterContext) error {
@@ -144,7 +148,7 @@ func contextFor(cmd *cobra.Command, target string) (clusterContext, error) {
 }
 
 func newLogoutCommand() *cobra.Command {
-	var end bool
+	var opts logoutOptions
 	cmd := &cobra.Command{
 		Use:   "logout",
 		Short: "Log out of the current cluster",
@@ -153,46 +157,50 @@ machines unless you pass --revoke.`,
 		Example: `  weir logout
   weir logout --revoke`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			path, err := contextPath()
-			if err != nil {
-				return err
-			}
-			c, err := readContext(path)
-			if errors.Is(err, os.ErrNotExist) || err == nil && c.Name == "" {
-				return usageError("not logged in")
-			} else if err != nil {
-				return err
-			}
-			if token, err := pki.ParseToken(c.Token); err == nil && end {
-				if err := c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-					_, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: token.ID})
-					return err
-				}); err != nil {
-					return err
-				}
-			}
-			folder, err := clustersFolder()
-			if err != nil {
-				return err
-			}
-			if err := os.Remove(filepath.Join(folder, c.Name+".json")); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return err
-			}
-			if err := os.Remove(path); err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "logged out of %s\n", c.Name)
-			others, err := knownClusters()
-			for _, name := range slices.Sorted(maps.Keys(others)) {
-				fmt.Fprintf(cmd.OutOrStdout(), "  switch cluster   weir login %s\n", shell.Quote(name))
-			}
-			return err
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().BoolVar(&end, "revoke", false, "also revoke the token")
+	cmd.Flags().BoolVar(&opts.end, "revoke", false, "also revoke the token")
 	aliasFlag(cmd.Flags(), "revoke", "end")
 	return cmd
+}
+
+type logoutOptions struct{ end bool }
+
+func (opts *logoutOptions) run(cmd *cobra.Command, _ []string) error {
+	path, err := contextPath()
+	if err != nil {
+		return err
+	}
+	c, err := readContext(path)
+	if errors.Is(err, os.ErrNotExist) || err == nil && c.Name == "" {
+		return usageError("not logged in")
+	} else if err != nil {
+		return err
+	}
+	if token, err := pki.ParseToken(c.Token); err == nil && opts.end {
+		if err := c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+			_, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: token.ID})
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	folder, err := clustersFolder()
+	if err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(folder, c.Name+".json")); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "logged out of %s\n", c.Name)
+	others, err := knownClusters()
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		fmt.Fprintf(cmd.OutOrStdout(), "  switch cluster   weir login %s\n", shell.Quote(name))
+	}
+	return err
 }
 
 func newWhoamiCommand() *cobra.Command {

@@ -14,11 +14,7 @@ import (
 )
 
 func newRunLogsCommand() *cobra.Command {
-	var (
-		request weirv1.ReadLogsRequest
-		line    uint64
-		search  string
-	)
+	var opts runLogsOptions
 	cmd := &cobra.Command{
 		Use:   "logs [RUN]",
 		Short: "Print the logs of a run",
@@ -33,49 +29,55 @@ unless the search text contains an uppercase letter.
   weir run logs 12 --search keyerror
   weir run logs 12 --from-line 4810 --lines 40`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				request.Run = runOrLast(args)
-				out, most := cmd.OutOrStdout(), uint64(request.GetTail())
-				switch {
-				case search != "" && line > 0, (search != "" || line > 0) && request.GetFollow():
-					return usageError("--search, --from-line and --follow are mutually exclusive")
-				case search != "":
-					return searchLog(ctx, client, &request, search, out)
-				case line > 0:
-					return printLines(ctx, client, &request, line, most, out)
-				}
-				stream, err := client.ReadLogs(ctx, &request)
-				if err != nil {
-					return err
-				}
-				for silent := true; ; silent = false {
-					response, err := stream.Recv()
-					if err == io.EOF {
-						if silent {
-							return explainSilence(ctx, client, &request, cmd.ErrOrStderr())
-						}
-						return nil
-					}
-					if err != nil {
-						return err
-					}
-					for _, line := range response.GetLines() {
-						fmt.Fprintf(out, "%s  %s  %s\n", line.GetTime().AsTime().Local().Format("15:04:05.000"), nameOfTask(line), line.GetText())
-					}
-				}
-			})
-		},
+		RunE: connected(opts.run),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&request.Step, "step", "", "show only the logs of this workflow step")
-	flags.Uint32Var(&request.Tail, "tail", 0, "show only the last `N` lines")
-	flags.BoolVarP(&request.Follow, "follow", "f", false, "stream new lines until the run finishes")
-	flags.StringVar(&search, "search", "", "show and count the lines that contain this `text`")
-	flags.Uint64Var(&line, "from-line", 0, "start at line `N`")
-	flags.Uint32Var(&request.Tail, "lines", 0, "with --from-line, show at most `N` lines")
+	flags.StringVar(&opts.request.Step, "step", "", "show only the logs of this workflow step")
+	flags.Uint32Var(&opts.request.Tail, "tail", 0, "show only the last `N` lines")
+	flags.BoolVarP(&opts.request.Follow, "follow", "f", false, "stream new lines until the run finishes")
+	flags.StringVar(&opts.search, "search", "", "show and count the lines that contain this `text`")
+	flags.Uint64Var(&opts.line, "from-line", 0, "start at line `N`")
+	flags.Uint32Var(&opts.request.Tail, "lines", 0, "with --from-line, show at most `N` lines")
 	cmd.MarkFlagsMutuallyExclusive("tail", "lines")
 	return cmd
+}
+
+type runLogsOptions struct {
+	request weirv1.ReadLogsRequest
+	line    uint64
+	search  string
+}
+
+func (opts *runLogsOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	opts.request.Run = runOrLast(args)
+	out, most := cmd.OutOrStdout(), uint64(opts.request.GetTail())
+	switch {
+	case opts.search != "" && opts.line > 0, (opts.search != "" || opts.line > 0) && opts.request.GetFollow():
+		return usageError("--search, --from-line and --follow are mutually exclusive")
+	case opts.search != "":
+		return searchLog(ctx, client, &opts.request, opts.search, out)
+	case opts.line > 0:
+		return printLines(ctx, client, &opts.request, opts.line, most, out)
+	}
+	stream, err := client.ReadLogs(ctx, &opts.request)
+	if err != nil {
+		return err
+	}
+	for silent := true; ; silent = false {
+		response, err := stream.Recv()
+		if err == io.EOF {
+			if silent {
+				return explainSilence(ctx, client, &opts.request, cmd.ErrOrStderr())
+			}
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, line := range response.GetLines() {
+			fmt.Fprintf(out, "%s  %s  %s\n", line.GetTime().AsTime().Local().Format("15:04:05.000"), nameOfTask(line), line.GetText())
+		}
+	}
 }
 
 // printLines prints the log from a line on, with the numbers of lines. most is 0 for all.

@@ -13,15 +13,13 @@ func newListCommand(use, short string, args cobra.PositionalArgs, list func(ctx 
 	var format outputFormat
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: args,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				l, err := list(ctx, client, args)
-				if err != nil {
-					return err
-				}
-				return l.write(cmd.OutOrStdout(), format)
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			l, err := list(ctx, client, args)
+			if err != nil {
+				return err
+			}
+			return l.write(cmd.OutOrStdout(), format)
+		}),
 	}
 	addListFlag(cmd, &format)
 	return cmd

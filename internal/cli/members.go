@@ -46,16 +46,14 @@ transfers leadership if it is the leader, then exits. It can rejoin only as a ne
 with an empty data directory.`,
 		Example: "  weir coordinator remove c3",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				ctx, cancel := context.WithTimeout(ctx, removeTimeout)
-				defer cancel()
-				if _, err := client.RemoveCoordinator(ctx, &weirv1.RemoveCoordinatorRequest{RequestId: newRequestID(), Id: args[0]}); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed coordinator %s\n", args[0])
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+			defer cancel()
+			if _, err := client.RemoveCoordinator(ctx, &weirv1.RemoveCoordinatorRequest{RequestId: newRequestID(), Id: args[0]}); err != nil {
 				return err
-			})
-		},
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed coordinator %s\n", args[0])
+			return err
+		}),
 	}
 }

@@ -32,11 +32,9 @@ in the output.`,
 		Example: `  weir model show digits
   weir model show digits@champion -o json`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				return showModel(ctx, client, args[0], format, cmd.OutOrStdout())
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			return showModel(ctx, client, args[0], format, cmd.OutOrStdout())
+		}),
 	}
 	addListFlag(show, &format)
 	return newGroupCommand("model", "Manage the model registry", addExamples(newListCommand("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,

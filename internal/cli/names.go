@@ -95,32 +95,30 @@ that watches it.`,
 		Example: `  weir ` + n.command() + ` alias digits champion 3
   weir ` + n.command() + ` alias digits champion none`,
 		Args: cobra.ExactArgs(3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) (err error) {
-				request := &weirv1.SetAliasRequest{RequestId: newRequestID(), Kind: n.kind, Name: args[0], Alias: args[1]}
-				if args[2] != noVersion {
-					if request.Version, err = n.version(ctx, client, args[0], args[2]); err != nil {
-						return err
-					}
-				}
-				response, err := client.SetAlias(ctx, request)
-				if err != nil {
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) (err error) {
+			request := &weirv1.SetAliasRequest{RequestId: newRequestID(), Kind: n.kind, Name: args[0], Alias: args[1]}
+			if args[2] != noVersion {
+				if request.Version, err = n.version(ctx, client, args[0], args[2]); err != nil {
 					return err
 				}
-				before := "previously unset"
-				if response.GetPrevious() > 0 {
-					before = fmt.Sprintf("previously version %d", response.GetPrevious())
-				}
-				message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, before)
-				if request.Version == 0 {
-					message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
-				}
-				if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || n.kind != namedModels.kind || request.Version == 0 {
-					return err
-				}
-				return tellServed(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
-			})
-		},
+			}
+			response, err := client.SetAlias(ctx, request)
+			if err != nil {
+				return err
+			}
+			before := "previously unset"
+			if response.GetPrevious() > 0 {
+				before = fmt.Sprintf("previously version %d", response.GetPrevious())
+			}
+			message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, before)
+			if request.Version == 0 {
+				message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
+			}
+			if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || n.kind != namedModels.kind || request.Version == 0 {
+				return err
+			}
+			return tellServed(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
+		}),
 	}
 }
 
@@ -151,28 +149,26 @@ func (n named) removeCommand() *cobra.Command {
 active run uses it. Version numbers are never reused.`,
 		Example: `  weir ` + n.command() + ` rm digits@1 digits@2`,
 		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				for _, arg := range args {
-					name, text, ok := strings.Cut(arg, "@")
-					if !ok {
-						return usageError("%s: no version specified; use NAME@VERSION, such as %s@1", arg, arg)
-					}
-					version, err := n.version(ctx, client, name, text)
-					if err != nil {
-						return err
-					}
-					request := &weirv1.RemoveVersionRequest{RequestId: newRequestID(), Kind: n.kind, Name: name, Version: version}
-					if _, err := client.RemoveVersion(ctx, request); err != nil {
-						return err
-					}
-					if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", n.noun, name, version); err != nil {
-						return err
-					}
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			for _, arg := range args {
+				name, text, ok := strings.Cut(arg, "@")
+				if !ok {
+					return usageError("%s: no version specified; use NAME@VERSION, such as %s@1", arg, arg)
 				}
-				return nil
-			})
-		},
+				version, err := n.version(ctx, client, name, text)
+				if err != nil {
+					return err
+				}
+				request := &weirv1.RemoveVersionRequest{RequestId: newRequestID(), Kind: n.kind, Name: name, Version: version}
+				if _, err := client.RemoveVersion(ctx, request); err != nil {
+					return err
+				}
+				if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", n.noun, name, version); err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
 	}
 }
 

@@ -84,34 +84,34 @@ agent restarts.`,
 		Example: `  weir node label host3 gpu=h100 zone=a
   weir node label host3 zone-`,
 		Args: cobra.MinimumNArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			labels := make(map[string]string)
-			for _, text := range args[1:] {
-				name, value, given := strings.Cut(text, "=")
-				if !given {
-					var away bool
-					if name, away = strings.CutSuffix(text, "-"); !away {
-						return usageError("invalid label %q; use NAME=VALUE, or NAME- to remove a label", text)
-					}
-				}
-				labels[name] = value
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.LabelNode(ctx, &weirv1.LabelNodeRequest{Node: args[0], Labels: labels})
-				if err != nil {
-					return err
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "labels of %s: %s\n", args[0], strings.Join(labelsOf(response.GetNode()), " "))
-				return err
-			})
-		},
+		RunE: runLabelNode,
 	}
 }
 
+func runLabelNode(cmd *cobra.Command, args []string) error {
+	labels := make(map[string]string)
+	for _, text := range args[1:] {
+		name, value, given := strings.Cut(text, "=")
+		if !given {
+			var away bool
+			if name, away = strings.CutSuffix(text, "-"); !away {
+				return usageError("invalid label %q; use NAME=VALUE, or NAME- to remove a label", text)
+			}
+		}
+		labels[name] = value
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.LabelNode(ctx, &weirv1.LabelNodeRequest{Node: args[0], Labels: labels})
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "labels of %s: %s\n", args[0], strings.Join(labelsOf(response.GetNode()), " "))
+		return err
+	})
+}
+
 func newDrainCommand() *cobra.Command {
-	var deadline time.Duration
-	var atOnce bool
-	var reason string
+	var opts drainOptions
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Drain a node for maintenance without losing work",
@@ -125,29 +125,35 @@ retries.
 		Example: `  weir node drain host3
   weir node drain host3 --deadline 30m`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				request := &weirv1.DrainNodeRequest{Node: args[0], Reason: reason}
-				if cmd.Flags().Changed("deadline") {
-					request.Deadline = durationpb.New(deadline)
-				}
-				response, err := client.DrainNode(ctx, request)
-				if err != nil {
-					return err
-				}
-				out := cmd.OutOrStdout()
-				if atOnce && response.GetNode().GetTasks() > 0 {
-					_, err = fmt.Fprintf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
-					return err
-				}
-				return awaitDrained(ctx, client, out, args[0])
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	cmd.Flags().DurationVar(&deadline, "deadline", 0, "how long command steps can keep running on the node, such as 30m (default: until they finish)")
-	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain, shown by 'weir sinfo -R'")
-	cmd.Flags().BoolVar(&atOnce, "no-wait", false, "return without waiting until the node is empty")
+	cmd.Flags().DurationVar(&opts.deadline, "deadline", 0, "how long command steps can keep running on the node, such as 30m (default: until they finish)")
+	cmd.Flags().StringVar(&opts.reason, "reason", "", "reason for the drain, shown by 'weir sinfo -R'")
+	cmd.Flags().BoolVar(&opts.atOnce, "no-wait", false, "return without waiting until the node is empty")
 	return cmd
+}
+
+type drainOptions struct {
+	deadline time.Duration
+	atOnce   bool
+	reason   string
+}
+
+func (opts *drainOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	request := &weirv1.DrainNodeRequest{Node: args[0], Reason: opts.reason}
+	if cmd.Flags().Changed("deadline") {
+		request.Deadline = durationpb.New(opts.deadline)
+	}
+	response, err := client.DrainNode(ctx, request)
+	if err != nil {
+		return err
+	}
+	out := cmd.OutOrStdout()
+	if opts.atOnce && response.GetNode().GetTasks() > 0 {
+		_, err = fmt.Fprintf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
+		return err
+	}
+	return awaitDrained(ctx, client, out, args[0])
 }
 
 // drainPause is the time between two looks at a node that is drained.
@@ -194,15 +200,13 @@ func newUndrainCommand() *cobra.Command {
 		Short:   "Return a drained node to service",
 		Example: "  weir node undrain host3",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if _, err := client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: args[0]}); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if _, err := client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: args[0]}); err != nil {
 				return err
-			})
-		},
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
+			return err
+		}),
 	}
 }
 
@@ -220,15 +224,13 @@ Disconnected nodes disappear from the list automatically after a day.`,
 		Example: `  weir node drain host3 && weir node rm host3
   weir node rm host3 --force`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if _, err := client.RemoveNode(ctx, &weirv1.RemoveNodeRequest{Node: args[0], RequestId: newRequestID(), Force: force}); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed node %s\n", args[0])
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if _, err := client.RemoveNode(ctx, &weirv1.RemoveNodeRequest{Node: args[0], RequestId: newRequestID(), Force: force}); err != nil {
 				return err
-			})
-		},
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed node %s\n", args[0])
+			return err
+		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "stop the node's tasks immediately")
 	return cmd

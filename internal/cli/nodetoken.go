@@ -15,11 +15,7 @@ import (
 )
 
 func newNodeTokenCommand() *cobra.Command {
-	var (
-		forCoordinator bool
-		ttl            time.Duration
-		format         outputFormat
-	)
+	var opts nodeTokenOptions
 	cmd := &cobra.Command{
 		Use:   "token",
 		Short: "Print the command that joins a machine to the cluster",
@@ -34,34 +30,40 @@ Keep it private: it gives access to the cluster secret.`,
   # A long-lived token for a machine image
   weir node token --ttl 720h`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				request := &weirv1.CreateJoinTokenRequest{Role: state.RoleNode}
-				if forCoordinator {
-					request.Role = state.RoleCoordinator
-				}
-				if ttl != 0 {
-					request.Ttl = durationpb.New(ttl)
-				}
-				response, err := client.CreateJoinToken(ctx, request)
-				if err != nil {
-					return err
-				}
-				err = format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-					_, err := fmt.Fprintln(w, joinLine(request.Role, response))
-					return err
-				})
-				if err == nil {
-					explainToken(cmd.ErrOrStderr(), request.Role, response)
-				}
-				return err
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	cmd.Flags().BoolVar(&forCoordinator, "coordinator", false, "create a token for a coordinator instead of a node")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the token is valid, such as 2h (default: 24h, or 1h with --coordinator)")
-	addOutputFlag(cmd, &format)
+	cmd.Flags().BoolVar(&opts.forCoordinator, "coordinator", false, "create a token for a coordinator instead of a node")
+	cmd.Flags().DurationVar(&opts.ttl, "ttl", 0, "how long the token is valid, such as 2h (default: 24h, or 1h with --coordinator)")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type nodeTokenOptions struct {
+	forCoordinator bool
+	ttl            time.Duration
+	format         outputFormat
+}
+
+func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+	request := &weirv1.CreateJoinTokenRequest{Role: state.RoleNode}
+	if opts.forCoordinator {
+		request.Role = state.RoleCoordinator
+	}
+	if opts.ttl != 0 {
+		request.Ttl = durationpb.New(opts.ttl)
+	}
+	response, err := client.CreateJoinToken(ctx, request)
+	if err != nil {
+		return err
+	}
+	err = opts.format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, joinLine(request.Role, response))
+		return err
+	})
+	if err == nil {
+		explainToken(cmd.ErrOrStderr(), request.Role, response)
+	}
+	return err
 }
 
 // joinLine is what to run on a machine that joins.

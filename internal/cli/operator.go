@@ -30,28 +30,30 @@ func newOperatorListCommand() *cobra.Command {
 		Short:   "List built-in operators and registered workflows",
 		Example: "  weir operator ls",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			rows := [][]string{{"OPERATOR", "DESCRIPTION"}}
-			for _, operator := range workflow.Operators() {
-				sentence, _, _ := strings.Cut(operator.Doc, ". ")
-				rows = append(rows, []string{operator.Name, strings.TrimSuffix(sentence, ".")})
-			}
-			known := withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
-				response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: namedWorkflows.kind})
-				for _, v := range response.GetVersions() {
-					rows = append(rows, []string{fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), "a registered workflow " + commas(v.GetAliases())})
-				}
-				return err
-			})
-			if err := table(cmd.OutOrStdout(), rows); err != nil {
-				return err
-			}
-			if known != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "cannot list registered workflows: %v\n", known)
-			}
-			return nil
-		},
+		RunE:    runOperatorList,
 	}
+}
+
+func runOperatorList(cmd *cobra.Command, _ []string) error {
+	rows := [][]string{{"OPERATOR", "DESCRIPTION"}}
+	for _, operator := range workflow.Operators() {
+		sentence, _, _ := strings.Cut(operator.Doc, ". ")
+		rows = append(rows, []string{operator.Name, strings.TrimSuffix(sentence, ".")})
+	}
+	known := withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
+		response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: namedWorkflows.kind})
+		for _, v := range response.GetVersions() {
+			rows = append(rows, []string{fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), "a registered workflow " + commas(v.GetAliases())})
+		}
+		return err
+	})
+	if err := table(cmd.OutOrStdout(), rows); err != nil {
+		return err
+	}
+	if known != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "cannot list registered workflows: %v\n", known)
+	}
+	return nil
 }
 
 func newOperatorShowCommand() *cobra.Command {
@@ -63,24 +65,26 @@ func newOperatorShowCommand() *cobra.Command {
   weir operator show ./train-clicks.yaml
   weir operator show train-clicks@latest`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			out := cmd.OutOrStdout()
-			for _, operator := range workflow.Operators() {
-				if operator.Name == args[0] {
-					return printOperator(out, &operator)
-				}
-			}
-			text, files, err := readWorkflow(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			about, err := workflow.Describe(args[0], text, files)
-			if err != nil {
-				return wrapExit(exitUsage, err)
-			}
-			return printInterface(out, args[0], about)
-		},
+		RunE: runOperatorShow,
 	}
+}
+
+func runOperatorShow(cmd *cobra.Command, args []string) error {
+	out := cmd.OutOrStdout()
+	for _, operator := range workflow.Operators() {
+		if operator.Name == args[0] {
+			return printOperator(out, &operator)
+		}
+	}
+	text, files, err := readWorkflow(cmd.Context(), args[0])
+	if err != nil {
+		return err
+	}
+	about, err := workflow.Describe(args[0], text, files)
+	if err != nil {
+		return wrapExit(exitUsage, err)
+	}
+	return printInterface(out, args[0], about)
 }
 
 // readWorkflow returns the text of a workflow that a person names, and of those that it names.

@@ -19,77 +19,81 @@ import (
 
 // newPlacedCommand returns what engines start on their machines.
 func newPlacedCommand() *cobra.Command {
+	var opts placedOptions
 	task := &cobra.Command{
 		Use: "task", Short: "Run tasks that Kubernetes or Slurm has scheduled on this machine", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	var (
-		file, letters string
-		part          int
-		cfg           agent.Place
-	)
 	run := &cobra.Command{
 		Use:   "run",
 		Short: "Supervise tasks without an agent and write their status to the blob store",
 		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			orders, parts, err := readOrders(cmd.InOrStdin(), file, part)
-			if err != nil {
-				return err
-			}
-			settings := orders[0].Settings
-			_ = cmd.Flags().Set("log-level", settings.LogLevel) // the root command has these flags, and they were checked where they come from
-			_ = cmd.Flags().Set("log-format", settings.LogFormat)
-			if cfg.Logger, err = newLogger(cmd); err != nil {
-				return err
-			}
-			for _, variable := range settings.Environment {
-				name, value, _ := strings.Cut(variable, "=")
-				if err := os.Setenv(name, value); err != nil {
-					return err
-				}
-			}
-			store, err := bucket.Open(cmd.Context(), settings.Storage)
-			if err != nil {
-				return err
-			}
-			defer store.Close()
-			if letters != "" {
-				key, err := hex.DecodeString(os.Getenv(letterKeyVariable))
-				if err != nil {
-					return usageError("%s: %w", letterKeyVariable, err)
-				}
-				if cfg.Letters, err = engine.OpenLetters(store, letters, key); err != nil {
-					return err
-				}
-			}
-			if cfg.Host == "" {
-				if cfg.Host, err = hostToward(settings.Coordinators); err != nil {
-					return err
-				}
-			}
-			cfg.Cache = cmp.Or(cfg.Cache, filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid())))
-			cfg.Environment, cfg.Version = os.Environ(), currentVersion().Version
-			lost, err := agent.RunOrders(cmd.Context(), orders, store, cfg)
-			if err != nil {
-				agent.RefuseOrders(orders, store, err, cfg.Logger)
-				return err
-			}
-			if lost != nil && parts == 1 { // The cluster knows why. Where there are other parts, an engine may end them for such a code.
-				return silentExit(max(int(lost.GetCode()), exitFailed))
-			}
-			return nil
-		},
+		RunE:  opts.run,
 	}
 	flags := run.Flags()
-	flags.StringVar(&file, "order", "-", "file with the task specifications; - reads stdin")
-	flags.IntVar(&part, "part", 0, "which part of the task file to run on this machine, starting at 0")
-	flags.StringVar(&letters, "letters", "", "job to poll for replacement tasks, using the key in "+letterKeyVariable)
-	flags.StringVar(&cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
-	flags.StringVar(&cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
-	flags.StringVar(&cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
+	flags.StringVar(&opts.file, "order", "-", "file with the task specifications; - reads stdin")
+	flags.IntVar(&opts.part, "part", 0, "which part of the task file to run on this machine, starting at 0")
+	flags.StringVar(&opts.letters, "letters", "", "job to poll for replacement tasks, using the key in "+letterKeyVariable)
+	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
 	task.AddCommand(run, newInstallCommand())
 	return task
+}
+
+type placedOptions struct {
+	file, letters string
+	part          int
+	cfg           agent.Place
+}
+
+func (opts *placedOptions) run(cmd *cobra.Command, _ []string) error {
+	orders, parts, err := readOrders(cmd.InOrStdin(), opts.file, opts.part)
+	if err != nil {
+		return err
+	}
+	settings := orders[0].Settings
+	_ = cmd.Flags().Set("log-level", settings.LogLevel) // the root command has these flags, and they were checked where they come from
+	_ = cmd.Flags().Set("log-format", settings.LogFormat)
+	if opts.cfg.Logger, err = newLogger(cmd); err != nil {
+		return err
+	}
+	for _, variable := range settings.Environment {
+		name, value, _ := strings.Cut(variable, "=")
+		if err := os.Setenv(name, value); err != nil {
+			return err
+		}
+	}
+	store, err := bucket.Open(cmd.Context(), settings.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if opts.letters != "" {
+		key, err := hex.DecodeString(os.Getenv(letterKeyVariable))
+		if err != nil {
+			return usageError("%s: %w", letterKeyVariable, err)
+		}
+		if opts.cfg.Letters, err = engine.OpenLetters(store, opts.letters, key); err != nil {
+			return err
+		}
+	}
+	if opts.cfg.Host == "" {
+		if opts.cfg.Host, err = hostToward(settings.Coordinators); err != nil {
+			return err
+		}
+	}
+	opts.cfg.Cache = cmp.Or(opts.cfg.Cache, filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid())))
+	opts.cfg.Environment, opts.cfg.Version = os.Environ(), currentVersion().Version
+	lost, err := agent.RunOrders(cmd.Context(), orders, store, opts.cfg)
+	if err != nil {
+		agent.RefuseOrders(orders, store, err, opts.cfg.Logger)
+		return err
+	}
+	if lost != nil && parts == 1 { // The cluster knows why. Where there are other parts, an engine may end them for such a code.
+		return silentExit(max(int(lost.GetCode()), exitFailed))
+	}
+	return nil
 }
 
 // newInstallCommand returns what puts this program into images that do not have it.

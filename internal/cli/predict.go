@@ -20,8 +20,7 @@ import (
 )
 
 func newPredictCommand() *cobra.Command {
-	var from questions
-	var format outputFormat
+	var opts predictOptions
 	cmd := &cobra.Command{
 		Use:   "predict DEPLOYMENT|MODEL@VERSION [VALUES...]",
 		Short: "Get predictions from a deployment or a model version",
@@ -47,30 +46,37 @@ exits with a non-zero code.`,
   # Batch prediction
   weir predict digits --file records.csv`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			from.values, from.stdin, from.out = args[1:], cmd.InOrStdin(), cmd.OutOrStdout()
-			if from.file == "" && len(from.values) == 0 {
-				return usageError("no records; pass them as arguments or with --file")
-			}
-			if from.file != "" && len(from.values) > 0 {
-				return usageError("pass records either as arguments or with --file, not both")
-			}
-			from.progress.out, from.progress.files = cmd.ErrOrStderr(), 1
-			if err := format.check(); err != nil {
-				return err
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				inquiry, err := inquire(ctx, client, args[0])
-				if err != nil {
-					return err
-				}
-				return from.ask(ctx, inquiry, &answers{out: cmd.OutOrStdout(), format: format})
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVarP(&from.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
-	addOutputFlag(cmd, &format)
+	cmd.Flags().StringVarP(&opts.from.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type predictOptions struct {
+	from   questions
+	format outputFormat
+}
+
+func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
+	opts.from.values, opts.from.stdin, opts.from.out = args[1:], cmd.InOrStdin(), cmd.OutOrStdout()
+	if opts.from.file == "" && len(opts.from.values) == 0 {
+		return usageError("no records; pass them as arguments or with --file")
+	}
+	if opts.from.file != "" && len(opts.from.values) > 0 {
+		return usageError("pass records either as arguments or with --file, not both")
+	}
+	opts.from.progress.out, opts.from.progress.files = cmd.ErrOrStderr(), 1
+	if err := opts.format.check(); err != nil {
+		return err
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		inquiry, err := inquire(ctx, client, args[0])
+		if err != nil {
+			return err
+		}
+		return opts.from.ask(ctx, inquiry, &answers{out: cmd.OutOrStdout(), format: opts.format})
+	})
 }
 
 // questions are records to ask about: values of the command line, or a file.

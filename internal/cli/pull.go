@@ -19,7 +19,7 @@ import (
 )
 
 func newModelPullCommand() *cobra.Command {
-	var format string
+	var opts modelPullOptions
 	cmd := &cobra.Command{
 		Use:   "pull NAME[@VERSION] [DIR]",
 		Short: "Download a model version",
@@ -31,38 +31,42 @@ other runtimes or import again with 'weir model push'.`,
 		Example: `  weir model pull digits
   weir model pull digits@champion digits --format onnx`,
 		Args: cobra.RangeArgs(1, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if format != "" && format != formatONNX {
-				return usageError("--format: unsupported format %q; only %s is supported", format, formatONNX)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				name := args[0]
-				if !strings.Contains(name, "@") {
-					name += "@" + workflow.Latest
-				}
-				folder, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Model: name})
-				if err != nil {
-					return err
-				}
-				path := folder.GetName()
-				if len(args) > 1 {
-					path = args[1]
-				}
-				if err := keepFile(folder, content, path); err != nil {
-					return err
-				}
-				if format == formatONNX {
-					if err := writeONNX(path); err != nil {
-						return err
-					}
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
-				return err
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&format, "format", "", "additional format to export: onnx")
+	cmd.Flags().StringVar(&opts.format, "format", "", "additional format to export: onnx")
 	return cmd
+}
+
+type modelPullOptions struct{ format string }
+
+func (opts *modelPullOptions) run(cmd *cobra.Command, args []string) error {
+	if opts.format != "" && opts.format != formatONNX {
+		return usageError("--format: unsupported format %q; only %s is supported", opts.format, formatONNX)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		name := args[0]
+		if !strings.Contains(name, "@") {
+			name += "@" + workflow.Latest
+		}
+		folder, content, err := openDownload(ctx, client, &weirv1.ReadFileRequest{Model: name})
+		if err != nil {
+			return err
+		}
+		path := folder.GetName()
+		if len(args) > 1 {
+			path = args[1]
+		}
+		if err := keepFile(folder, content, path); err != nil {
+			return err
+		}
+		if opts.format == formatONNX {
+			if err := writeONNX(path); err != nil {
+				return err
+			}
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
+		return err
+	})
 }
 
 const formatONNX = "onnx"

@@ -16,7 +16,7 @@ import (
 )
 
 func newModelPushCommand() *cobra.Command {
-	var chosen string
+	var opts modelPushOptions
 	cmd := &cobra.Command{
 		Use:   "push NAME FILE|DIR",
 		Short: "Import a model trained elsewhere, such as in PyTorch or scikit-learn",
@@ -27,32 +27,36 @@ The model is first tested on synthetic records, and is rejected if it cannot be 
 		Example: `  weir model push digits digits.onnx
   weir deploy digits`,
 		Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			found, err := runtime.Inspect(cmd.Context(), args[1], chosen)
-			if err != nil {
-				return wrapExit(exitUsage, err)
-			}
-			if found.Fallback != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)
-			}
-			if found.Coupled {
-				fmt.Fprintln(cmd.ErrOrStderr(), "note:", runtime.CoupledNote)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
-				version, err := client.StoreModel(ctx, control, found.Description, found.Paths, tellUpload())
-				if err != nil {
-					return err
-				}
-				version.Name = args[0]
-				if err := register(ctx, control, version, cmd); err != nil {
-					return err
-				}
-				return printPorts(cmd.OutOrStdout(), found.Description.Signature)
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&chosen, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
+	cmd.Flags().StringVar(&opts.chosen, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
 	return cmd
+}
+
+type modelPushOptions struct{ chosen string }
+
+func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
+	found, err := runtime.Inspect(cmd.Context(), args[1], opts.chosen)
+	if err != nil {
+		return wrapExit(exitUsage, err)
+	}
+	if found.Fallback != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)
+	}
+	if found.Coupled {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", runtime.CoupledNote)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
+		version, err := client.StoreModel(ctx, control, found.Description, found.Paths, tellUpload())
+		if err != nil {
+			return err
+		}
+		version.Name = args[0]
+		if err := register(ctx, control, version, cmd); err != nil {
+			return err
+		}
+		return printPorts(cmd.OutOrStdout(), found.Description.Signature)
+	})
 }
 
 // printPorts says what a model takes and answers.

@@ -34,21 +34,19 @@ the step is waiting behind a job whose end time cannot be estimated.`,
   weir queue --user ann -o wide
   weir queue why 12`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ListQueue(ctx, request)
-				if err != nil {
-					return err
-				}
-				if err := listQueue(response, format == "wide", time.Now()).write(cmd.OutOrStdout(), format); err != nil {
-					return err
-				}
-				if shown := len(response.Gangs); shown < int(response.Matching) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n", humanize.Count(shown), humanize.Count(int(response.Matching)))
-				}
-				return nil
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			response, err := client.ListQueue(ctx, request)
+			if err != nil {
+				return err
+			}
+			if err := listQueue(response, format == "wide", time.Now()).write(cmd.OutOrStdout(), format); err != nil {
+				return err
+			}
+			if shown := len(response.Gangs); shown < int(response.Matching) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n", humanize.Count(shown), humanize.Count(int(response.Matching)))
+			}
+			return nil
+		}),
 	}
 	cmd.Flags().StringVar(&request.Person, "user", "", "show only this user's steps")
 	aliasFlag(cmd.Flags(), "user", "person")
@@ -114,7 +112,7 @@ func describeStart(g *weirv1.QueuedGang, now time.Time) string {
 }
 
 func newQueueWhyCommand() *cobra.Command {
-	var format outputFormat
+	var opts queueWhyOptions
 	cmd := &cobra.Command{
 		Use:   "why [RUN]",
 		Short: "Explain why a run is queued and how to start it sooner",
@@ -122,33 +120,35 @@ func newQueueWhyCommand() *cobra.Command {
 		Example: `  weir queue why
   weir queue why 12`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				const explained = 3
-				response, err := client.ListQueue(ctx, &weirv1.ListQueueRequest{Run: runOrLast(args), Limit: explained})
-				if err != nil {
-					return err
-				}
-				return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-					if len(response.Gangs) == 0 {
-						return tellNotQueued(ctx, client, runOrLast(args), w)
-					}
-					for i, g := range response.Gangs {
-						if i > 0 {
-							fmt.Fprintln(w)
-						}
-						tellWhy(w, g, response.Total, time.Now())
-					}
-					if more := int(response.Matching) - len(response.Gangs); more > 0 {
-						fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", humanize.Count(more))
-					}
-					return nil
-				})
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	addOutputFlag(cmd, &format)
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type queueWhyOptions struct{ format outputFormat }
+
+func (opts *queueWhyOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	const explained = 3
+	response, err := client.ListQueue(ctx, &weirv1.ListQueueRequest{Run: runOrLast(args), Limit: explained})
+	if err != nil {
+		return err
+	}
+	return opts.format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
+		if len(response.Gangs) == 0 {
+			return tellNotQueued(ctx, client, runOrLast(args), w)
+		}
+		for i, g := range response.Gangs {
+			if i > 0 {
+				fmt.Fprintln(w)
+			}
+			tellWhy(w, g, response.Total, time.Now())
+		}
+		if more := int(response.Matching) - len(response.Gangs); more > 0 {
+			fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", humanize.Count(more))
+		}
+		return nil
+	})
 }
 
 func tellWhy(w io.Writer, g *weirv1.QueuedGang, total uint32, now time.Time) {
@@ -202,25 +202,27 @@ func newQueuePriorityCommand() *cobra.Command {
 and preempts lower-priority training jobs.`,
 		Example: "  weir queue priority 12 high",
 		Args:    cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			priority, err := workflow.ParsePriority(args[1])
-			if err != nil {
-				return usageError("%v", err)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.SetPriority(ctx, &weirv1.SetPriorityRequest{RequestId: newRequestID(), Run: args[0], Priority: priority})
-				if err != nil {
-					return err
-				}
-				bounded := ""
-				if response.Granted != priority {
-					bounded = ", the highest that the queue settings allow for its owner"
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
-				return err
-			})
-		},
+		RunE:    runQueuePriority,
 	}
+}
+
+func runQueuePriority(cmd *cobra.Command, args []string) error {
+	priority, err := workflow.ParsePriority(args[1])
+	if err != nil {
+		return usageError("%v", err)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.SetPriority(ctx, &weirv1.SetPriorityRequest{RequestId: newRequestID(), Run: args[0], Priority: priority})
+		if err != nil {
+			return err
+		}
+		bounded := ""
+		if response.Granted != priority {
+			bounded = ", the highest that the queue settings allow for its owner"
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
+		return err
+	})
 }
 
 func newQueueSharesCommand() *cobra.Command {
@@ -264,16 +266,14 @@ func newQueueSettingsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "settings", Short: "Print the queue settings as YAML that 'weir queue set' accepts", Args: cobra.NoArgs,
 		Example: "  weir queue settings > queue.yaml",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ShowShares(ctx, &weirv1.ShowSharesRequest{})
-				if err != nil {
-					return err
-				}
-				_, err = io.WriteString(cmd.OutOrStdout(), formatQueueSettings(response.Settings))
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			response, err := client.ShowShares(ctx, &weirv1.ShowSharesRequest{})
+			if err != nil {
 				return err
-			})
-		},
+			}
+			_, err = io.WriteString(cmd.OutOrStdout(), formatQueueSettings(response.Settings))
+			return err
+		}),
 	}
 }
 
@@ -307,22 +307,24 @@ value does not change.`,
 		Example: `  weir queue settings > queue.yaml
   weir queue set queue.yaml`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			settings, err := readQueueSettings(args[0])
-			if err != nil {
-				return err
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.SetQueueSettings(ctx, &weirv1.SetQueueSettingsRequest{RequestId: newRequestID(), Settings: settings})
-				if err != nil {
-					return err
-				}
-				for _, warning := range response.Warnings {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), "updated the queue settings; 'weir queue shares' shows the current usage")
-				return err
-			})
-		},
+		RunE: runQueueSet,
 	}
+}
+
+func runQueueSet(cmd *cobra.Command, args []string) error {
+	settings, err := readQueueSettings(args[0])
+	if err != nil {
+		return err
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.SetQueueSettings(ctx, &weirv1.SetQueueSettingsRequest{RequestId: newRequestID(), Settings: settings})
+		if err != nil {
+			return err
+		}
+		for _, warning := range response.Warnings {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), "updated the queue settings; 'weir queue shares' shows the current usage")
+		return err
+	})
 }

@@ -25,7 +25,7 @@ import (
 )
 
 func newQuickstartCommand() *cobra.Command {
-	var format outputFormat
+	var opts quickstartOptions
 	cmd := &cobra.Command{
 		Use:   "quickstart",
 		Short: "Run a one-minute demo of training, fault recovery and serving",
@@ -39,26 +39,30 @@ its files are deleted at the end.`,
   weir quickstart -v       # show every scheduler event
   weir quickstart -o json  # print only the results`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			story := cmd.OutOrStdout()
-			if format != "text" {
-				story = io.Discard
-			}
-			result, err := quickstart(cmd.Context(), story, isVerbose(cmd))
-			if err != nil {
-				return err
-			}
-			if err := format.write(cmd.OutOrStdout(), result, func(io.Writer) error { return nil }); err != nil {
-				return err
-			}
-			if !result.Match {
-				return errors.New("the two models differ, which is a bug in Weir; report it with the output of 'weir version'")
-			}
-			return nil
-		},
+		RunE: opts.run,
 	}
-	addOutputFlag(cmd, &format)
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type quickstartOptions struct{ format outputFormat }
+
+func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
+	story := cmd.OutOrStdout()
+	if opts.format != "text" {
+		story = io.Discard
+	}
+	result, err := quickstart(cmd.Context(), story, isVerbose(cmd))
+	if err != nil {
+		return err
+	}
+	if err := opts.format.write(cmd.OutOrStdout(), result, func(io.Writer) error { return nil }); err != nil {
+		return err
+	}
+	if !result.Match {
+		return errors.New("the two models differ, which is a bug in Weir; report it with the output of 'weir version'")
+	}
+	return nil
 }
 
 // quickstartResult is what 'weir quickstart -o json' prints.

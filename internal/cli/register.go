@@ -25,19 +25,17 @@ Adding the same content as the latest version does not create a new version. Add
 content of an older version creates a new version, which becomes the latest.`,
 		Example: "  weir data add clicks monday.csv\n  weir data add clicks 'days/*.parquet'",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
-				version, warnings, err := client.StoreDataWithWarnings(ctx, control, args[1:], tellUpload())
-				if err != nil {
-					return wrapExit(exitUsage, err)
-				}
-				for _, warning := range warnings {
-					fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
-				}
-				version.Name = args[0]
-				return register(ctx, control, version, cmd)
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
+			version, warnings, err := client.StoreDataWithWarnings(ctx, control, args[1:], tellUpload())
+			if err != nil {
+				return wrapExit(exitUsage, err)
+			}
+			for _, warning := range warnings {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
+			}
+			version.Name = args[0]
+			return register(ctx, control, version, cmd)
+		}),
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 func newDeploymentRequestsCommand() *cobra.Command {
-	var since time.Duration
+	var opts deploymentRequestsOptions
 	cmd := &cobra.Command{
 		Use:   "requests DEPLOYMENT [DIR]",
 		Short: "Download a deployment's request log",
@@ -36,33 +36,37 @@ Each replica writes its requests once a minute, so the most recent ones may be m
 If DIR exists, new files are added to it. Nothing is overwritten.`,
 		Example: "  weir deployment requests flats --since 24h\n  weir predict flats@3 --file flats-requests/20270105T093000Z-2-k3f8a2xq.parquet",
 		Args:    cobra.RangeArgs(1, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			request := &weirv1.ReadFileRequest{Deployment: args[0]}
-			if since > 0 {
-				request.Since = timestamppb.New(time.Now().Add(-since))
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				file, content, err := openDownload(ctx, client, request)
-				if err != nil {
-					return err
-				}
-				path := file.GetName()
-				if len(args) > 1 {
-					path = args[1]
-				}
-				added, err := addFiles(file, content, path)
-				if err != nil {
-					return err
-				}
-				cmd.PrintErrf("New files: %d. Each replica writes its requests once a minute, so those of the last minute may be missing; "+
-					"run this command again later to add them.\n", added)
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
-				return err
-			})
-		},
+		RunE:    opts.run,
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "download only requests newer than this, such as 24h")
+	cmd.Flags().DurationVar(&opts.since, "since", 0, "download only requests newer than this, such as 24h")
 	return cmd
+}
+
+type deploymentRequestsOptions struct{ since time.Duration }
+
+func (opts *deploymentRequestsOptions) run(cmd *cobra.Command, args []string) error {
+	request := &weirv1.ReadFileRequest{Deployment: args[0]}
+	if opts.since > 0 {
+		request.Since = timestamppb.New(time.Now().Add(-opts.since))
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		file, content, err := openDownload(ctx, client, request)
+		if err != nil {
+			return err
+		}
+		path := file.GetName()
+		if len(args) > 1 {
+			path = args[1]
+		}
+		added, err := addFiles(file, content, path)
+		if err != nil {
+			return err
+		}
+		cmd.PrintErrf("New files: %d. Each replica writes its requests once a minute, so those of the last minute may be missing; "+
+			"run this command again later to add them.\n", added)
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), path)
+		return err
+	})
 }
 
 // addFiles receives a folder and returns how many of its files were new at path. Files of the request log have unique

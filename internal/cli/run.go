@@ -35,8 +35,7 @@ func newRunCommand() *cobra.Command {
 }
 
 func newRunShowCommand() *cobra.Command {
-	var format outputFormat
-	var packages bool
+	var opts runShowOptions
 	cmd := &cobra.Command{
 		Use:   "show [RUN]",
 		Short: "Show the status and results of a run",
@@ -50,40 +49,45 @@ Metrics are rounded. Use -v for exact values and debugging details. In scripts, 
   weir run show 12 -v
   weir run show 12 -o json`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: runOrLast(args)})
-				if err != nil {
-					return err
-				}
-				run := response.GetRun()
-				if format == "json" || format == "yaml" {
-					fetchLargeOutputs(ctx, client, run, cmd.ErrOrStderr())
-				}
-				return format.write(cmd.OutOrStdout(), run, func(w io.Writer) error {
-					for _, line := range describeRun(run, response.GetProgress(), time.Now()) {
-						fmt.Fprintln(w, line)
-					}
-					explainErr := printExplanation(ctx, client, w, run) // The rest is useful without it.
-					printWarnings(w, run)
-					printChildren(w, run)
-					printOutputs(w, run, isVerbose(cmd))
-					printLogged(w, run, response.GetFiles(), response.GetTotalFiles())
-					if err := printNested(ctx, client, w, run); err != nil {
-						return err
-					}
-					printLedgers(w, run)
-					printUsage(w, run)
-					printRecord(w, run, isVerbose(cmd))
-					printSoftware(w, run, packages)
-					return explainErr
-				})
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	cmd.Flags().BoolVar(&packages, "packages", false, "list the versions of all Python packages that the steps used")
-	addOutputFlag(cmd, &format)
+	cmd.Flags().BoolVar(&opts.packages, "packages", false, "list the versions of all Python packages that the steps used")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type runShowOptions struct {
+	format   outputFormat
+	packages bool
+}
+
+func (opts *runShowOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: runOrLast(args)})
+	if err != nil {
+		return err
+	}
+	run := response.GetRun()
+	if opts.format == "json" || opts.format == "yaml" {
+		fetchLargeOutputs(ctx, client, run, cmd.ErrOrStderr())
+	}
+	return opts.format.write(cmd.OutOrStdout(), run, func(w io.Writer) error {
+		for _, line := range describeRun(run, response.GetProgress(), time.Now()) {
+			fmt.Fprintln(w, line)
+		}
+		explainErr := printExplanation(ctx, client, w, run) // The rest is useful without it.
+		printWarnings(w, run)
+		printChildren(w, run)
+		printOutputs(w, run, isVerbose(cmd))
+		printLogged(w, run, response.GetFiles(), response.GetTotalFiles())
+		if err := printNested(ctx, client, w, run); err != nil {
+			return err
+		}
+		printLedgers(w, run)
+		printUsage(w, run)
+		printRecord(w, run, isVerbose(cmd))
+		printSoftware(w, run, opts.packages)
+		return explainErr
+	})
 }
 
 // printLedgers says where the time of trainings went, once there is something to say.
@@ -262,11 +266,9 @@ Ctrl-C stops watching but does not cancel the run.
 		Example: `  weir run watch
   weir run watch 12 -v`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				return watchToEnd(ctx, cmd, client, runOrLast(args))
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			return watchToEnd(ctx, cmd, client, runOrLast(args))
+		}),
 	}
 }
 
@@ -293,26 +295,26 @@ execute; cancel again to stop them too.`,
 		Example: `  weir run cancel 12
   weir run cancel last`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				var failed []error // one that is misspelt keeps no other from ending
-				for _, name := range args {
-					response, err := client.CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: newRequestID(), Run: name})
-					if err != nil {
-						failed = append(failed, rpcError(err))
-						continue
-					}
-					run := response.GetRun()
-					text := "run %d is %s\n"
-					if run.GetEndedAt() == nil {
-						text = "run %d is still %s because it has steps that always run; cancel it again to stop them too\n"
-					}
-					fmt.Fprintf(cmd.OutOrStdout(), text, run.GetNumber(), word(run.GetState()))
-				}
-				return errors.Join(failed...)
-			})
-		},
+		RunE: connected(runRunCancel),
 	}
+}
+
+func runRunCancel(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	var failed []error // one that is misspelt keeps no other from ending
+	for _, name := range args {
+		response, err := client.CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: newRequestID(), Run: name})
+		if err != nil {
+			failed = append(failed, rpcError(err))
+			continue
+		}
+		run := response.GetRun()
+		text := "run %d is %s\n"
+		if run.GetEndedAt() == nil {
+			text = "run %d is still %s because it has steps that always run; cancel it again to stop them too\n"
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), text, run.GetNumber(), word(run.GetState()))
+	}
+	return errors.Join(failed...)
 }
 
 // newRequestID names a request, so that a repeated one has one effect.

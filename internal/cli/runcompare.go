@@ -29,16 +29,14 @@ eight runs, the output shows hyperparameter importance and the best runs.`,
   weir run compare 12  # compare the child runs of a sweep
   weir run compare $(weir run ls "tags.sweep = 'rates'" -o name)`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				request.Runs = args
-				comparison, err := client.CompareRuns(ctx, request)
-				if err != nil {
-					return err
-				}
-				return format.write(cmd.OutOrStdout(), comparison, func(w io.Writer) error { return printComparison(w, comparison) })
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			request.Runs = args
+			comparison, err := client.CompareRuns(ctx, request)
+			if err != nil {
+				return err
+			}
+			return format.write(cmd.OutOrStdout(), comparison, func(w io.Writer) error { return printComparison(w, comparison) })
+		}),
 	}
 	cmd.Flags().BoolVar(&request.All, "all", false, "also show parameters and data that are the same in all runs")
 	cmd.Flags().StringVar(&request.Metric, "metric", "", "metric to rank by, such as evaluate.auc (default: the sweep's objective, or else a metric selected automatically, preferring validation metrics)")

@@ -18,15 +18,7 @@ import (
 )
 
 func newRunListCommand() *cobra.Command {
-	var (
-		columns  []string
-		sort     string
-		limit    int
-		children bool
-		mine     bool
-		of       string
-		format   outputFormat
-	)
+	var opts runListOptions
 	cmd := &cobra.Command{
 		Use:   "ls [FILTER]",
 		Short: "List and search runs",
@@ -43,64 +35,76 @@ Attributes: ` + strings.Join(filter.Attributes(), ", ") + ".",
   weir run ls "workflow like 'clicks%' and started > '2026-03-01'" -c params.batch,metrics.auc
   weir run ls "state = 'failed'" --limit 0 -o csv > failed.csv`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			wanted, err := filter.Parse(strings.Join(args, " "))
-			if err != nil {
-				return usageError("filter: %w", err)
-			}
-			if sort != "" {
-				if wanted.Order, err = filter.ParseOrder(sort); err != nil {
-					return usageError("--sort: %w", err)
-				}
-			}
-			if mine {
-				wanted.Conditions = append(wanted.Conditions, filter.Is(filter.User, loginName()))
-			}
-			request := &weirv1.ListRunsRequest{Summaries: true, Children: children, Whole: format == "json" || format == "yaml"}
-			fields := make([]filter.Field, len(columns))
-			for i, column := range columns {
-				if fields[i], err = filter.ParseField(column); err != nil {
-					return usageError("--columns %s: %w", column, err)
-				}
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if of != "" {
-					response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: of})
-					if err != nil {
-						return err
-					}
-					wanted.Conditions = append(wanted.Conditions, filter.Begins(filter.Parent, response.GetRun().GetId()+"/"))
-				}
-				request.Filter = wanted.String()
-				list, err := findRuns(ctx, client, request, limit)
-				if err != nil {
-					return err
-				}
-				if format == "csv" {
-					return writeRunCSV(cmd.OutOrStdout(), list.runs, fields)
-				}
-				if err := listRuns(list, fields, time.Now()).write(cmd.OutOrStdout(), format); err != nil {
-					return err
-				}
-				if more := int(list.total) - len(list.runs); more > 0 {
-					fmt.Fprintf(cmd.ErrOrStderr(), "… and %d more; use --limit 0 to list all, or add a filter (see --help)\n", more)
-				}
-				if list.hint != "" {
-					fmt.Fprintln(cmd.ErrOrStderr(), "note: "+list.hint)
-				}
-				return nil
-			})
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVarP(&columns, "columns", "c", nil, "extra columns, such as params.batch,metrics.auc")
-	flags.StringVar(&sort, "sort", "", `sort order, such as "metrics.auc desc"`)
-	flags.IntVarP(&limit, "limit", "n", 50, "maximum number of runs to list; 0 lists all")
-	flags.StringVar(&of, "of", "", "list only the child runs of this `run`")
-	flags.BoolVar(&mine, "mine", false, "list only runs that you submitted")
-	flags.BoolVar(&children, "children", false, "also list child runs, such as the runs of a sweep")
-	flags.StringVarP((*string)(&format), "output", "o", "text", "output format: text, wide, name, json, yaml or csv")
+	flags.StringSliceVarP(&opts.columns, "columns", "c", nil, "extra columns, such as params.batch,metrics.auc")
+	flags.StringVar(&opts.sort, "sort", "", `sort order, such as "metrics.auc desc"`)
+	flags.IntVarP(&opts.limit, "limit", "n", 50, "maximum number of runs to list; 0 lists all")
+	flags.StringVar(&opts.of, "of", "", "list only the child runs of this `run`")
+	flags.BoolVar(&opts.mine, "mine", false, "list only runs that you submitted")
+	flags.BoolVar(&opts.children, "children", false, "also list child runs, such as the runs of a sweep")
+	flags.StringVarP((*string)(&opts.format), "output", "o", "text", "output format: text, wide, name, json, yaml or csv")
 	return cmd
+}
+
+type runListOptions struct {
+	columns  []string
+	sort     string
+	limit    int
+	children bool
+	mine     bool
+	of       string
+	format   outputFormat
+}
+
+func (opts *runListOptions) run(cmd *cobra.Command, args []string) error {
+	wanted, err := filter.Parse(strings.Join(args, " "))
+	if err != nil {
+		return usageError("filter: %w", err)
+	}
+	if opts.sort != "" {
+		if wanted.Order, err = filter.ParseOrder(opts.sort); err != nil {
+			return usageError("--sort: %w", err)
+		}
+	}
+	if opts.mine {
+		wanted.Conditions = append(wanted.Conditions, filter.Is(filter.User, loginName()))
+	}
+	request := &weirv1.ListRunsRequest{Summaries: true, Children: opts.children, Whole: opts.format == "json" || opts.format == "yaml"}
+	fields := make([]filter.Field, len(opts.columns))
+	for i, column := range opts.columns {
+		if fields[i], err = filter.ParseField(column); err != nil {
+			return usageError("--columns %s: %w", column, err)
+		}
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		if opts.of != "" {
+			response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: opts.of})
+			if err != nil {
+				return err
+			}
+			wanted.Conditions = append(wanted.Conditions, filter.Begins(filter.Parent, response.GetRun().GetId()+"/"))
+		}
+		request.Filter = wanted.String()
+		list, err := findRuns(ctx, client, request, opts.limit)
+		if err != nil {
+			return err
+		}
+		if opts.format == "csv" {
+			return writeRunCSV(cmd.OutOrStdout(), list.runs, fields)
+		}
+		if err := listRuns(list, fields, time.Now()).write(cmd.OutOrStdout(), opts.format); err != nil {
+			return err
+		}
+		if more := int(list.total) - len(list.runs); more > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "… and %d more; use --limit 0 to list all, or add a filter (see --help)\n", more)
+		}
+		if list.hint != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note: "+list.hint)
+		}
+		return nil
+	})
 }
 
 // runList is what a cluster has found.

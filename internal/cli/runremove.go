@@ -28,42 +28,42 @@ passed since its last use. The deleted runs stop counting toward the team's stor
 quota immediately.`,
 		Example: `  weir run rm 12 13 14`,
 		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				// Resolve all names first: a typo then removes nothing, and "last" does not move on to another run.
-				var runs []*weirv1.Run
-				for _, name := range args {
-					response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: name})
-					if err != nil {
-						return err
-					}
-					runs = append(runs, response.GetRun())
-				}
-				removed := make(map[uint64]bool)
-				for _, run := range runs {
-					if removed[run.GetNumber()] {
-						continue
-					}
-					// The audit log records the name, and the number is the one that users search for.
-					name := strconv.FormatUint(run.GetNumber(), 10)
-					response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: newRequestID(), Run: name})
-					if status.Code(err) == codes.Unimplemented {
-						return errors.New("the coordinators run an older release that cannot delete runs; upgrade them")
-					} else if err != nil {
-						return err
-					}
-					removed[run.GetNumber()] = true
-					for _, number := range response.GetNumbers() {
-						removed[number] = true
-					}
-					children := ""
-					if count := len(response.GetNumbers()) - 1; count > 0 {
-						children = " and " + humanize.Amount(count, "child run")
-					}
-					fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
-				}
-				return nil
-			})
-		},
+		RunE:    connected(runRunRemove),
 	}
+}
+
+func runRunRemove(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	// Resolve all names first: a typo then removes nothing, and "last" does not move on to another run.
+	var runs []*weirv1.Run
+	for _, name := range args {
+		response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: name})
+		if err != nil {
+			return err
+		}
+		runs = append(runs, response.GetRun())
+	}
+	removed := make(map[uint64]bool)
+	for _, run := range runs {
+		if removed[run.GetNumber()] {
+			continue
+		}
+		// The audit log records the name, and the number is the one that users search for.
+		name := strconv.FormatUint(run.GetNumber(), 10)
+		response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: newRequestID(), Run: name})
+		if status.Code(err) == codes.Unimplemented {
+			return errors.New("the coordinators run an older release that cannot delete runs; upgrade them")
+		} else if err != nil {
+			return err
+		}
+		removed[run.GetNumber()] = true
+		for _, number := range response.GetNumbers() {
+			removed[number] = true
+		}
+		children := ""
+		if count := len(response.GetNumbers()) - 1; count > 0 {
+			children = " and " + humanize.Amount(count, "child run")
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ the workflow needs, the schedule is suspended until a team member takes it over.
 }
 
 func newScheduleAddCommand() *cobra.Command {
-	var parameters []string
+	var opts scheduleAddOptions
 	cmd := &cobra.Command{
 		Use:   "add FILE",
 		Short: "Schedule a workflow with the triggers in its 'start' field",
@@ -64,44 +64,48 @@ The workflow's files are uploaded now and are not read again. For data that chan
 register a dataset with 'weir data add' and refer to it by name.`,
 		Example: "  weir schedule add nightly.yaml -p epochs=3",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			submission, err := prepare(cmd.Context(), args[0], parameters)
-			if err != nil {
-				return err
-			}
-			warn(cmd.ErrOrStderr(), submission)
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if err := submission.Store(ctx, client, tellUpload()); err != nil {
-					return err
-				}
-				response, err := client.PutSchedule(ctx, &weirv1.PutScheduleRequest{RequestId: newRequestID(), Run: submission.Request})
-				if err != nil {
-					return err
-				}
-				s, verb := response.GetSchedule(), "is scheduled"
-				if response.GetReplaced() {
-					verb = "replaces its previous schedule"
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s: %s\n", s.GetName(), verb, strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "))
-				if err == nil && s.GetNext() != nil {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "  next     %s\n", formatNext(s, time.Now()))
-				}
-				if err == nil {
-					_, err = fmt.Fprintf(cmd.OutOrStdout(), "  run now  weir schedule trigger %s\n", s.GetName())
-				}
-				if err != nil {
-					return err
-				}
-				notes, err := awaitedInVain(ctx, client, s.GetStarts())
-				for _, note := range notes {
-					fmt.Fprintf(cmd.OutOrStdout(), "  note     %s\n", note)
-				}
-				return err
-			})
-		},
+		RunE:    opts.run,
 	}
-	addParameterFlag(cmd, &parameters)
+	addParameterFlag(cmd, &opts.parameters)
 	return cmd
+}
+
+type scheduleAddOptions struct{ parameters []string }
+
+func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
+	submission, err := prepare(cmd.Context(), args[0], opts.parameters)
+	if err != nil {
+		return err
+	}
+	warn(cmd.ErrOrStderr(), submission)
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		if err := submission.Store(ctx, client, tellUpload()); err != nil {
+			return err
+		}
+		response, err := client.PutSchedule(ctx, &weirv1.PutScheduleRequest{RequestId: newRequestID(), Run: submission.Request})
+		if err != nil {
+			return err
+		}
+		s, verb := response.GetSchedule(), "is scheduled"
+		if response.GetReplaced() {
+			verb = "replaces its previous schedule"
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s: %s\n", s.GetName(), verb, strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "))
+		if err == nil && s.GetNext() != nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  next     %s\n", formatNext(s, time.Now()))
+		}
+		if err == nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  run now  weir schedule trigger %s\n", s.GetName())
+		}
+		if err != nil {
+			return err
+		}
+		notes, err := awaitedInVain(ctx, client, s.GetStarts())
+		for _, note := range notes {
+			fmt.Fprintf(cmd.OutOrStdout(), "  note     %s\n", note)
+		}
+		return err
+	})
 }
 
 // awaitedInVain says what there is not yet of that for which a workflow starts. It may come, or be misspelt: then nothing would ever start.
@@ -142,16 +146,14 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 	return &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: cobra.ExactArgs(1),
 		Example: "  weir schedule " + verb + " nightly",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: newRequestID(), Name: args[0], Action: action})
-				if err != nil {
-					return err
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: newRequestID(), Name: args[0], Action: action})
+			if err != nil {
 				return err
-			})
-		},
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
+			return err
+		}),
 	}
 }
 

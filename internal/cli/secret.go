@@ -27,15 +27,13 @@ func newSecretCommand() *cobra.Command {
 			Short:   "Remove a secret; steps that reference it will fail",
 			Example: "  weir secret rm HF_TOKEN",
 			Args:    cobra.ExactArgs(1),
-			RunE: func(cmd *cobra.Command, args []string) error {
-				return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-					if _, err := client.RemoveSecret(ctx, &weirv1.RemoveSecretRequest{Name: args[0]}); err != nil {
-						return err
-					}
-					_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed secret %s\n", args[0])
+			RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+				if _, err := client.RemoveSecret(ctx, &weirv1.RemoveSecretRequest{Name: args[0]}); err != nil {
 					return err
-				})
-			},
+				}
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed secret %s\n", args[0])
+				return err
+			}),
 		})
 }
 
@@ -54,7 +52,7 @@ func listSecrets(secrets []*weirv1.Secret) listing {
 }
 
 func newSetSecretCommand() *cobra.Command {
-	var file string
+	var opts setSecretOptions
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Create or update a secret",
@@ -73,27 +71,31 @@ It is stored encrypted, is never displayed, and is masked as *** in logs.`,
   weir secret set GCP_KEY --file key.json
   pass show hugging-face | weir secret set HF_TOKEN`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			value, err := readSecret(cmd, args[0], file)
-			if err != nil {
-				return err
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: args[0], Value: value})
-				if err != nil {
-					return err
-				}
-				what := "was created"
-				if response.GetReplaced() {
-					what = "was updated"
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], what)
-				return err
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&file, "file", "", "read the value from this file")
+	cmd.Flags().StringVar(&opts.file, "file", "", "read the value from this file")
 	return cmd
+}
+
+type setSecretOptions struct{ file string }
+
+func (opts *setSecretOptions) run(cmd *cobra.Command, args []string) error {
+	value, err := readSecret(cmd, args[0], opts.file)
+	if err != nil {
+		return err
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: args[0], Value: value})
+		if err != nil {
+			return err
+		}
+		what := "was created"
+		if response.GetReplaced() {
+			what = "was updated"
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], what)
+		return err
+	})
 }
 
 // maxSecretInput is more than any secret has.

@@ -140,10 +140,7 @@ type effectiveSetting struct {
 }
 
 func newConfigCommand() *cobra.Command {
-	var (
-		format    outputFormat
-		effective bool
-	)
+	var opts configOptions
 	show := &cobra.Command{
 		Use:   "print [COMMAND...]",
 		Short: "Print the flags set by environment variables and the config file",
@@ -152,27 +149,10 @@ with its value and its source. If you specify a command, only its flags are prin
 		Example: `  weir config print
   weir config print dev --effective`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			file, err := readSettings()
-			if err != nil {
-				return err
-			}
-			settings := file.effective(cmd.Root(), strings.Join(args, " "), effective)
-			return format.write(cmd.OutOrStdout(), settings, func(w io.Writer) error {
-				rows := [][]string{{"COMMAND", "FLAG", "VALUE", "ORIGIN"}}
-				for _, s := range settings {
-					rows = append(rows, []string{s.Command, "--" + s.Flag, s.Value, s.Origin})
-				}
-				if len(rows) == 1 {
-					_, err := fmt.Fprintf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
-					return err
-				}
-				return table(w, rows)
-			})
-		},
+		RunE: opts.run,
 	}
-	show.Flags().BoolVar(&effective, "effective", false, "also show flags that have their default value")
-	addOutputFlag(show, &format)
+	show.Flags().BoolVar(&opts.effective, "effective", false, "also show flags that have their default value")
+	addOutputFlag(show, &opts.format)
 	group := newGroupCommand("config", "Show configuration from the environment and the config file", show)
 	group.Long = `Show configuration from environment variables and the configuration file.
 
@@ -185,6 +165,30 @@ Every flag takes its value from the first of these sources that sets it:
          port: 7070
   4. The flag's default`
 	return group
+}
+
+type configOptions struct {
+	format    outputFormat
+	effective bool
+}
+
+func (opts *configOptions) run(cmd *cobra.Command, args []string) error {
+	file, err := readSettings()
+	if err != nil {
+		return err
+	}
+	settings := file.effective(cmd.Root(), strings.Join(args, " "), opts.effective)
+	return opts.format.write(cmd.OutOrStdout(), settings, func(w io.Writer) error {
+		rows := [][]string{{"COMMAND", "FLAG", "VALUE", "ORIGIN"}}
+		for _, s := range settings {
+			rows = append(rows, []string{s.Command, "--" + s.Flag, s.Value, s.Origin})
+		}
+		if len(rows) == 1 {
+			_, err := fmt.Fprintf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
+			return err
+		}
+		return table(w, rows)
+	})
 }
 
 func (f settingsFile) effective(root *cobra.Command, only string, defaults bool) []effectiveSetting {

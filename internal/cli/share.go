@@ -19,16 +19,14 @@ Only the owning team can add or delete versions and change aliases. This command
 the admin role in the owning team.`,
 		Example: "  weir " + n.kind + " share digits speech\n  weir " + n.kind + " share digits speech --revoke",
 		Args:    cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ShareName(ctx, &weirv1.ShareNameRequest{RequestId: newRequestID(), Kind: n.kind, Name: args[0], Team: args[1], Ended: ended})
-				if err != nil {
-					return err
-				}
-				_, err = fmt.Fprint(cmd.OutOrStdout(), n.describeSharing(args[0], args[1], ended, response.GetTeams()))
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			response, err := client.ShareName(ctx, &weirv1.ShareNameRequest{RequestId: newRequestID(), Kind: n.kind, Name: args[0], Team: args[1], Ended: ended})
+			if err != nil {
 				return err
-			})
-		},
+			}
+			_, err = fmt.Fprint(cmd.OutOrStdout(), n.describeSharing(args[0], args[1], ended, response.GetTeams()))
+			return err
+		}),
 	}
 	cmd.Flags().BoolVar(&ended, "revoke", false, "stop sharing; the other team's existing runs and deployments keep running")
 	aliasFlag(cmd.Flags(), "revoke", "end")

@@ -33,21 +33,19 @@ inputs and outputs of steps are listed as "objects". Identical content is stored
 		Example: `  weir store
   weir store --all -o json`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.ShowStore(ctx, &weirv1.ShowStoreRequest{})
-				if err != nil {
-					return err
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			response, err := client.ShowStore(ctx, &weirv1.ShowStoreRequest{})
+			if err != nil {
+				return err
+			}
+			return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
+				shown := response.GetShares()
+				if !all {
+					shown = shown[:min(len(shown), shownShares)]
 				}
-				return format.write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-					shown := response.GetShares()
-					if !all {
-						shown = shown[:min(len(shown), shownShares)]
-					}
-					return printStore(ctx, w, client, response, shown)
-				})
+				return printStore(ctx, w, client, response, shown)
 			})
-		},
+		}),
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "list every run and model, not only the largest")
 	addOutputFlag(cmd, &format)
@@ -114,27 +112,29 @@ retry runs or add versions until it frees space. Running work is not affected, s
 exceed the quota. The size "none" removes the quota; 'weir store' shows the usage.`,
 		Example: "  weir store quota vision 500GiB\n  weir store quota vision none",
 		Args:    cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			request := &weirv1.SetStoreQuotaRequest{RequestId: newRequestID(), Team: args[0]}
-			result := "has no store quota"
-			if args[1] != "none" {
-				size, ok := workflow.ParseSize(args[1])
-				if !ok || size < 1 {
-					return usageError("quota %q: not a positive size; write a number with one of the case-sensitive units "+
-						"B, kB, MB, GB, TB, KiB, MiB, GiB or TiB, such as 1.5GB, or none", args[1])
-				}
-				request.Bytes = uint64(size)
-				result = "has a store quota of " + humanize.Bytes(request.Bytes)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if _, err := client.SetStoreQuota(ctx, request); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s %s\n", request.Team, result)
-				return err
-			})
-		},
+		RunE:    runStoreQuota,
 	}
+}
+
+func runStoreQuota(cmd *cobra.Command, args []string) error {
+	request := &weirv1.SetStoreQuotaRequest{RequestId: newRequestID(), Team: args[0]}
+	result := "has no store quota"
+	if args[1] != "none" {
+		size, ok := workflow.ParseSize(args[1])
+		if !ok || size < 1 {
+			return usageError("quota %q: not a positive size; write a number with one of the case-sensitive units "+
+				"B, kB, MB, GB, TB, KiB, MiB, GiB or TiB, such as 1.5GB, or none", args[1])
+		}
+		request.Bytes = uint64(size)
+		result = "has a store quota of " + humanize.Bytes(request.Bytes)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		if _, err := client.SetStoreQuota(ctx, request); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s %s\n", request.Team, result)
+		return err
+	})
 }
 
 // ownerName names the run or model that has a share.
@@ -150,7 +150,7 @@ func ownerName(ctx context.Context, client weirv1.ControlClient, share *weirv1.S
 }
 
 func newPruneCommand() *cobra.Command {
-	var dryRun bool
+	var opts pruneOptions
 	cmd := &cobra.Command{
 		Use:   "prune",
 		Short: "Delete unreferenced data from the blob store",
@@ -163,44 +163,46 @@ Data is deleted only after it has been unused for the retention period
 		Example: `  weir store prune --dry-run
   weir store prune`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				var objects []*weirv1.StoredObject
-				var count, bytes uint64
-				verb := "deleted"
-				if dryRun {
-					response, err := client.ShowStore(ctx, &weirv1.ShowStoreRequest{})
-					if err != nil {
-						return err
-					}
-					objects, verb = response.GetDoomed(), "would be deleted"
-					count, bytes = response.GetGarbageObjects(), response.GetGarbageBytes()
-				} else {
-					response, err := client.PruneStore(ctx, &weirv1.PruneStoreRequest{})
-					if err != nil {
-						return err
-					}
-					objects, count, bytes = response.GetDeleted(), response.GetDeletedObjects(), response.GetDeletedBytes()
-				}
-				total := uint64(0)
-				for _, o := range objects {
-					total += o.GetBytes()
-					name := o.GetDigest()
-					if !strings.Contains(name, "/") {
-						name = short(name)
-					}
-					fmt.Fprintf(cmd.OutOrStdout(), "%s  %s  last used %s\n", name, humanize.Bytes(o.GetBytes()), o.GetUsedAt().AsTime().Local().Format("2006-01-02"))
-				}
-				if bytes > total {
-					fmt.Fprintf(cmd.OutOrStdout(), "and %s not listed above\n", humanize.Bytes(bytes-total))
-				}
-				// Older coordinators send only the list.
-				count, total = max(count, uint64(len(objects))), max(bytes, total)
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
-				return err
-			})
-		},
+		RunE: connected(opts.run),
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be deleted, without deleting it")
+	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "list what would be deleted, without deleting it")
 	return cmd
+}
+
+type pruneOptions struct{ dryRun bool }
+
+func (opts *pruneOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+	var objects []*weirv1.StoredObject
+	var count, bytes uint64
+	verb := "deleted"
+	if opts.dryRun {
+		response, err := client.ShowStore(ctx, &weirv1.ShowStoreRequest{})
+		if err != nil {
+			return err
+		}
+		objects, verb = response.GetDoomed(), "would be deleted"
+		count, bytes = response.GetGarbageObjects(), response.GetGarbageBytes()
+	} else {
+		response, err := client.PruneStore(ctx, &weirv1.PruneStoreRequest{})
+		if err != nil {
+			return err
+		}
+		objects, count, bytes = response.GetDeleted(), response.GetDeletedObjects(), response.GetDeletedBytes()
+	}
+	total := uint64(0)
+	for _, o := range objects {
+		total += o.GetBytes()
+		name := o.GetDigest()
+		if !strings.Contains(name, "/") {
+			name = short(name)
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s  %s  last used %s\n", name, humanize.Bytes(o.GetBytes()), o.GetUsedAt().AsTime().Local().Format("2006-01-02"))
+	}
+	if bytes > total {
+		fmt.Fprintf(cmd.OutOrStdout(), "and %s not listed above\n", humanize.Bytes(bytes-total))
+	}
+	// Older coordinators send only the list.
+	count, total = max(count, uint64(len(objects))), max(bytes, total)
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
+	return err
 }

@@ -60,14 +60,7 @@ func addParameterFlag(cmd *cobra.Command, parameters *[]string) {
 }
 
 func newSubmitCommand() *cobra.Command {
-	var (
-		priority             string
-		parameters, faults   []string
-		tags, settings       []string
-		note, like           string
-		watch, dryRun, fresh bool
-		format               outputFormat
-	)
+	var opts submitOptions
 	cmd := &cobra.Command{
 		Use:   "submit [FILE]",
 		Short: "Run a workflow",
@@ -102,102 +95,113 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
   # Kill a parameter server during training
   weir submit digits.yaml --watch --fault train/ps/0@100`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && (like == "" || dryRun) {
-				return usageError("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
-			}
-			var submission *client.Submission
-			var err error
-			switch {
-			case like == "":
-				submission, err = prepare(cmd.Context(), args[0], parameters)
-			case len(args) > 0:
-				submission, err = prepareLike(cmd.Context(), args[0], parameters, like)
-			default:
-				submission, err = likeRun(cmd.Context(), like, parameters, cmd.ErrOrStderr())
-			}
+		RunE: opts.run,
+	}
+	flags := cmd.Flags()
+	addParameterFlag(cmd, &opts.parameters)
+	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
+	flags.StringArrayVar(&opts.faults, "fault", nil, "kill a task at training step N, as `step/role/index@N` (repeatable)")
+	flags.StringArrayVar(&opts.tags, "tag", nil, "tag for the run, as `name=value` (repeatable)")
+	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
+	flags.StringVar(&opts.note, "note", "", "free-text note for the run")
+	flags.StringVar(&opts.priority, "priority", "", "queue priority: low, normal or high (default: the workflow's priority)")
+	flags.BoolVar(&opts.fresh, "fresh", false, "bypass the step cache and run every step")
+	flags.StringVar(&opts.like, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
+	aliasFlag(flags, "from-run", "like")
+	flags.BoolVar(&opts.dryRun, "dry-run", false, "print the steps with all their settings, without starting a run")
+	addOutputFlag(cmd, &opts.format)
+	return cmd
+}
+
+type submitOptions struct {
+	priority             string
+	parameters, faults   []string
+	tags, settings       []string
+	note, like           string
+	watch, dryRun, fresh bool
+	format               outputFormat
+}
+
+func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 && (opts.like == "" || opts.dryRun) {
+		return usageError("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
+	}
+	var submission *client.Submission
+	var err error
+	switch {
+	case opts.like == "":
+		submission, err = prepare(cmd.Context(), args[0], opts.parameters)
+	case len(args) > 0:
+		submission, err = prepareLike(cmd.Context(), args[0], opts.parameters, opts.like)
+	default:
+		submission, err = likeRun(cmd.Context(), opts.like, opts.parameters, cmd.ErrOrStderr())
+	}
+	if err != nil {
+		return err
+	}
+	w, request := submission.Workflow, submission.Request
+	if w != nil {
+		warn(cmd.ErrOrStderr(), submission)
+	}
+	request.Like = opts.like
+	if request.Settings, err = parseSettings(opts.settings); err != nil {
+		return err
+	}
+	if opts.dryRun && len(opts.settings) > 0 {
+		return usageError("--dry-run cannot be combined with --set, because it shows the file unmodified")
+	}
+	if opts.dryRun {
+		return opts.format.write(cmd.OutOrStdout(), messages(w.Steps()), func(out io.Writer) error { return printPlan(out, w, request) })
+	}
+	if request.Tags, err = parseTags(opts.tags); err != nil {
+		return err
+	}
+	request.Note, request.Fresh = opts.note, opts.fresh || request.Fresh
+	if opts.priority != "" {
+		if request.Priority, err = workflow.ParsePriority(opts.priority); err != nil {
+			return usageError("--priority: %v", err)
+		}
+	}
+	for _, text := range opts.faults {
+		f, err := parseFault(text)
+		if err != nil {
+			return err
+		}
+		request.Faults = append(request.Faults, f)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
+		ctx, err := inTeamOf(ctx, cmd, control, opts.like) // before the upload, which belongs to a team too
+		if err != nil {
+			return err
+		}
+		if err := submission.Store(ctx, control, tellUpload()); err != nil {
+			return err
+		}
+		response, err := control.SubmitRun(ctx, request)
+		if err != nil {
+			return client.Refusal(ctx, control, err)
+		}
+		for _, warning := range response.GetWarnings() {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
+		run, out := response.GetRun(), cmd.OutOrStdout()
+		if !opts.watch {
+			return opts.format.write(out, run, func(w io.Writer) error { return printSubmitted(w, run, false) })
+		}
+		if opts.format != "text" {
+			// One document on standard output: the run as it ended.
+			run, err = followRun(ctx, control, run.GetId(), unseen{})
 			if err != nil {
 				return err
 			}
-			w, request := submission.Workflow, submission.Request
-			if w != nil {
-				warn(cmd.ErrOrStderr(), submission)
-			}
-			request.Like = like
-			if request.Settings, err = parseSettings(settings); err != nil {
-				return err
-			}
-			if dryRun && len(settings) > 0 {
-				return usageError("--dry-run cannot be combined with --set, because it shows the file unmodified")
-			}
-			if dryRun {
-				return format.write(cmd.OutOrStdout(), messages(w.Steps()), func(out io.Writer) error { return printPlan(out, w, request) })
-			}
-			if request.Tags, err = parseTags(tags); err != nil {
-				return err
-			}
-			request.Note, request.Fresh = note, fresh || request.Fresh
-			if priority != "" {
-				if request.Priority, err = workflow.ParsePriority(priority); err != nil {
-					return usageError("--priority: %v", err)
-				}
-			}
-			for _, text := range faults {
-				f, err := parseFault(text)
-				if err != nil {
-					return err
-				}
-				request.Faults = append(request.Faults, f)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
-				ctx, err := inTeamOf(ctx, cmd, control, like) // before the upload, which belongs to a team too
-				if err != nil {
-					return err
-				}
-				if err := submission.Store(ctx, control, tellUpload()); err != nil {
-					return err
-				}
-				response, err := control.SubmitRun(ctx, request)
-				if err != nil {
-					return client.Refusal(ctx, control, err)
-				}
-				for _, warning := range response.GetWarnings() {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-				}
-				run, out := response.GetRun(), cmd.OutOrStdout()
-				if !watch {
-					return format.write(out, run, func(w io.Writer) error { return printSubmitted(w, run, false) })
-				}
-				if format != "text" {
-					// One document on standard output: the run as it ended.
-					run, err = followRun(ctx, control, run.GetId(), unseen{})
-					if err != nil {
-						return err
-					}
-					fetchLargeOutputs(ctx, control, run, cmd.ErrOrStderr())
-					return errors.Join(format.write(out, run, nil), runExit(run))
-				}
-				if err := printSubmitted(out, run, true); err != nil {
-					return err
-				}
-				return watchToEnd(ctx, cmd, control, run.GetId())
-			})
-		},
-	}
-	flags := cmd.Flags()
-	addParameterFlag(cmd, &parameters)
-	flags.BoolVarP(&watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
-	flags.StringArrayVar(&faults, "fault", nil, "kill a task at training step N, as `step/role/index@N` (repeatable)")
-	flags.StringArrayVar(&tags, "tag", nil, "tag for the run, as `name=value` (repeatable)")
-	flags.StringArrayVar(&settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
-	flags.StringVar(&note, "note", "", "free-text note for the run")
-	flags.StringVar(&priority, "priority", "", "queue priority: low, normal or high (default: the workflow's priority)")
-	flags.BoolVar(&fresh, "fresh", false, "bypass the step cache and run every step")
-	flags.StringVar(&like, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
-	aliasFlag(flags, "from-run", "like")
-	flags.BoolVar(&dryRun, "dry-run", false, "print the steps with all their settings, without starting a run")
-	addOutputFlag(cmd, &format)
-	return cmd
+			fetchLargeOutputs(ctx, control, run, cmd.ErrOrStderr())
+			return errors.Join(opts.format.write(out, run, nil), runExit(run))
+		}
+		if err := printSubmitted(out, run, true); err != nil {
+			return err
+		}
+		return watchToEnd(ctx, cmd, control, run.GetId())
+	})
 }
 
 // printPlan shows what would run. Settings are those of the spec with every default filled in.

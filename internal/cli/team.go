@@ -84,7 +84,7 @@ func describeSuspended(schedules []string) string {
 }
 
 func newTeamAddCommand() *cobra.Command {
-	var right string
+	var opts teamAddOptions
 	cmd := &cobra.Command{
 		Use:   "add TEAM [MEMBER...]",
 		Short: "Create a team, or add members to it",
@@ -92,26 +92,30 @@ func newTeamAddCommand() *cobra.Command {
   weir team add vision anna bob
   weir team add vision groups=vision-leads --role admin`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			parsed, err := rbac.ParseRight(right)
-			if err != nil {
-				return usageError("--role: %w", err)
-			}
-			if len(args) > 1 {
-				return changeMembers(cmd, args[0], args[1:], parsed)
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if _, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0]}); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
-				return err
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&right, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
+	cmd.Flags().StringVar(&opts.right, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
 	aliasFlag(cmd.Flags(), "role", "right")
 	return cmd
+}
+
+type teamAddOptions struct{ right string }
+
+func (opts *teamAddOptions) run(cmd *cobra.Command, args []string) error {
+	parsed, err := rbac.ParseRight(opts.right)
+	if err != nil {
+		return usageError("--role: %w", err)
+	}
+	if len(args) > 1 {
+		return changeMembers(cmd, args[0], args[1:], parsed)
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		if _, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0]}); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
+		return err
+	})
 }
 
 func newTeamSetCommand() *cobra.Command {
@@ -131,7 +135,7 @@ func newTeamSetCommand() *cobra.Command {
 }
 
 func newTeamRemoveCommand() *cobra.Command {
-	var person string
+	var opts teamRemoveOptions
 	cmd := &cobra.Command{
 		Use:   "rm TEAM [MEMBER...]",
 		Short: "Remove members from a team, or remove a team or a user",
@@ -146,45 +150,49 @@ lists them.`,
 		Example: `  weir team rm vision bob
   weir team rm vision
   weir team rm --user bob`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if (len(args) == 0) == (person == "") {
-				return usageError("pass either a team or --user NAME")
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				out := cmd.OutOrStdout()
-				if person != "" {
-					response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: person})
-					if err != nil {
-						return err
-					}
-					_, err = fmt.Fprintf(out, "removed user %s\n%s", person, describeSuspended(response.GetSuspendedSchedules()))
-					return err
-				}
-				if len(args) == 1 {
-					response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})
-					if err != nil {
-						return err
-					}
-					_, err = fmt.Fprintf(out, "removed team %s\n%s", args[0], describeSuspended(response.GetSuspendedSchedules()))
-					return err
-				}
-				var suspended []string
-				for _, member := range args[1:] {
-					response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Member: member, Removed: true})
-					if err != nil {
-						fmt.Fprint(out, describeSuspended(suspended))
-						return err
-					}
-					suspended = append(suspended, response.GetSuspendedSchedules()...)
-				}
-				_, err := fmt.Fprintf(out, "removed %s from team %s\n%s", strings.Join(args[1:], ", "), args[0], describeSuspended(suspended))
-				return err
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&person, "user", "", "user to remove from the cluster")
+	cmd.Flags().StringVar(&opts.person, "user", "", "user to remove from the cluster")
 	aliasFlag(cmd.Flags(), "user", "person")
 	return cmd
+}
+
+type teamRemoveOptions struct{ person string }
+
+func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
+	if (len(args) == 0) == (opts.person == "") {
+		return usageError("pass either a team or --user NAME")
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		out := cmd.OutOrStdout()
+		if opts.person != "" {
+			response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: opts.person})
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(out, "removed user %s\n%s", opts.person, describeSuspended(response.GetSuspendedSchedules()))
+			return err
+		}
+		if len(args) == 1 {
+			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(out, "removed team %s\n%s", args[0], describeSuspended(response.GetSuspendedSchedules()))
+			return err
+		}
+		var suspended []string
+		for _, member := range args[1:] {
+			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Member: member, Removed: true})
+			if err != nil {
+				fmt.Fprint(out, describeSuspended(suspended))
+				return err
+			}
+			suspended = append(suspended, response.GetSuspendedSchedules()...)
+		}
+		_, err := fmt.Fprintf(out, "removed %s from team %s\n%s", strings.Join(args[1:], ", "), args[0], describeSuspended(suspended))
+		return err
+	})
 }
 
 // startsOwnCluster reports whether a command works on a cluster that it starts itself. WEIR_TEAM does not apply there: it

@@ -79,10 +79,7 @@ func (l *lifetime) message() *durationpb.Duration {
 }
 
 func newTokenCreateCommand() *cobra.Command {
-	var request weirv1.CreateTokenRequest
-	var right string
-	var life lifetime
-	var format outputFormat
+	var opts tokenCreateOptions
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a token for yourself, another user or a service account",
@@ -109,51 +106,60 @@ and user management.`,
   # Create a read-only token for yourself
   weir token create --role viewer --note dashboard`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := format.check(); err != nil {
-				return err
-			}
-			if right != "" {
-				parsed, err := rbac.ParseRight(right)
-				if err != nil {
-					return usageError("--role: %w", err)
-				}
-				request.Right = weirv1.Right(parsed)
-			}
-			request.Lifetime = life.message()
-			c, err := loadContext()
-			if err != nil {
-				return err
-			}
-			return c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				response, err := client.CreateToken(ctx, &request)
-				if err != nil {
-					return err
-				}
-				command, err := loginCommand(ctx, client, c, response.GetToken())
-				if err != nil {
-					return err
-				}
-				out := cmd.OutOrStdout()
-				return format.write(out, response, func(w io.Writer) error {
-					about := response.GetAbout()
-					_, err := fmt.Fprintf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
-						about.GetPerson(), command, about.GetId(), formatExpiry(about.GetExpiresAt()))
-					return err
-				})
-			})
-		},
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&request.Person, "user", "", "user or service account that owns the token (default: you)")
+	flags.StringVar(&opts.request.Person, "user", "", "user or service account that owns the token (default: you)")
 	aliasFlag(flags, "user", "for")
-	flags.StringVar(&right, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
+	flags.StringVar(&opts.right, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
 	aliasFlag(flags, "role", "right")
-	flags.StringVar(&request.Team, "team", "", "team in which the role applies")
-	flags.StringVar(&request.Note, "note", "", "description of the token's purpose")
-	flags.Var(&life, "ttl", "how long the token is valid, such as 30d, 12h or never")
-	addOutputFlag(cmd, &format)
+	flags.StringVar(&opts.request.Team, "team", "", "team in which the role applies")
+	flags.StringVar(&opts.request.Note, "note", "", "description of the token's purpose")
+	flags.Var(&opts.life, "ttl", "how long the token is valid, such as 30d, 12h or never")
+	addOutputFlag(cmd, &opts.format)
 	return cmd
+}
+
+type tokenCreateOptions struct {
+	request weirv1.CreateTokenRequest
+	right   string
+	life    lifetime
+	format  outputFormat
+}
+
+func (opts *tokenCreateOptions) run(cmd *cobra.Command, _ []string) error {
+	if err := opts.format.check(); err != nil {
+		return err
+	}
+	if opts.right != "" {
+		parsed, err := rbac.ParseRight(opts.right)
+		if err != nil {
+			return usageError("--role: %w", err)
+		}
+		opts.request.Right = weirv1.Right(parsed)
+	}
+	opts.request.Lifetime = opts.life.message()
+	c, err := loadContext()
+	if err != nil {
+		return err
+	}
+	return c.with(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.CreateToken(ctx, &opts.request)
+		if err != nil {
+			return err
+		}
+		command, err := loginCommand(ctx, client, c, response.GetToken())
+		if err != nil {
+			return err
+		}
+		out := cmd.OutOrStdout()
+		return opts.format.write(out, response, func(w io.Writer) error {
+			about := response.GetAbout()
+			_, err := fmt.Fprintf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
+				about.GetPerson(), command, about.GetId(), formatExpiry(about.GetExpiresAt()))
+			return err
+		})
+	})
 }
 
 // loginCommand returns the line with which the holder of a token logs in.
@@ -210,7 +216,7 @@ func listTokens(tokens []*weirv1.PersonToken, now time.Time) listing {
 }
 
 func newTokenRemoveCommand() *cobra.Command {
-	var person string
+	var opts tokenRemoveOptions
 	cmd := &cobra.Command{
 		Use:   "rm [TOKEN...]",
 		Short: "Revoke tokens",
@@ -220,34 +226,38 @@ immediately, even from open log streams. Runs that they started continue.`,
 
   # Revoke all tokens of a user
   weir token rm --user anna`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && person == "" {
-				return usageError("missing token ID; list tokens with 'weir token ls'")
-			}
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				if person != "" {
-					response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: person})
-					if err != nil {
-						return err
-					}
-					if len(response.GetTokens()) == 0 {
-						return fmt.Errorf("user %q has no tokens that you can revoke; list tokens with 'weir token ls'", person)
-					}
-					for _, token := range response.GetTokens() {
-						args = append(args, token.GetId())
-					}
-				}
-				for _, id := range args {
-					if _, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: id}); err != nil {
-						return err
-					}
-					fmt.Fprintf(cmd.OutOrStdout(), "revoked token %s\n", id)
-				}
-				return nil
-			})
-		},
+		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&person, "user", "", "revoke all tokens of this user or service account")
+	cmd.Flags().StringVar(&opts.person, "user", "", "revoke all tokens of this user or service account")
 	aliasFlag(cmd.Flags(), "user", "for")
 	return cmd
+}
+
+type tokenRemoveOptions struct{ person string }
+
+func (opts *tokenRemoveOptions) run(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 && opts.person == "" {
+		return usageError("missing token ID; list tokens with 'weir token ls'")
+	}
+	return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		if opts.person != "" {
+			response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{Person: opts.person})
+			if err != nil {
+				return err
+			}
+			if len(response.GetTokens()) == 0 {
+				return fmt.Errorf("user %q has no tokens that you can revoke; list tokens with 'weir token ls'", opts.person)
+			}
+			for _, token := range response.GetTokens() {
+				args = append(args, token.GetId())
+			}
+		}
+		for _, id := range args {
+			if _, err := client.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: id}); err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "revoked token %s\n", id)
+		}
+		return nil
+	})
 }

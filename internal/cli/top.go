@@ -22,15 +22,13 @@ func newTopCommand() *cobra.Command {
 		Long:    "Show nodes, running steps and deployments, refreshed every second until you press Ctrl-C.\nIf the output is not a terminal, print them once.",
 		Example: "  weir top",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				file, ok := cmd.OutOrStdout().(*os.File)
-				if !ok || !term.IsTerminal(int(file.Fd())) {
-					return printTop(ctx, client, cmd.OutOrStdout())
-				}
-				return keepTop(ctx, client, file)
-			})
-		},
+		RunE: connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			file, ok := cmd.OutOrStdout().(*os.File)
+			if !ok || !term.IsTerminal(int(file.Fd())) {
+				return printTop(ctx, client, cmd.OutOrStdout())
+			}
+			return keepTop(ctx, client, file)
+		}),
 	}
 }
 
