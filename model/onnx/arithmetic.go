@@ -307,8 +307,10 @@ func erf(to, x []float32) {
 	}
 	kernel.Exp(to, to)
 	for i, v := range x {
-		t := 1 / (1 + 0.3275911*math.Abs(float64(v)))
-		y := 1 - float64(to[i])*t*(0.254829592+t*(-0.284496736+t*(1.421413741+t*(-1.453152027+t*1.061405429))))
+		t := 1 / (1 + float64(0.3275911*math.Abs(float64(v))))
+		p := 1.421413741 + float64(t*(-1.453152027+float64(t*1.061405429)))
+		p = 0.254829592 + float64(t*(-0.284496736+float64(t*p)))
+		y := 1 - float64(float64(to[i])*t*p)
 		to[i] = float32(math.Copysign(y, float64(v)))
 	}
 }
@@ -320,7 +322,7 @@ func gelu(n *node) apply {
 		to := make([]float32, len(x))
 		if approximate {
 			for i, v := range x {
-				to[i] = float32(math.Sqrt(2/math.Pi) * (float64(v) + 0.044715*float64(v)*float64(v)*float64(v)))
+				to[i] = float32(math.Sqrt(2/math.Pi) * (float64(v) + float64(0.044715*float64(v)*float64(v)*float64(v))))
 			}
 			kernel.Tanh(to, to)
 		} else {

@@ -99,7 +99,7 @@ func normalizer(n *node) apply {
 				case "L1":
 					total += math.Abs(float64(v))
 				case "L2":
-					total += float64(v) * float64(v)
+					total += float64(float64(v) * float64(v))
 				default:
 					if float64(v) > total { // ignores NaN
 						total = float64(v)

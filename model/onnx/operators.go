@@ -170,13 +170,13 @@ func functionNamed(name string) func(*node) apply {
 	case "HardSwish":
 		return function(nil, func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }, nil)
 	case "HardSigmoid":
-		return bent(0.2, 0.5, func(x, a, b float64) float64 { return min(max(a*x+b, 0), 1) })
+		return bent(0.2, 0.5, func(x, a, b float64) float64 { return min(max(float64(a*x)+b, 0), 1) })
 	case "LeakyRelu":
-		return bent(0.01, 0, func(x, a, _ float64) float64 { return max(x, 0) + a*min(x, 0) })
+		return bent(0.01, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*min(x, 0)) })
 	case "Elu":
-		return bent(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + a*math.Expm1(min(x, 0)) })
+		return bent(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*math.Expm1(min(x, 0))) })
 	case "Selu":
-		return bent(1.67326319217681884765625, 1.05070102214813232421875, func(x, a, b float64) float64 { return b * (max(x, 0) + a*math.Expm1(min(x, 0))) })
+		return bent(1.67326319217681884765625, 1.05070102214813232421875, func(x, a, b float64) float64 { return b * (max(x, 0) + float64(a*math.Expm1(min(x, 0)))) })
 	}
 	return nil
 }

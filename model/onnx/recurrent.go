@@ -164,7 +164,7 @@ func (c *cell) step(x, h, state, memory, scratch []float32) {
 		c.activate[0](x[:3*n], x[:3*n])
 		c.activate[1](x[3*n:], x[3*n:])
 		for i := range memory {
-			memory[i] = x[2*n+i]*memory[i] + x[i]*x[3*n+i]
+			memory[i] = float32(x[2*n+i]*memory[i]) + float32(x[i]*x[3*n+i])
 		}
 		c.activate[2](state, memory)
 		for i := range state {
@@ -176,7 +176,7 @@ func (c *cell) step(x, h, state, memory, scratch []float32) {
 		fresh, reset := x[2*n:], x[n:2*n]
 		if c.resetsLater {
 			for i := range fresh {
-				fresh[i] += reset[i] * h[2*n+i]
+				fresh[i] += float32(reset[i] * h[2*n+i])
 			}
 		} else {
 			held, product := scratch[:n], scratch[n:2*n]
@@ -190,7 +190,7 @@ func (c *cell) step(x, h, state, memory, scratch []float32) {
 		}
 		c.activate[1](fresh, fresh)
 		for i := range state {
-			state[i] = (1-x[i])*fresh[i] + x[i]*state[i]
+			state[i] = float32((1-x[i])*fresh[i]) + float32(x[i]*state[i])
 		}
 	}
 }

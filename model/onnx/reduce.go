@@ -134,7 +134,7 @@ func foldRow[T number](op string, x []T) T {
 		case "ReduceL1":
 			sum += math.Abs(float64(v))
 		case "ReduceL2", "ReduceSumSquare":
-			sum += float64(v) * float64(v)
+			sum += float64(float64(v) * float64(v))
 		case "ReduceProd":
 			product *= float64(v)
 		case "ReduceLogSumExp":
@@ -287,7 +287,7 @@ func channels(in tensor.Tensor, scale, offset []float32) tensor.Tensor {
 	for i := 0; i < len(x); i += width {
 		c := i / width % len(scale)
 		for j := i; j < i+width; j++ {
-			to[j] = x[j]*scale[c] + offset[c]
+			to[j] = float32(x[j]*scale[c]) + offset[c]
 		}
 	}
 	return dense(shape, to)
@@ -306,7 +306,7 @@ func batchNormalization(n *node) apply {
 		scale, offset = make([]float32, len(g)), make([]float32, len(g))
 		for c := range g {
 			s := float64(g[c]) / math.Sqrt(float64(variance[c])+epsilon)
-			scale[c], offset[c] = float32(s), float32(float64(b[c])-float64(mean[c])*s)
+			scale[c], offset[c] = float32(s), float32(float64(b[c])-float64(float64(mean[c])*s))
 		}
 		return scale, offset
 	}

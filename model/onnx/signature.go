@@ -119,13 +119,13 @@ func MakeUp(datatype string, shape []int, seed uint64) tensor.Tensor {
 	case "FP32":
 		list := make([]float32, count)
 		for i := range list {
-			list[i] = float32(2*draw() - 1)
+			list[i] = float32(float64(2*draw()) - 1)
 		}
 		return dense(shape, list)
 	case "FP64":
 		list := make([]float64, count)
 		for i := range list {
-			list[i] = 2*draw() - 1
+			list[i] = float64(2*draw()) - 1
 		}
 		return dense(shape, list)
 	case "BYTES":

@@ -276,7 +276,7 @@ func (w *writer) batchNorm(name, x string) string {
 	scale, offset := make([]float32, channels), make([]float32, channels)
 	for i := range scale {
 		s := float64(weight[i]) / math.Sqrt(float64(variance[i])+1e-5)
-		scale[i], offset[i] = float32(s), float32(float64(bias[i])-float64(mean[i])*s)
+		scale[i], offset[i] = float32(s), float32(float64(bias[i])-float64(float64(mean[i])*s))
 	}
 	rows := w.node("Reshape", nil, x, w.ints(-1, int64(channels)))
 	rows = w.node("Add", nil, w.node("Mul", nil, rows, w.floats([]int{channels}, scale)), w.floats([]int{channels}, offset))

@@ -21,6 +21,10 @@ var inexact = []string{
 	"Atan", "Atan2", "Asin", "Acos", "Cbrt", "Hypot", "Erf", "Erfc", "Gamma", "Lgamma",
 }
 
+// inexactPackages may call the inexact functions, as docs/concepts/determinism.md states. The ONNX operators round their
+// float64 results to float32, and replacing them would change the predictions of deployed models.
+var inexactPackages = []string{"model/onnx"}
+
 // exactFiles have products that feed sums without harm, each for its reason.
 var exactFiles = map[string]string{
 	"fma.go": "it multiplies float32 numbers in float64, which is exact, so that fusing changes nothing",
@@ -41,7 +45,8 @@ func TestNumericsAreExplicit(t *testing.T) {
 				continue
 			}
 			ast.Inspect(file, func(n ast.Node) bool {
-				if problem := numericProblem(p.TypesInfo, n); problem != "" {
+				_, isCall := n.(*ast.CallExpr)
+				if problem := numericProblem(p.TypesInfo, n); problem != "" && !(isCall && slices.Contains(inexactPackages, path)) {
 					t.Errorf("%s: %s", p.Fset.Position(n.Pos()), problem)
 				}
 				return true
