@@ -3,6 +3,7 @@ package training
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"reflect"
 	"slices"
 	"testing"
@@ -138,7 +139,11 @@ func (g *gangHistory) checkConverged(t *testing.T) {
 }
 
 func TestArrangeConvergesUnderRandomChanges(t *testing.T) {
-	for seed := range uint64(3000) {
+	seeds := uint64(600)
+	if os.Getenv("WEIR_SOAK") != "" {
+		seeds = 3000
+	}
+	for seed := range seeds {
 		g := &gangHistory{Rand: rand.New(rand.NewPCG(seed, 1)), wanted: 1}
 		g.copies = make([]Copies, 1+g.IntN(12))
 		numNodes := 1 + g.IntN(6)

@@ -234,7 +234,7 @@ func TestReplicasStay(t *testing.T) {
 		{"a slow model", slow, Range{0, 16}, seconds(600, 2), 40, 15000, 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for seed := range uint64(tests(3, 20)) {
+			for seed := range uint64(tests(1, 20)) {
 				h := follow(seed, c.fleet, c.bounds, c.load)
 				sum := 0
 				for _, n := range h.replicas {

@@ -86,7 +86,7 @@ func TestEqualVersionsAreRarelyToldApart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test := DefaultTest()
-			runs, wrong := tests(200, 10_000), 0
+			runs, wrong := tests(60, 10_000), 0
 			for seed := range runs {
 				if verdict, _ := simulate(uint64(seed), test, who, who, 20_000); verdict != NotYet {
 					wrong++

@@ -62,7 +62,7 @@ func TestRevenueOfEqualVersionsGetsNoWinner(t *testing.T) {
 		value       draw
 		users, runs int
 	}{
-		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, tests(100, 4000)},
+		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, tests(40, 4000)},
 		{"all buy", 0.5, revenue(1, 1.5), 40_000, tests(0, 2000)},
 		{"1 % buy", 0.5, revenue(0.01, 1.5), 200_000, tests(0, 1000)},
 		{"a tenth gets the new version", 0.1, revenue(0.1, 1.5), 100_000, tests(0, 1000)},

@@ -17,7 +17,7 @@ var (
 	frames    = flag.Bool("frames", false, "tell of all frames, too")
 	first     = flag.Uint64("first", 0, "the seed before the first")
 	all       = flag.Bool("all", false, "go on after a failure")
-	schedules = flag.Uint64("schedules", 1000, "how many schedules with at least five faults to try; others come on top")
+	schedules = flag.Uint64("schedules", 250, "how many schedules with at least five faults to try; others come on top")
 )
 
 // lazyGC suits simulations: they leave much garbage, and keep next to nothing.
@@ -33,7 +33,11 @@ func TestAnySchedule(t *testing.T) {
 		}
 		return
 	}
-	try(t, *first, func(hard uint64) bool { return hard < *schedules })
+	want := *schedules
+	if os.Getenv("WEIR_SOAK") != "" {
+		want = max(want, 1000)
+	}
+	try(t, *first, func(hard uint64) bool { return hard < want })
 }
 
 // TestSeedsThatFailed runs the seeds by which long runs have found faults that few schedules show.

@@ -20,7 +20,7 @@ import (
 
 var (
 	oneSeed  = flag.Uint64("seed", 0, "try this seed alone")
-	numSeeds = flag.Uint64("seeds", 40, "try so many seeds for each property")
+	numSeeds = flag.Uint64("seeds", 10, "try so many seeds for each property")
 )
 
 const gib = 1 << 30
@@ -31,7 +31,7 @@ func forSeeds(t *testing.T, property func(t *testing.T, w *world)) {
 		first, last = *oneSeed, *oneSeed
 	}
 	if os.Getenv("WEIR_SOAK") != "" && *oneSeed == 0 {
-		last *= 50
+		last *= 200
 	}
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		t.Run(fmt.Sprintf("-seed=%d", seed), func(t *testing.T) { property(t, newWorld(seed)) })

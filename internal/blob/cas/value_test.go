@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -45,7 +46,11 @@ func value(random *rand.Rand, depth int) any {
 func TestPackedValuesComeBackWhole(t *testing.T) {
 	s, _ := newStore(t)
 	packed := 0
-	for seed := range uint64(100) {
+	seeds := uint64(30)
+	if os.Getenv("WEIR_SOAK") != "" {
+		seeds = 100
+	}
+	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 1))
 		made := value(random, 0)
 		encoded, err := json.Marshal(made)
