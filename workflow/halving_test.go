@@ -219,6 +219,7 @@ steps:
 			t.Errorf("%s requires edition %d", test.steps, w.Edition())
 		}
 		child := &weirv1.Run{Parent: "r/trial/0", Body: "#trial", Fraction: 9, OwnFolders: true}
+		child.Around = map[string]string{"steps.split.train": `{"records":1}`}
 		if w, err = CompileRun(child, origin, nil); err != nil {
 			t.Fatal(err)
 		}

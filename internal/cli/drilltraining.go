@@ -124,6 +124,9 @@ func (d *driller) trainClean(ctx context.Context) (o drill.Observation, shape dr
 	}
 	if n := len(w.o.Told); n > 0 {
 		d.pace = w.o.Told[n-1].At.Sub(w.o.Told[0].At) / time.Duration(max(w.o.Versions, 1))
+		if step := stepNamed(w.run, w.step); workflow.TraitsOf(step.GetOperator()).CustomLoop {
+			d.allowForScriptStart(w.o.Told[0].At.Sub(step.GetStartedAt().AsTime()))
+		}
 	}
 	shape = drill.Shape{
 		Versions: w.o.Versions, Copies: w.copies(), Own: d.cluster != nil, Nodes: d.plan.Nodes,
@@ -145,6 +148,18 @@ func (d *driller) trainClean(ctx context.Context) (o drill.Observation, shape dr
 		}
 	}
 	return w.o, shape, nil
+}
+
+// allowForScriptStart extends the plan's recovery limits for a custom loop whose script takes startup to reach its first
+// step. A recovery can start a replica's script twice: on a surviving worker, and then on the replacement.
+func (d *driller) allowForScriptStart(startup time.Duration) {
+	allowance := 2 * max(startup, 0).Round(time.Millisecond)
+	for _, limit := range []*int64{&d.plan.Expect.NextStepMS, &d.plan.Expect.GoBackMS} {
+		if *limit > 0 {
+			*limit += allowance.Milliseconds()
+		}
+	}
+	fmt.Fprintf(d.story, "  recovery limits are extended by %v, the time to start the script twice\n", allowance)
 }
 
 // trainDisturbed trains while blows fall, as many as there is time for. dealt are those that processes were told of.
@@ -457,7 +472,10 @@ func (w *drilled) conclude() {
 		w.o.Failure = cmp.Or(step.GetReason(), w.run.GetFailure().GetMessage(), apijson.Enum(step.GetState().Descriptor(), step.GetState().Number()))
 		return
 	}
-	err := errors.Join(output(step, "digest", &w.o.Digest), output(step, "versions", &w.o.Versions), output(step, "lost", &w.o.Undone))
+	err := errors.Join(output(step, "digest", &w.o.Digest), output(step, "versions", &w.o.Versions))
+	if !w.o.Repeatable { // Only the asynchronous modes lose updates, and a custom loop has no such output.
+		err = errors.Join(err, output(step, "lost", &w.o.Undone))
+	}
 	if err != nil {
 		w.o.Failure = err.Error()
 	}
