@@ -3,7 +3,11 @@ export CGO_ENABLED ?= 0
 TOOL := go tool -modfile=tools/go.mod
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
 
-.PHONY: help build package quickstart test test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+# missing skips a target whose tool is not installed. In CI (CI=true) it fails instead.
+missing = { echo "make $@: $(if $(filter true,$(CI)),FAILED,SKIPPED): it needs $(1)"; exit $(if $(filter true,$(CI)),1,0); }
+REPORT := go run ./test/report
+
+.PHONY: help build package quickstart test test-race test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -14,10 +18,9 @@ build: ## build bin/weir, a static binary
 quickstart: build ## train, recover from a fault and serve, in about a minute
 	@bin/weir quickstart
 
+# The suites that wait for processes start first, so that the others use the idle CPUs.
 test: ## run all Go tests (offline, once the modules are downloaded)
-	go vet ./...
-	go test -timeout 15m $$(go list ./... | grep -v /test/e2e)
-	go test -v -count 1 -timeout 15m ./test/e2e # runs a program that the cache of test results does not know
+	go test -json -vet=off -count 1 -p 4 -timeout 15m ./test/e2e ./test/hosts ./test/cluster ./... | $(REPORT)
 
 SCHEDULES ?= 10000
 test-faults: build ## run the simulator, a one-minute fault drill and the cross-CPU determinism test
@@ -28,19 +31,20 @@ test-faults: build ## run the simulator, a one-minute fault drill and the cross-
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once
-	@command -v python3 >/dev/null || { echo "make test-python: SKIPPED: it needs Python 3.10"; exit 0; }; \
+	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) && \
 	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -count 1 -timeout 10m -run '^TestPython' \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '"github.com/weir-ml/weir/test/python"' . | xargs -n 1 dirname | sort -u)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
 test-kubernetes: ## test against a real Kubernetes API server; installs it once
-	@command -v micromamba >/dev/null || { echo "make test-kubernetes: SKIPPED: it needs micromamba"; exit 0; }; \
+	@command -v micromamba >/dev/null || $(call missing,micromamba); \
 	[ "$$(id -u)" = 0 ] && command -v ip >/dev/null || { echo "make test-kubernetes: SKIPPED: only root, with iproute2, can give pods addresses"; exit 0; }; \
 	test/kubernetes/install $(TEST_KUBERNETES) && \
 	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 -timeout 10m ./test/kubernetes
 
 test-slurm: ## run the same batch scripts on Weir and on Slurm, if it is installed
+	@command -v sbatch >/dev/null || [ "$(CI)" != true ] || $(call missing,slurm-wlm)
 	export WEIR_TEST_SLURM=1; go test -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
 	go test -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
@@ -49,6 +53,7 @@ soak: build ## run the long suites (two hours): race detector, mutation tests, s
 
 lint: ## check formatting, and run static analysis on Go and protobuf files
 	@files=$$($(TOOL) gofumpt -l .) && [ -z "$$files" ] || { echo "make lint: gofumpt would change these files:" $$files; exit 1; }
+	go vet ./...
 	$(TOOL) staticcheck ./...
 	$(TOOL) buf lint
 
@@ -57,7 +62,7 @@ $(PYTHON_TOOLS)/mypy:
 	python3 -m venv .tools/python && $(PYTHON_TOOLS)/pip -q install ruff==0.17.8 mypy==2.5.0 numpy==2.4.6
 
 lint-python: ## check formatting, lints and types of the Python code
-	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || { echo "make lint-python: SKIPPED: it needs Python 3.10 and its package index"; exit 0; }; \
+	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || $(call missing,Python 3.10 and its package index); \
 	$(PYTHON_TOOLS)/ruff format --check . && $(PYTHON_TOOLS)/ruff check . && $(PYTHON_TOOLS)/mypy --strict --ignore-missing-imports tools/site && \
 	cd python && ../$(PYTHON_TOOLS)/mypy weir
 
@@ -99,8 +104,8 @@ lint-web: web/node_modules/.current ## check types and formatting of the console
 	cd web && npm run -s check
 
 test-web: build ## test the console in Chromium against a cluster
-	@command -v node >/dev/null || { echo "make test-web: SKIPPED: it needs Node 20.19 or newer"; exit 0; }; \
-	command -v $${CHROMIUM:-chromium} >/dev/null || { echo "make test-web: SKIPPED: it needs Chromium, or CHROMIUM=/path/to/chrome"; exit 0; }; \
+	@command -v node >/dev/null || $(call missing,Node 20.19 or newer); \
+	command -v $${CHROMIUM:-chromium} >/dev/null || $(call missing,Chromium or CHROMIUM=/path/to/chrome); \
 	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/weir CHROMIUM=$$(command -v $${CHROMIUM:-chromium}) npm test
 
 bench: build ## run all benchmarks, each beside a baseline
