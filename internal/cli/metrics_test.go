@@ -107,8 +107,10 @@ func (c *catalogue) Gather() ([]*dto.MetricFamily, error) {
 // mute is a session in which nobody speaks.
 type mute struct{}
 
-func (mute) Orders() <-chan *weirv1.TaskOrder                  { return nil }
-func (mute) Tell(*weirv1.TaskReport)                           {}
+func (mute) Orders() <-chan *weirv1.TaskOrder { return nil }
+
+func (mute) Tell(*weirv1.TaskReport) {}
+
 func (mute) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
 
 // catalogues returns what coordinators, agents and tasks register, by "coordinator", "agent" and "task".

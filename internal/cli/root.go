@@ -1,36 +1,55 @@
 // Package cli implements the weir command line.
 //
-// Flags, environment and exit codes live here and nowhere else; the packages take values.
+// It builds the root command, applies settings from the environment and the configuration file, suggests corrections
+// for mistyped commands, and turns errors into exit codes. Start with Main.
+//
+// The commands live in subpackages by area: runs, registry, serving, queue, access, admin, local, slurm, and daemon for
+// the long-running processes. They share the packages cmdline, output and transfer. A command's constructor only
+// declares its help and flags; longer work is in a function or in the run method of its options.
 package cli
 
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 
+	"github.com/weir-ml/weir/internal/cli/access"
+	"github.com/weir-ml/weir/internal/cli/admin"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/daemon"
+	"github.com/weir-ml/weir/internal/cli/local"
+	"github.com/weir-ml/weir/internal/cli/queue"
+	"github.com/weir-ml/weir/internal/cli/registry"
+	"github.com/weir-ml/weir/internal/cli/runs"
+	"github.com/weir-ml/weir/internal/cli/serving"
+	"github.com/weir-ml/weir/internal/cli/slurm"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/exitcode"
 )
 
 // Main runs the command that os.Args specifies and returns the exit code. buildVersion is the version that was set at
 // link time, if any.
 func Main(buildVersion string) int {
-	version = buildVersion
+	cmdline.BuildVersion = buildVersion
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := execute(whileLocked(ctx))
+	err := execute(cancelOnUnlock(ctx))
 	stop()
-	return report(err)
+	return reportError(err)
 }
 
 // execute runs what the command line says. Under the name of one of Slurm's commands the program is that command.
 func execute(ctx context.Context) error {
 	// Scripts call Slurm's commands in loops, so these skip the setup that other commands need.
-	if found, err := executeSlurm(ctx, os.Args); found {
+	if found, err := slurm.Execute(ctx, os.Args); found {
 		return err
 	}
 	trustBundledRoots()
@@ -38,19 +57,19 @@ func execute(ctx context.Context) error {
 	return newRootCommand().ExecuteContext(ctx)
 }
 
-// report prints what went wrong, once, and returns the exit code.
-func report(err error) int {
+// reportError prints what went wrong, once, and returns the exit code.
+func reportError(err error) int {
 	if err == nil {
 		return 0
 	}
-	var exit exitError
+	var exit exitcode.Error
 	if !errors.As(err, &exit) {
-		exit = exitError{code: exitFailed, err: err}
+		exit = exitcode.Error{Code: exitcode.Failed, Err: err}
 	}
-	if exit.err != nil {
-		fmt.Fprintln(os.Stderr, "weir:", exit.err)
+	if exit.Err != nil {
+		fmt.Fprintln(os.Stderr, "weir:", exit.Err)
 	}
-	return exit.code
+	return exit.Code
 }
 
 func newRootCommand() *cobra.Command {
@@ -78,7 +97,7 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 				cmd.SetContext(control.Whole(cmd.Context())) // Programs read it.
 			}
 			if !startsOwnCluster(cmd) {
-				cmd.SetContext(control.For(cmd.Context(), selectedTeam(cmd)))
+				cmd.SetContext(control.For(cmd.Context(), cmdline.Team(cmd)))
 			}
 			return nil
 		},
@@ -96,26 +115,26 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 			root.AddCommand(c)
 		}
 	}
-	add("Get started", newQuickstartCommand(), newDevCommand(), newInitCommand(), newConsoleCommand(), newDoctorCommand())
-	add("Run workflows", newSubmitCommand(), newValidateCommand(), newRunCommand(), newScheduleCommand(), newOperatorCommand(), newSecretCommand(), newDrillCommand())
-	add("Data and models", newDataCommand(), newModelCommand(), newCheckpointCommand())
-	add("Serve models", newDeployCommand(), newDeploymentCommand(), newPredictCommand())
-	add("Users and teams", newLoginCommand(), newLogoutCommand(), newWhoamiCommand(), newTokenCommand(), newTeamCommand())
-	add("Operate a cluster", newTopCommand(), newNodeCommand(), newQueueCommand(), newStoreCommand(), newAdminCommand(), newCoordinatorCommand(), newAgentCommand(), newGatewayCommand())
-	add("Slurm commands", newSlurmCommands()...)
-	add("Other", newAPICommand(), newBenchCommand(), newConfigCommand(), newManualCommand(), newVersionCommand())
+	add("Get started", local.NewQuickstartCommand(), local.NewDevCommand(), registry.NewInitCommand(), access.NewConsoleCommand(), admin.NewDoctorCommand())
+	add("Run workflows", runs.NewSubmitCommand(), runs.NewValidateCommand(), runs.NewRunCommand(), runs.NewScheduleCommand(), registry.NewOperatorCommand(), access.NewSecretCommand(), local.NewDrillCommand())
+	add("Data and models", registry.NewDataCommand(), registry.NewModelCommand(), registry.NewCheckpointCommand())
+	add("Serve models", serving.NewDeployCommand(), serving.NewDeploymentCommand(), serving.NewPredictCommand())
+	add("Users and teams", access.NewLoginCommand(), access.NewLogoutCommand(), access.NewWhoamiCommand(), access.NewTokenCommand(), access.NewTeamCommand())
+	add("Operate a cluster", admin.NewTopCommand(), admin.NewNodeCommand(), queue.NewCommand(), admin.NewStoreCommand(), admin.NewAdminCommand(), daemon.NewCoordinatorCommand(), daemon.NewAgentCommand(), daemon.NewGatewayCommand())
+	add("Slurm commands", slurm.NewCommands()...)
+	add("Other", access.NewAPICommand(), local.NewBenchCommand(), newConfigCommand(), newManualCommand(), newVersionCommand())
 	root.SetHelpCommandGroupID("Other")
 	root.SetCompletionCommandGroupID("Other")
-	for _, c := range []*cobra.Command{newTaskCommand("worker"), newTaskCommand("ps"), newTaskCommand("serve"), newPlacedCommand()} {
+	for _, c := range []*cobra.Command{daemon.NewTaskCommand("worker"), daemon.NewTaskCommand("ps"), daemon.NewTaskCommand("serve"), daemon.NewEngineTaskCommand()} {
 		c.Hidden = true // Only agents and engines start these.
 		root.AddCommand(c)
 	}
-	makeUsageErrors(root)
+	wrapArgumentErrors(root)
 	return root
 }
 
-// makeUsageErrors gives wrong arguments of every command the exit code for usage.
-func makeUsageErrors(cmd *cobra.Command) {
+// wrapArgumentErrors gives wrong arguments of every command the exit code for usage.
+func wrapArgumentErrors(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			if err := check(cmd, args); err != nil {
@@ -125,6 +144,31 @@ func makeUsageErrors(cmd *cobra.Command) {
 		}
 	}
 	for _, child := range cmd.Commands() {
-		makeUsageErrors(child)
+		wrapArgumentErrors(child)
 	}
+}
+
+// startsOwnCluster reports whether a command works on a cluster that it starts itself. WEIR_TEAM does not apply there: it
+// names a team of the user's usual cluster.
+func startsOwnCluster(cmd *cobra.Command) bool {
+	switch path := strings.Fields(cmd.CommandPath()); cmdline.OptionalArg(path[1:]) {
+	case "dev", "quickstart", "bench":
+		return true
+	case "drill":
+		local, _ := cmd.Flags().GetBool("local") // Subcommands without the flag use the user's cluster.
+		return local
+	}
+	return false
+}
+
+// trustBundledRoots lets HTTPS trust Mozilla's authorities where the system has no list of its own, as in a container image without files.
+// Package fallback would do the same in every start of the program. Slurm's commands start often, and have no use for it.
+func trustBundledRoots() {
+	pool := x509.NewCertPool()
+	for root := range bundle.Roots() {
+		if certificate, err := x509.ParseCertificate(root.Certificate); err == nil {
+			pool.AddCertWithConstraint(certificate, root.Constraint)
+		}
+	}
+	x509.SetFallbackRoots(pool)
 }

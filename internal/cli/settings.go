@@ -13,6 +13,10 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/exitcode"
 )
 
 // Every flag of every command can also be set by the environment and by a file. A flag wins over the environment, the
@@ -47,10 +51,10 @@ func readSettings() (settingsFile, error) {
 		return file, nil
 	}
 	if err != nil {
-		return file, wrapExit(exitUsage, err)
+		return file, exitcode.Wrap(exitcode.Usage, err)
 	}
 	if err := yaml.UnmarshalWithOptions(content, &file.values, yaml.Strict()); err != nil {
-		return file, usageError("%s: %s", path, yaml.FormatError(err, false, true))
+		return file, exitcode.Usagef("%s: %s", path, yaml.FormatError(err, false, true))
 	}
 	return file, nil
 }
@@ -61,20 +65,20 @@ func commandName(cmd *cobra.Command) string {
 	return name
 }
 
-// variable names the environment variable of a flag: "--serve-port" of "weir dev" is WEIR_DEV_SERVE_PORT.
-func variable(cmd *cobra.Command, flag string) string {
+// flagVariable names the environment variable of a flag: "--serve-port" of "weir dev" is WEIR_DEV_SERVE_PORT.
+func flagVariable(cmd *cobra.Command, flag string) string {
 	return "WEIR_" + strings.ToUpper(strings.NewReplacer(" ", "_", "-", "_").Replace(commandName(cmd)+" "+flag))
 }
 
-// setting finds a value for a flag in the environment or the file, under the flag's name or an alias. It returns the
+// lookup finds a value for a flag in the environment or the file, under the flag's name or an alias. It returns the
 // name that was used and where it was found.
-func (f settingsFile) setting(cmd *cobra.Command, flag *pflag.Flag) (values []string, name, origin string) {
-	for _, name := range flagNames(flag) {
-		if origin := variable(cmd, name); os.Getenv(origin) != "" {
+func (f settingsFile) lookup(cmd *cobra.Command, flag *pflag.Flag) (values []string, name, origin string) {
+	for _, name := range cmdline.FlagNames(flag) {
+		if origin := flagVariable(cmd, name); os.Getenv(origin) != "" {
 			return []string{os.Getenv(origin)}, name, origin
 		}
 	}
-	for _, name := range flagNames(flag) {
+	for _, name := range cmdline.FlagNames(flag) {
 		value, ok := f.values[commandName(cmd)][name]
 		if !ok {
 			continue
@@ -97,7 +101,7 @@ func applySettings(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := file.check(cmd.Root()); err != nil {
+	if err := file.validate(cmd.Root()); err != nil {
 		return err
 	}
 	var failed error
@@ -105,26 +109,26 @@ func applySettings(cmd *cobra.Command) error {
 		if flag.Changed || flag.Name == "help" || failed != nil {
 			return
 		}
-		values, _, origin := file.setting(cmd, flag)
+		values, _, origin := file.lookup(cmd, flag)
 		for _, value := range values {
 			if err := cmd.Flags().Set(flag.Name, value); err != nil {
-				failed = usageError("%s: %w", origin, err)
+				failed = exitcode.Usagef("%s: %w", origin, err)
 			}
 		}
 	})
 	return failed
 }
 
-// check finds commands and flags that do not exist.
-func (f settingsFile) check(root *cobra.Command) error {
+// validate finds commands and flags that do not exist.
+func (f settingsFile) validate(root *cobra.Command) error {
 	for name, flags := range f.values {
 		cmd, rest, err := root.Find(strings.Fields(name))
 		if err != nil || len(rest) > 0 || cmd == root {
-			return usageError("%s: unknown command %q", f.path, name)
+			return exitcode.Usagef("%s: unknown command %q", f.path, name)
 		}
 		for flag := range flags {
 			if cmd.Flags().Lookup(flag) == nil {
-				return usageError("%s: 'weir %s' has no flag --%s", f.path, name, flag)
+				return exitcode.Usagef("%s: 'weir %s' has no flag --%s", f.path, name, flag)
 			}
 		}
 	}
@@ -140,7 +144,7 @@ type effectiveSetting struct {
 }
 
 func newConfigCommand() *cobra.Command {
-	var opts configOptions
+	var opts configPrintOptions
 	show := &cobra.Command{
 		Use:   "print [COMMAND...]",
 		Short: "Print the flags set by environment variables and the config file",
@@ -152,8 +156,8 @@ with its value and its source. If you specify a command, only its flags are prin
 		RunE: opts.run,
 	}
 	show.Flags().BoolVar(&opts.effective, "effective", false, "also show flags that have their default value")
-	addOutputFlag(show, &opts.format)
-	group := newGroupCommand("config", "Show configuration from the environment and the config file", show)
+	output.AddFlag(show, &opts.format)
+	group := cmdline.NewGroup("config", "Show configuration from the environment and the config file", show)
 	group.Long = `Show configuration from environment variables and the configuration file.
 
 Every flag takes its value from the first of these sources that sets it:
@@ -167,18 +171,18 @@ Every flag takes its value from the first of these sources that sets it:
 	return group
 }
 
-type configOptions struct {
-	format    outputFormat
+type configPrintOptions struct {
+	format    output.Format
 	effective bool
 }
 
-func (opts *configOptions) run(cmd *cobra.Command, args []string) error {
+func (opts *configPrintOptions) run(cmd *cobra.Command, args []string) error {
 	file, err := readSettings()
 	if err != nil {
 		return err
 	}
 	settings := file.effective(cmd.Root(), strings.Join(args, " "), opts.effective)
-	return opts.format.write(cmd.OutOrStdout(), settings, func(w io.Writer) error {
+	return opts.format.Write(cmd.OutOrStdout(), settings, func(w io.Writer) error {
 		rows := [][]string{{"COMMAND", "FLAG", "VALUE", "ORIGIN"}}
 		for _, s := range settings {
 			rows = append(rows, []string{s.Command, "--" + s.Flag, s.Value, s.Origin})
@@ -187,7 +191,7 @@ func (opts *configOptions) run(cmd *cobra.Command, args []string) error {
 			_, err := fmt.Fprintf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
 			return err
 		}
-		return table(w, rows)
+		return output.Table(w, rows)
 	})
 }
 
@@ -200,7 +204,7 @@ func (f settingsFile) effective(root *cobra.Command, only string, defaults bool)
 			if flag.Name == "help" || only != "" && name != only {
 				return
 			}
-			values, used, origin := f.setting(cmd, flag)
+			values, used, origin := f.lookup(cmd, flag)
 			switch {
 			case origin != "":
 				settings = append(settings, effectiveSetting{name, used, strings.Join(values, " "), origin})

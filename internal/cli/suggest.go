@@ -10,12 +10,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
 )
 
-// usualVerbs maps the words that other tools use to the names of the subcommands that do the same here.
-var usualVerbs = map[string][]string{
+// verbSynonyms maps the words that other tools use to the names of the subcommands that do the same here.
+var verbSynonyms = map[string][]string{
 	"list": {"ls"}, "get": {"show", "ls"}, "describe": {"show"}, "info": {"show"}, "inspect": {"show"}, "status": {"show", "ls"},
 	"show": {"inspect", "print"}, "delete": {"rm"}, "remove": {"rm"}, "revoke": {"rm"}, "create": {"add", "set"},
 	"add": {"create", "set", "push", "token"}, "new": {"add", "create"}, "register": {"add", "push"}, "update": {"set"},
@@ -25,8 +26,8 @@ var usualVerbs = map[string][]string{
 	"cordon": {"drain"}, "uncordon": {"undrain"}, "join": {"token"},
 }
 
-// usualCommands maps command lines that users try to the commands that they most likely mean.
-var usualCommands = map[string][]string{
+// commandSynonyms maps command lines that users try to the commands that they most likely mean.
+var commandSynonyms = map[string][]string{
 	"status": {"run show", "top"}, "ls": {"run ls"}, "list": {"run ls"}, "jobs": {"run ls", "squeue"}, "job": {"run", "sbatch"},
 	"train": {"submit", "init"}, "apply": {"submit"}, "tune": {"submit"}, "sweep": {"submit"}, "workflow": {"submit", "validate"},
 	"start": {"dev", "submit"}, "up": {"dev"}, "cluster": {"dev", "node ls", "doctor"}, "check": {"validate", "doctor"},
@@ -42,7 +43,7 @@ const maxSuggestions = 4
 
 // suggestCommands returns the command lines, without "weir", that a user may have meant by typing word after parent.
 func suggestCommands(parent *cobra.Command, word string) []string {
-	if usual := usualCommands[strings.TrimSpace(commandName(parent)+" "+word)]; usual != nil {
+	if usual := commandSynonyms[strings.TrimSpace(commandName(parent)+" "+word)]; usual != nil {
 		return usual
 	}
 	if slices.Contains([]string{".yaml", ".yml", ".py"}, filepath.Ext(word)) && (!parent.HasParent() || parent.Name() == "run") {
@@ -50,24 +51,24 @@ func suggestCommands(parent *cobra.Command, word string) []string {
 	}
 	all := visibleCommands(parent.Root())
 	siblings := slices.DeleteFunc(slices.Clone(all), func(c *cobra.Command) bool { return c.Parent() != parent })
-	for _, verb := range usualVerbs[word] {
-		if found := commandsCalled(siblings, verb); found != nil {
+	for _, verb := range verbSynonyms[word] {
+		if found := commandsNamed(siblings, verb); found != nil {
 			return found
 		}
 	}
 	// Below the top level, a verb that several other groups have is no evidence of a misplaced command.
-	if found := commandsCalled(all, word); len(found) == 1 || found != nil && !parent.HasParent() {
+	if found := commandsNamed(all, word); len(found) == 1 || found != nil && !parent.HasParent() {
 		return found
 	}
-	if found := commandsCalled(siblings, closestCommand(siblings, word)); found != nil || parent.HasParent() {
+	if found := commandsNamed(siblings, closestCommand(siblings, word)); found != nil || parent.HasParent() {
 		return found
 	}
-	for _, verb := range usualVerbs[word] {
-		if found := commandsCalled(all, verb); found != nil {
+	for _, verb := range verbSynonyms[word] {
+		if found := commandsNamed(all, verb); found != nil {
 			return found
 		}
 	}
-	return commandsCalled(all, closestCommand(all, word))
+	return commandsNamed(all, closestCommand(all, word))
 }
 
 // visibleCommands returns the commands below cmd that help lists, parents first.
@@ -80,8 +81,8 @@ func visibleCommands(cmd *cobra.Command) (list []*cobra.Command) {
 	return list
 }
 
-// commandsCalled returns the paths of the commands with a name or alias. Those of 'weir run' come first.
-func commandsCalled(commands []*cobra.Command, name string) (paths []string) {
+// commandsNamed returns the paths of the commands with a name or alias. Those of 'weir run' come first.
+func commandsNamed(commands []*cobra.Command, name string) (paths []string) {
 	for _, c := range commands {
 		switch {
 		case c.Name() != name && !c.HasAlias(name):
@@ -112,14 +113,14 @@ func closestCommand(commands []*cobra.Command, word string) string {
 // argumentError explains arguments that cmd rejected with err.
 func argumentError(cmd *cobra.Command, args []string, err error) error {
 	if !cmd.HasSubCommands() || len(args) == 0 {
-		return usageError("%w\nusage: %s\nsee '%s --help'", err, cmd.UseLine(), cmd.CommandPath())
+		return exitcode.Usagef("%w\nusage: %s\nsee '%s --help'", err, cmd.UseLine(), cmd.CommandPath())
 	}
 	hint := ""
 	if found := suggestCommands(cmd, args[0]); len(found) > 0 {
 		prefix := "'" + cmd.Root().Name() + " "
 		hint = "; did you mean " + prefix + strings.Join(found, "' or "+prefix) + "'?"
 	}
-	return usageError("unknown command %q for %q%s\nsee '%[2]s --help'", args[0], cmd.CommandPath(), hint)
+	return exitcode.Usagef("unknown command %q for %q%s\nsee '%[2]s --help'", args[0], cmd.CommandPath(), hint)
 }
 
 // flagError explains a flag that cmd could not parse.
@@ -141,5 +142,5 @@ func flagError(cmd *cobra.Command, err error) error {
 			hint = fmt.Sprintf("; did you mean --%s?", best)
 		}
 	}
-	return usageError("%w%s\nsee '%s --help'", err, hint, cmd.CommandPath())
+	return exitcode.Usagef("%w%s\nsee '%s --help'", err, hint, cmd.CommandPath())
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/exitcode"
 )
 
 func TestMistypedCommandsGetASuggestion(t *testing.T) {
@@ -31,14 +33,14 @@ func TestMistypedCommandsGetASuggestion(t *testing.T) {
 		root := newRootCommand()
 		root.SetArgs(strings.Fields(line))
 		err := root.Execute()
-		if exit := new(exitError); !errors.As(err, exit) || exit.code != exitUsage || !strings.Contains(err.Error(), want) {
+		if exit := new(exitcode.Error); !errors.As(err, exit) || exit.Code != exitcode.Usage || !strings.Contains(err.Error(), want) {
 			t.Errorf("weir %s: got %q, want a usage error with %q", line, err, want)
 		}
 	}
 }
 
 func TestUsualNamesLeadToCommands(t *testing.T) {
-	for _, paths := range usualCommands {
+	for _, paths := range commandSynonyms {
 		for _, path := range paths {
 			if err := parseCommand("weir " + path); err != nil {
 				t.Errorf("%s: %v", path, err)
@@ -46,9 +48,9 @@ func TestUsualNamesLeadToCommands(t *testing.T) {
 		}
 	}
 	all := visibleCommands(newRootCommand())
-	for _, verbs := range usualVerbs {
+	for _, verbs := range verbSynonyms {
 		for _, verb := range verbs {
-			if commandsCalled(all, verb) == nil {
+			if commandsNamed(all, verb) == nil {
 				t.Errorf("no command is called %s", verb)
 			}
 		}

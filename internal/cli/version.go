@@ -3,46 +3,17 @@ package cli
 import (
 	"fmt"
 	"io"
-	"runtime"
-	"runtime/debug"
+	"os"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
 
-	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
 )
 
-// version is set by Main.
-var version = ""
-
-type versionInfo struct {
-	Version  string `json:"version"`
-	Commit   string `json:"commit,omitempty"`
-	Go       string `json:"go"`
-	Platform string `json:"platform"`
-	Numerics string `json:"numerics"`
-	CPU      string `json:"cpu"`
-}
-
-func currentVersion() versionInfo {
-	info := versionInfo{
-		Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-		Numerics: kernel.Numerics, CPU: kernel.Class(),
-	}
-	if build, ok := debug.ReadBuildInfo(); ok {
-		if info.Version == "" {
-			info.Version = build.Main.Version
-		}
-		for _, setting := range build.Settings {
-			if setting.Key == "vcs.revision" {
-				info.Commit = setting.Value
-			}
-		}
-	}
-	return info
-}
-
 func newVersionCommand() *cobra.Command {
-	var format outputFormat
+	var format output.Format
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version and floating-point compatibility class",
@@ -53,16 +24,39 @@ compute bit-for-bit identical results.`,
   weir version -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := chooseKernels(); err != nil {
+			if err := cmdline.SelectKernels(); err != nil {
 				return err
 			}
-			info := currentVersion()
-			return format.write(cmd.OutOrStdout(), info, func(w io.Writer) error {
+			info := cmdline.CurrentVersion()
+			return format.Write(cmd.OutOrStdout(), info, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "weir %s (%s, %s, numerics %s on %s)\n", info.Version, info.Platform, info.Go, info.Numerics, info.CPU)
 				return err
 			})
 		},
 	}
-	addOutputFlag(cmd, &format)
+	output.AddFlag(cmd, &format)
 	return cmd
+}
+
+func newManualCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "manual DIR",
+		Short: "Generate man pages",
+		Long: `Write a man page for every command to DIR. If DIR is the man1 subdirectory of a directory
+in $MANPATH, 'man weir-submit' shows the page for 'weir submit'.`,
+		Example: `  weir manual ~/.local/share/man/man1`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := os.MkdirAll(args[0], 0o755); err != nil {
+				return err
+			}
+			root := cmd.Root()
+			root.DisableAutoGenTag = true
+			if err := doc.GenManTree(root, &doc.GenManHeader{Title: "WEIR", Section: "1", Source: "weir " + cmdline.CurrentVersion().Version}, args[0]); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "wrote man pages to %s; view them with: man %s/weir.1\n", args[0], args[0])
+			return err
+		},
+	}
 }

@@ -1,0 +1,175 @@
+// Package admin implements the commands that operate a cluster: admin, node, store, top and doctor.
+//
+// Most are thin clients of the Control API. The exceptions are 'weir admin restore', which prepares a coordinator's
+// data directory offline, and 'weir doctor', which also checks the local machine.
+package admin
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/login"
+)
+
+// NewAdminCommand returns the command 'weir admin'.
+func NewAdminCommand() *cobra.Command {
+	return cmdline.NewGroup("admin", "Back up, restore, audit and secure a cluster",
+		newBackupCommand(),
+		newRestoreCommand(),
+		newAuditCommand(),
+		newBucketsCommand(),
+		newRequireTLSCommand(),
+		newRotateSecretCommand(),
+	)
+}
+
+func newRequireTLSCommand() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "require-tls",
+		Short: "Require TLS for all connections from other machines",
+		Long: `Reject unencrypted connections to coordinators and gateways, except from the same host.
+
+New clusters require TLS from the start. If you upgraded from a release without TLS, old
+clients and agents can connect unencrypted until you run this command. Afterwards, users
+need a CLI that supports TLS, and API clients must use https:// URLs.`,
+		Example: "  weir admin require-tls",
+		Args:    cobra.NoArgs,
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			answer, err := client.RequireTLS(ctx, &weirv1.RequireTLSRequest{RequestId: cmdline.NewRequestID(), Force: force})
+			if err != nil {
+				return err
+			}
+			text := "TLS is now required for connections from other machines"
+			if answer.GetUnchanged() {
+				text = "TLS is already required for connections from other machines"
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
+			return err
+		}),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "disconnect agents that do not use TLS")
+	return cmd
+}
+
+func newRotateSecretCommand() *cobra.Command {
+	var finish bool
+	cmd := &cobra.Command{
+		Use:   "rotate-secret",
+		Short: "Rotate the cluster secret",
+		Long: `Replace the cluster secret without downtime. The cluster's certificates and keys are
+derived from this secret.
+
+Both secrets are valid until all coordinators and nodes have new certificates; then the
+old one is rejected. Run the command again to see the progress. The secret can be rotated
+at most once an hour.
+
+User tokens remain valid. Clients that authenticate with the old secret must switch to
+a token.`,
+		Example: `  weir admin rotate-secret
+
+  # Complete the rotation even if some nodes are offline
+  weir admin rotate-secret --finish`,
+		Args: cobra.NoArgs,
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			answer, err := client.RotateSecret(ctx, &weirv1.RotateSecretRequest{RequestId: cmdline.NewRequestID(), Finish: finish})
+			if err != nil {
+				return err
+			}
+			return writeRotation(cmd.OutOrStdout(), answer)
+		}),
+	}
+	cmd.Flags().BoolVar(&finish, "finish", false, "complete the rotation without waiting for nodes; nodes without a new certificate must rejoin")
+	return cmd
+}
+
+func writeRotation(out io.Writer, now *weirv1.RotateSecretResponse) error {
+	if now.GetStep() == state.ForgetSecret {
+		_, err := fmt.Fprintf(out, "the cluster has a new secret, and the old one is no longer valid. New tokens begin with %s\nSave the new secret now, because a restore needs it: it is the value of \"new\" in secrets.json in each coordinator's directory\n",
+			now.GetAuthority())
+		return err
+	}
+	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", now.GetStep(), state.ForgetSecret)
+	for _, obstacle := range now.GetWaiting() {
+		fmt.Fprintf(out, "  %s\n", obstacle)
+	}
+	return nil
+}
+
+func newAuditCommand() *cobra.Command {
+	var opts auditOptions
+	cmd := &cobra.Command{
+		Use:   "audit",
+		Short: "Show the audit log",
+		Long: `List API calls that changed something or were denied, newest first. Each audit record has
+the user, the token ID, the source address and the target resource. Reads of runs, logs and
+models are not recorded. Audit records never contain token values, secrets or workflow specs.
+Team admins can see their team's records.
+
+Records are stored under audit/ in the blob store. Each contains the digest of the
+previous one, and the command fails if a record was modified or deleted. If the leader
+crashes, up to one second of records may be lost.`,
+		Example: `  weir admin audit --since 7d
+  weir admin audit --user anna -o json
+  weir admin audit --refused`,
+		Args: cobra.NoArgs,
+		RunE: opts.run,
+	}
+	flags := cmd.Flags()
+	flags.Var(&opts.since, "since", "show only records newer than this, such as 7d or 12h")
+	flags.StringVar(&opts.request.Person, "user", "", "show only calls by this user or service account")
+	cmdline.AliasFlag(flags, "user", "person")
+	flags.BoolVar(&opts.request.Refused, "refused", false, "show only unsuccessful calls: those that were denied or returned an error")
+	flags.Uint32VarP(&opts.request.Limit, "limit", "n", 100, "maximum number of records")
+	output.AddListFlag(cmd, &opts.format)
+	return cmd
+}
+
+type auditOptions struct {
+	request weirv1.ReadAuditRequest
+	since   cmdline.Lifetime
+	format  output.Format
+}
+
+func (opts *auditOptions) run(cmd *cobra.Command, _ []string) error {
+	if opts.since.IsSet && opts.since.Duration > 0 {
+		opts.request.Since = timestamppb.New(time.Now().Add(-opts.since.Duration))
+	}
+	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.ReadAudit(ctx, &opts.request)
+		if err != nil {
+			return err
+		}
+		if err := listAudit(response.GetRecords()).Write(cmd.OutOrStdout(), opts.format); err != nil {
+			return err
+		}
+		if response.GetDamage() != "" { // A script has to notice.
+			return fmt.Errorf("audit log failed its integrity check: %s", response.Damage)
+		}
+		return nil
+	})
+}
+
+func listAudit(records []*weirv1.AuditRecord) output.List {
+	l := output.List{
+		Value: output.Messages(records), EmptyMessage: "no matching audit records",
+		Header: []string{"NUMBER", "TIME", "USER", "ACTION", "SUBJECT", "ERROR", "TEAM", "FROM", "TOKEN"}, DefaultColumns: 6,
+	}
+	for _, r := range records {
+		l.Rows = append(l.Rows, []string{
+			strconv.FormatUint(r.GetNumber(), 10), r.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), output.OrDash(r.GetPerson()), r.GetAction(),
+			output.OrDash(output.Truncate(r.GetSubject(), 60)), output.OrDash(output.Truncate(r.GetProblem(), 60)), output.OrDash(r.GetTeam()), output.OrDash(r.GetAddress()), output.OrDash(r.GetToken()),
+		})
+	}
+	return l
+}

@@ -1,0 +1,22 @@
+package admin
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// checkClock asks the kernel whether something keeps the clock right. Weir's safety does not rest on clocks, but people
+// compare times of logs.
+func checkClock() finding {
+	var t unix.Timex
+	state, err := unix.Adjtimex(&t)
+	switch {
+	case err != nil:
+		return finding{"clock", "warning", fmt.Sprintf("cannot read the synchronization status: %v", err)}
+	case state == unix.TIME_ERROR:
+		return finding{"clock", "warning", "not synchronized; log timestamps from different machines will not line up"}
+	default:
+		return finding{"clock", "ok", "synchronised"}
+	}
+}

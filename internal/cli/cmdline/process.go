@@ -1,0 +1,99 @@
+package cmdline
+
+import (
+	"io"
+	"log/slog"
+	"os"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/kernel"
+)
+
+// IsVerbose reports whether -v is set.
+func IsVerbose(cmd *cobra.Command) bool {
+	verbose, _ := cmd.Flags().GetBool("verbose") // Every command inherits the flag.
+	return verbose
+}
+
+// LogLevel is what --verbose or --log-level asks for.
+func LogLevel(cmd *cobra.Command) string {
+	if IsVerbose(cmd) {
+		return "debug"
+	}
+	level, _ := cmd.Flags().GetString("log-level")
+	return level
+}
+
+// LogFormat returns the value of --log-format.
+func LogFormat(cmd *cobra.Command) string {
+	format, _ := cmd.Flags().GetString("log-format") // the root command has this flag
+	return format
+}
+
+// NewLogger writes to stderr.
+func NewLogger(cmd *cobra.Command) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(LogLevel(cmd))); err != nil {
+		return nil, exitcode.Usagef("--log-level: invalid value %q; use debug, info, warn or error", LogLevel(cmd))
+	}
+	format := LogFormat(cmd)
+	if format != "text" && format != "json" {
+		return nil, exitcode.Usagef("--log-format: invalid value %q; use text or json", format)
+	}
+	return slog.New(LogHandler(os.Stderr, format, level)), nil
+}
+
+// LogHandler returns a handler that writes JSON if format is "json", and text otherwise.
+func LogHandler(w io.Writer, format string, level slog.Level) slog.Handler {
+	options := &slog.HandlerOptions{Level: level}
+	if format == "json" {
+		return slog.NewJSONHandler(w, options)
+	}
+	return slog.NewTextHandler(w, options)
+}
+
+// SelectKernels lets WEIR_CPU override what the processor offers.
+func SelectKernels() error {
+	if class := os.Getenv("WEIR_CPU"); class != "" {
+		if err := kernel.SetClass(class); err != nil {
+			return exitcode.Usagef("WEIR_CPU: %w", err)
+		}
+	}
+	return nil
+}
+
+// BuildVersion is the version that the linker set in package main, or "". It is assigned once, by cli.Main.
+var BuildVersion string
+
+// VersionInfo is the output of 'weir version'.
+type VersionInfo struct {
+	Version  string `json:"version"`
+	Commit   string `json:"commit,omitempty"`
+	Go       string `json:"go"`
+	Platform string `json:"platform"`
+	Numerics string `json:"numerics"`
+	CPU      string `json:"cpu"`
+}
+
+// CurrentVersion describes this binary and the compute kernels that it uses.
+func CurrentVersion() VersionInfo {
+	info := VersionInfo{
+		Version: BuildVersion, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		Numerics: kernel.Numerics, CPU: kernel.Class(),
+	}
+	if build, ok := debug.ReadBuildInfo(); ok {
+		if info.Version == "" {
+			info.Version = build.Main.Version
+		}
+		for _, setting := range build.Settings {
+			if setting.Key == "vcs.revision" {
+				info.Commit = setting.Value
+			}
+		}
+	}
+	return info
+}

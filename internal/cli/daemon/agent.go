@@ -1,0 +1,315 @@
+package daemon
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weir-ml/weir/agent"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/bootstrap"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/telemetry"
+)
+
+// numServePorts is how many ports a node has for the gateway and its serving processes.
+const numServePorts = 100
+
+// defaultTaskPorts lie below the range from which systems give ports to outgoing connections, and beside those of common services.
+const defaultTaskPorts = "20000-20999"
+
+// NewAgentCommand returns the command 'weir agent'.
+func NewAgentCommand() *cobra.Command {
+	var opts agentOptions
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Join this machine to a cluster and run tasks on it",
+		Long: `Run the agent, which registers this machine as a node and runs the tasks scheduled on it.
+
+To join a cluster, run the command that 'weir node token' prints. The agent receives the
+rest of its configuration from the cluster. The token is needed only for the first start,
+because the node's identity is stored in the --identity directory. Prefer WEIR_JOIN: a token
+passed with --join is briefly visible in the process list during startup.
+
+Alternatively, set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage.
+
+Deployed models are served on --serve-port. The node's gateway and serving processes keep
+running while the agent is down, and the agent reattaches to them when it restarts.`,
+		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
+  weir agent --cpus 16 --memory 60GiB --label zone=a`,
+		Args: cobra.NoArgs,
+		RunE: opts.run,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&opts.identity.Join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
+	flags.StringVar(&opts.identity.Dir, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
+	flags.StringVar(&opts.identity.Coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+	flags.StringVar(&opts.cfg.Node, "name", "", "node name (default: the host name)")
+	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
+	flags.Uint64Var(&opts.cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
+	flags.StringVar(&opts.cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
+	flags.BoolVar(&opts.startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
+	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
+	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
+	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
+	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.Usual.String()+" if the agent is root and has joined with a token)")
+	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
+	flags.BoolVar(&opts.quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
+	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	registerLimitFlags(flags, &opts.cfg)
+	opts.engines.register(flags)
+	opts.devices.register(flags)
+	return cmd
+}
+
+type agentOptions struct {
+	cfg            agent.Config
+	identity       bootstrap.Agent
+	taskPorts      string
+	servePort      int
+	metricsAddress string
+	quota          bool
+	cacheSize      uint64
+	startGateway   bool
+	sandboxed      bool
+	engines        engineFlags
+	devices        deviceFlags
+	ids            string
+}
+
+func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
+	ctx := cmd.Context()
+	if err := cmdline.SelectKernels(); err != nil {
+		return err
+	}
+	if opts.servePort != 0 {
+		opts.cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
+	}
+	var err error
+	if opts.cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
+		return exitcode.Usagef("--task-ports: %w", err)
+	}
+	if opts.cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
+		return err
+	}
+	var groups *agent.Groups
+	if opts.engines.name == "" {
+		if groups, err = openGroups(opts.quota, opts.cfg.Logger); err != nil {
+			return err
+		}
+		defer closeGroups(groups, opts.cfg.Logger)
+		// After the tasks of a killed agent are gone: their memory is free again.
+		if opts.cfg.Resources, err = agent.Detect(); err != nil {
+			return err
+		}
+		if err := opts.devices.apply(&opts.cfg); err != nil {
+			return err
+		}
+	}
+	opts.cfg.CPUClass, opts.cfg.Numerics, opts.cfg.Version = kernel.Class(), kernel.Numerics, cmdline.CurrentVersion().Version
+	opts.cfg.TaskLogLevel, opts.cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)
+	if opts.cfg.Node == "" {
+		if opts.cfg.Node, err = os.Hostname(); err != nil {
+			return fmt.Errorf("get host name: %w; set the node name with --name", err)
+		}
+	}
+	opts.cfg.CacheBytes = opts.cacheSize << 30
+	if opts.cfg.Cache == "" {
+		opts.cfg.Cache = defaultCacheDir(opts.cfg.Logger)
+	}
+	opts.cfg.GatewayApart, opts.cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	opts.cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
+	opts.cfg.EndsAll = opts.cfg.WhileLocked != ""
+	opts.cfg.Faults = watchFaultFile(ctx, opts.cfg.Logger)
+	reach, keep, err := opts.identity.Configure(ctx, &opts.cfg)
+	if err != nil {
+		return err
+	}
+	opts.cfg.Environment, opts.cfg.Private = os.Environ(), []string{opts.identity.Dir}
+	if opts.cfg.Serving == "" {
+		opts.cfg.Serving = defaultServingDir(opts.cfg.Node, opts.cfg.Storage)
+	}
+	if opts.cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, opts.cfg.Logger); err != nil {
+		return err
+	}
+	store, err := bucket.Open(ctx, opts.cfg.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if opts.cfg.Engine, err = opts.engines.open(ctx, opts.cfg.Node, store, opts.cfg.Logger); err != nil {
+		return err
+	}
+	opts.cfg.Keys = reach.Keys
+	client, err := control.New(reach)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	registry := telemetry.NewRegistry(opts.cfg.Version, opts.cfg.Numerics)
+	opts.cfg.Registry = registry
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	keeping, stopKeeping := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() { keep(keeping) })
+	defer renewing.Wait()
+	defer stopKeeping()
+	var ending error // why this agent gives up
+	same := &storeCheck{url: opts.cfg.Storage, store: store, mark: client.StoreMark, giveUp: func(err error) { ending = err; giveUp(err) }}
+	opts.cfg.Admit = same.check
+	a, err := agent.New(opts.cfg, removalWatcher{client, same.giveUp}, store, agent.Processes{Groups: groups})
+	if err != nil {
+		return err
+	}
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), newAgentGuard(client, opts.cfg.Keys, opts.cfg.Certificate), opts.cfg.Logger)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	err = a.Run(ctx)
+	return errors.Join(err, ending)
+}
+
+// userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who
+// the agent is.
+func userIDs(given string, joined bool, logger *slog.Logger) (uid.Range, error) {
+	ids := uid.None
+	switch {
+	case given != "":
+		var err error
+		if ids, err = uid.ParseRange(given); err != nil {
+			return ids, exitcode.Usagef("--user-ids: %w", err)
+		}
+	case joined && uid.Possible():
+		ids = uid.Usual
+	}
+	if ids == uid.None && joined {
+		logger.Warn("commands run as the agent's user: any submitter can read that user's files, so only the API isolates teams from each other")
+	}
+	return ids, nil
+}
+
+// defaultCacheDir returns a folder that outlives the agent, or none.
+func defaultCacheDir(logger *slog.Logger) string {
+	folder, err := os.UserCacheDir()
+	if err != nil {
+		logger.Warn("dataset cache disabled: each task keeps its datasets in memory; set --cache to enable it", "error", err)
+		return ""
+	}
+	return filepath.Join(folder, "weir", "tables")
+}
+
+// defaultServingDir returns a folder that outlives the agent and belongs to this one alone: agents of several clusters may share a machine.
+func defaultServingDir(node, storage string) string {
+	digest := sha256.Sum256([]byte(node + "\x00" + storage))
+	return filepath.Join(bootstrap.StateDir(), "serving", hex.EncodeToString(digest[:6]))
+}
+
+// openGroups makes control groups for tasks. Where there can be none, tasks run without, unless the user insists on a quota.
+func openGroups(quota bool, logger *slog.Logger) (*agent.Groups, error) {
+	groups, err := agent.OpenGroups(quota)
+	switch {
+	case err == nil:
+		logger.Info("each task runs in its own cgroup", "in", groups.String())
+		return groups, nil
+	case quota:
+		return nil, fmt.Errorf("--cpu-quota: cgroups are unavailable: %w", err)
+	}
+	logger.Warn("cgroups are unavailable: "+NoCgroupsWarning, "error", err)
+	return nil, nil
+}
+
+// NoCgroupsWarning is what the user of an agent without control groups must know.
+const NoCgroupsWarning = "CPU use is not limited, and a task is killed only if its measured memory use far exceeds its request"
+
+func closeGroups(groups *agent.Groups, logger *slog.Logger) {
+	if groups == nil {
+		return
+	}
+	if err := groups.Close(); err != nil {
+		logger.Warn("cannot remove cgroups; the next agent will clean them up", "error", err)
+	}
+}
+
+// removalWatcher ends an agent whose node was removed from the cluster.
+type removalWatcher struct {
+	*control.Client
+	removed func(error)
+}
+
+func (r removalWatcher) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
+	stream, err := r.Client.Node(ctx)
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
+		r.removed(exitcode.Wrap(exitcode.Removed, enroll.ErrRemoved))
+	}
+	return stream, err
+}
+
+// storeCheck finds out whether an agent has the store of the coordinators: it looks for the object that the leader has named. Only the
+// goroutine that connects the agent calls check.
+type storeCheck struct {
+	url    string
+	store  blob.Store
+	mark   func() string
+	giveUp func(error) // ends the agent
+
+	found bool
+	since time.Time // of the first look in vain
+}
+
+// check returns an error while the object is not there. It gives the agent up if that stays so from the start; one that has worked
+// already keeps its tasks, whatever a later leader has.
+func (s *storeCheck) check(ctx context.Context) error {
+	mark := s.mark()
+	if mark == "" || s.found { // It is empty for a leader of an older release, or one that has not written it yet.
+		return nil
+	}
+	looking, cancel := context.WithTimeout(ctx, markReadTimeout)
+	defer cancel()
+	_, err := s.store.Get(looking, mark, 1)
+	switch {
+	case err == nil:
+		s.found = true
+		return nil
+	case !errors.Is(err, blob.ErrNotFound):
+		return nil // Trouble of the store is told by those who use it.
+	}
+	if s.since.IsZero() {
+		s.since = time.Now()
+	}
+	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
+	if time.Since(s.since) > markGracePeriod {
+		s.giveUp(err)
+	}
+	return err
+}
+
+const (
+	// markGracePeriod is how long the object of a leader may be missing, since leaders change.
+	markGracePeriod = 3 * time.Second
+	// markReadTimeout bounds a look: a node whose agent waits for the store would count as silent.
+	markReadTimeout = time.Second
+)

@@ -1,0 +1,147 @@
+package daemon
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/agent"
+	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/bootstrap"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/exitcode"
+)
+
+// NewEngineTaskCommand returns the hidden command 'weir task', which engines run in Slurm jobs and Kubernetes pods.
+func NewEngineTaskCommand() *cobra.Command {
+	var opts engineTaskOptions
+	task := &cobra.Command{
+		Use: "task", Short: "Run tasks that Kubernetes or Slurm has scheduled on this machine", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	run := &cobra.Command{
+		Use:   "run",
+		Short: "Supervise tasks without an agent and write their status to the blob store",
+		Args:  cobra.NoArgs,
+		RunE:  opts.run,
+	}
+	flags := run.Flags()
+	flags.StringVar(&opts.file, "order", "-", "file with the task specifications; - reads stdin")
+	flags.IntVar(&opts.part, "part", 0, "which part of the task file to run on this machine, starting at 0")
+	flags.StringVar(&opts.letters, "letters", "", "job to poll for replacement tasks, using the key in "+letterKeyVariable)
+	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
+	task.AddCommand(run, newInstallCommand())
+	return task
+}
+
+type engineTaskOptions struct {
+	file, letters string
+	part          int
+	cfg           agent.Place
+}
+
+func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
+	orders, parts, err := readOrders(cmd.InOrStdin(), opts.file, opts.part)
+	if err != nil {
+		return err
+	}
+	settings := orders[0].Settings
+	_ = cmd.Flags().Set("log-level", settings.LogLevel) // the root command has these flags, and they were checked where they come from
+	_ = cmd.Flags().Set("log-format", settings.LogFormat)
+	if opts.cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
+		return err
+	}
+	for _, variable := range settings.Environment {
+		name, value, _ := strings.Cut(variable, "=")
+		if err := os.Setenv(name, value); err != nil {
+			return err
+		}
+	}
+	store, err := bucket.Open(cmd.Context(), settings.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if opts.letters != "" {
+		key, err := hex.DecodeString(os.Getenv(letterKeyVariable))
+		if err != nil {
+			return exitcode.Usagef("%s: %w", letterKeyVariable, err)
+		}
+		if opts.cfg.Letters, err = engine.OpenLetters(store, opts.letters, key); err != nil {
+			return err
+		}
+	}
+	if opts.cfg.Host == "" {
+		if opts.cfg.Host, err = bootstrap.HostToward(settings.Coordinators); err != nil {
+			return err
+		}
+	}
+	opts.cfg.Cache = cmp.Or(opts.cfg.Cache, filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid())))
+	opts.cfg.Environment, opts.cfg.Version = os.Environ(), cmdline.CurrentVersion().Version
+	lost, err := agent.RunOrders(cmd.Context(), orders, store, opts.cfg)
+	if err != nil {
+		agent.RefuseOrders(orders, store, err, opts.cfg.Logger)
+		return err
+	}
+	if lost != nil && parts == 1 { // The cluster knows why. Where there are other parts, an engine may end them for such a code.
+		return exitcode.Silent(max(int(lost.GetCode()), exitcode.Failed))
+	}
+	return nil
+}
+
+// newInstallCommand returns what puts this program into images that do not have it.
+func newInstallCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "install PATH", Short: "Copy the weir binary to a path", Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			program, err := os.Open("/proc/self/exe")
+			if err != nil {
+				return err
+			}
+			defer program.Close() // was only read
+			copied, err := os.OpenFile(args[0], os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o755)
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(copied, program)
+			return errors.Join(err, copied.Close())
+		},
+	}
+}
+
+// letterKeyVariable has the key of a job's letters.
+const letterKeyVariable = "WEIR_LETTERS_KEY"
+
+// readOrders returns the orders of one part of a file, and how many parts there are.
+func readOrders(input io.Reader, file string, part int) (orders []agent.Order, parts int, err error) {
+	if file != "-" {
+		opened, err := os.Open(file)
+		if err != nil {
+			return nil, 0, err
+		}
+		defer opened.Close() // was only read
+		input = opened
+	}
+	unpacked, err := engine.Unpack(input)
+	if err != nil {
+		return nil, 0, err
+	}
+	all, err := agent.ReadOrders(unpacked)
+	if err != nil {
+		return nil, 0, err
+	}
+	if part < 0 || part >= len(all) || len(all[part]) == 0 {
+		return nil, 0, exitcode.Usagef("--part: part %d is out of range or has no tasks (the file has %d parts)", part, len(all))
+	}
+	return all[part], len(all), nil
+}

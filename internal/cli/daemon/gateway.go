@@ -1,0 +1,67 @@
+package daemon
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/serve/gateway"
+)
+
+// NewGatewayCommand returns the command 'weir gateway'.
+func NewGatewayCommand() *cobra.Command {
+	var opts gatewayOptions
+	cmd := &cobra.Command{
+		Use:   "gateway",
+		Short: "Run a gateway, which routes prediction requests to all deployments",
+		Long: `Expose all of the cluster's deployments at a single address, over HTTP
+(/v2/models/NAME/infer) and gRPC.
+
+The agent normally starts the gateway, but a systemd unit can run it instead. The gateway
+reads its routes from files that the agent writes to --dir, and keeps serving while the
+agent and the coordinators are down. It runs as two processes: a parent that holds the
+listening socket, and a child that handles requests and is restarted immediately if it exits.
+
+Signals:
+  TERM  finish the requests in progress, then exit
+  HUP   restart without dropping requests; if the agent was upgraded, switch to its binary`,
+		Example: "  weir gateway --dir /var/lib/weir/serving --listen 10.0.0.2:8000",
+		Args:    cobra.NoArgs,
+		RunE:    opts.run,
+	}
+	cmd.Flags().StringVar(&opts.folder, "dir", "", "the agent's --serving directory, which contains the routing table")
+	cmd.Flags().StringVar(&opts.address, "listen", "127.0.0.1:8000", "listen address for prediction requests")
+	return cmd
+}
+
+type gatewayOptions struct{ folder, address string }
+
+func (opts *gatewayOptions) run(cmd *cobra.Command, _ []string) error {
+	logger, err := cmdline.NewLogger(cmd)
+	if err != nil {
+		return err
+	}
+	if opts.folder == "" {
+		return exitcode.Usagef("--dir is missing; pass the agent's --serving directory")
+	}
+	if opts.folder, err = filepath.Abs(opts.folder); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(opts.folder, 0o700); err != nil {
+		return err
+	}
+	if !gateway.IsChild() {
+		return gateway.Supervise(cmd.Context(), opts.folder, opts.address, logger)
+	}
+	registry := telemetry.NewTaskRegistry()
+	cfg := gateway.Config{Folder: opts.folder, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
+	return gateway.RunChild(cmd.Context(), cfg, func(ctx context.Context) {
+		telemetry.Record(ctx, filepath.Join(opts.folder, discovery.MetricsFile), registry, logger)
+	})
+}

@@ -1,5 +1,0 @@
-//go:build !linux
-
-package cli
-
-func checkClock() finding { return finding{"clock", "ok", "managed by the operating system"} }

@@ -1,0 +1,269 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime/pprof"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/internal/bench"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/exitcode"
+)
+
+// NewBenchCommand returns the command 'weir bench'.
+func NewBenchCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "bench",
+		Short: "Benchmark Weir on this machine",
+		Long: `Benchmark kernels, data loading, parameter servers, training, cluster startup, the control
+plane and serving on this machine.
+
+Each benchmark is interleaved with a baseline (the REFERENCE column), so their ratio is
+meaningful even on a busy machine.`,
+		Example: `  weir bench train
+  weir bench serving --seconds 5 -o json`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	task := &cobra.Command{
+		Use: "task ID", Short: "Run one task of a training benchmark", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cmdline.SelectKernels(); err != nil {
+				return err
+			}
+			return bench.Task(cmd.Context(), args[0], os.Getenv("WEIR_STORAGE"), cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	}
+	listener := &cobra.Command{
+		Use: "listener", Short: "Receive and discard agent heartbeats", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return bench.Listen(cmd.Context(), cmd.OutOrStdout()) },
+	}
+	cmd.AddCommand(newBenchKernelCommand(), newBenchDataCommand(), newBenchServersCommand(), newBenchCheckpointCommand(), newBenchTrainCommand(), newBenchStartupCommand(), newBenchControlCommand(), newBenchQueueCommand(), newBenchServingCommand(), newBenchTorchCommand(), task, listener)
+	return cmd
+}
+
+func newBenchKernelCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "kernel", Short: "Benchmark the compute kernels against plain Go loops", Args: cobra.NoArgs,
+		Example: `  weir bench kernel
+  weir bench kernel --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Kernel(ctx, o)
+	})
+}
+
+func newBenchQueueCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "queue", Short: "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", Args: cobra.NoArgs,
+		Example: `  weir bench queue
+  weir bench queue --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Queue(ctx, o)
+	})
+}
+
+func newBenchDataCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "data", Short: "Benchmark data loading throughput against Go's standard CSV parser", Args: cobra.NoArgs,
+		Example: `  weir bench data
+  weir bench data --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) { return bench.Data(ctx, o) })
+}
+
+func newBenchServersCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "ps", Short: "Benchmark parameter server throughput and latency against plain sockets", Args: cobra.NoArgs,
+		Example: `  weir bench ps
+  weir bench ps --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Servers(ctx, o)
+	})
+}
+
+func newBenchCheckpointCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "checkpoint", Short: "Benchmark the overhead of checkpointing during training", Args: cobra.NoArgs,
+		Example: `  weir bench checkpoint
+  weir bench checkpoint --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Checkpoints(ctx, o)
+	})
+}
+
+func newBenchTrainCommand() *cobra.Command {
+	var parameters []string
+	cmd := asBenchmark(&cobra.Command{
+		Use:   "train [FILE]",
+		Short: "Benchmark distributed training against a single process",
+		Long: `Train with workers and parameter servers, then in a single process that keeps everything
+in memory. The command fails unless both produce bit-for-bit identical models. The ratio
+of CPU time per record between the two runs measures the overhead of distributed training.
+
+With a workflow FILE, benchmark its 'train' steps for as many epochs as fit in --seconds.`,
+		Example: `  weir bench train
+  weir bench train workflow.yaml --seconds 10`,
+		Args: cobra.MaximumNArgs(1),
+	}, func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error) {
+		if len(args) == 0 {
+			return bench.Train(ctx, o)
+		}
+		submission, err := cmdline.PrepareWorkflow(ctx, args[0], parameters)
+		if err != nil {
+			return nil, err
+		}
+		w, request := submission.Workflow, submission.Request
+		workloads, err := bench.FromWorkflow(ctx, w, request.GetFiles())
+		if err != nil {
+			return nil, err
+		}
+		return bench.Train(ctx, o, workloads...)
+	})
+	cmdline.AddParameterFlag(cmd, &parameters)
+	return cmd
+}
+
+func newBenchStartupCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "startup", Short: "Benchmark the startup time of a cluster, a training job and a command", Args: cobra.NoArgs,
+		Example: `  weir bench startup
+  weir bench startup --seconds 5 -o json`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Startup(ctx, o)
+	})
+}
+
+func newBenchControlCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "control", Short: "Benchmark control plane throughput, with raw fsync as the baseline", Args: cobra.NoArgs,
+		Example: `  weir bench control
+  weir bench control --only submit`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Control(ctx, o)
+	})
+}
+
+func newBenchServingCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "serving", Short: "Benchmark serving through a gateway against a plain HTTP server", Args: cobra.NoArgs,
+		Example: `  weir bench serving
+  weir bench serving --only gateway`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Serving(ctx, o)
+	})
+}
+
+func newBenchTorchCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "torch", Short: "Benchmark training a PyTorch module against plain PyTorch", Args: cobra.NoArgs,
+		Long: `Train a PyTorch module with two workers and two parameter servers. The benchmark has two
+baselines: a pair of independent PyTorch processes, and PyTorch's DistributedDataParallel.
+
+PyTorch must be installed for python3, or for the interpreter in WEIR_PYTHON.`,
+		Example: `  weir bench torch
+  env WEIR_PYTHON=.venv/bin/python weir bench torch`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Torch(ctx, o)
+	})
+}
+
+// asBenchmark makes a command print the rows that run returns, and gives it the flags of all benches.
+func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error)) *cobra.Command {
+	var (
+		format  output.Format
+		options bench.Options
+		profile string
+	)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !(options.Seconds > 0) {
+			return exitcode.Usagef("--seconds must be greater than 0, got %g", options.Seconds)
+		}
+		if err := cmdline.SelectKernels(); err != nil {
+			return err
+		}
+		executable, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		options.Weir = func(ctx context.Context, arguments ...string) *exec.Cmd {
+			return exec.CommandContext(ctx, executable, arguments...)
+		}
+		options.Version = cmdline.CurrentVersion().Version
+		text := benchTable{out: cmd.OutOrStdout()}
+		if format == "text" {
+			options.Report = text.show
+		}
+		stop, err := startProfile(profile)
+		if err != nil {
+			return err
+		}
+		rows, err := run(cmd.Context(), options, args)
+		if err = errors.Join(err, stop()); err != nil {
+			return err
+		}
+		if len(rows) == 0 {
+			return exitcode.Usagef("--only: '%s' has no benchmark whose name contains %q", cmd.CommandPath(), options.Only)
+		}
+		return format.Write(cmd.OutOrStdout(), rows, func(io.Writer) error { return text.end(rows[0].Conditions) })
+	}
+	flags := cmd.Flags()
+	flags.Float64Var(&options.Seconds, "seconds", 2, "approximate duration of each benchmark in seconds, including the baseline")
+	flags.StringVar(&options.Only, "only", "", "run only benchmarks whose name contains this string")
+	flags.StringVar(&profile, "profile", "", "write a CPU profile of this process to a file, for 'go tool pprof'")
+	output.AddFlag(cmd, &format)
+	return cmd
+}
+
+// startProfile does nothing without a path.
+func startProfile(path string) (stop func() error, err error) {
+	if path == "" {
+		return func() error { return nil }, nil
+	}
+	file, err := os.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := pprof.StartCPUProfile(file); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return func() error { pprof.StopCPUProfile(); return file.Close() }, nil
+}
+
+// benchTable prints rows as they come, since the last one may take minutes.
+type benchTable struct {
+	out  io.Writer
+	head bool
+}
+
+func (t *benchTable) show(row bench.Row) {
+	const form = "%-32s %10s %10s %8s  %-11s %s\n"
+	if !t.head {
+		t.head = true
+		fmt.Fprintf(t.out, form, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
+	}
+	fmt.Fprintf(t.out, form, row.Name, significant(row.Value), significant(row.Reference), significant(row.Ratio), row.Unit, row.Conditions.Reference)
+}
+
+// end says what all rows have in common.
+func (t *benchTable) end(c bench.Conditions) error {
+	_, err := fmt.Fprintf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
+	return err
+}
+
+// significant shows a number with three digits that mean something.
+func significant(value float64) string {
+	switch {
+	case value >= 100:
+		return fmt.Sprintf("%.0f", value)
+	case value >= 10:
+		return fmt.Sprintf("%.1f", value)
+	default:
+		return fmt.Sprintf("%.2f", value)
+	}
+}

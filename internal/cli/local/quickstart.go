@@ -1,0 +1,363 @@
+package local
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/examples"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/cli/runs"
+	"github.com/weir-ml/weir/internal/cli/serving"
+	"github.com/weir-ml/weir/internal/devcluster"
+	"github.com/weir-ml/weir/internal/runview"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// NewQuickstartCommand returns the command 'weir quickstart'.
+func NewQuickstartCommand() *cobra.Command {
+	var opts quickstartOptions
+	cmd := &cobra.Command{
+		Use:   "quickstart",
+		Short: "Run a one-minute demo of training, fault recovery and serving",
+		Long: `Run a self-contained demo on a temporary local cluster.
+
+The demo trains a handwritten digit classifier and kills a parameter server halfway
+through. It deploys the model and requests a prediction. It then trains again without
+the fault and verifies that the two models are bit-for-bit identical. The cluster and
+its files are deleted at the end.`,
+		Example: `  weir quickstart
+  weir quickstart -v       # show every scheduler event
+  weir quickstart -o json  # print only the results`,
+		Args: cobra.NoArgs,
+		RunE: opts.run,
+	}
+	output.AddFlag(cmd, &opts.format)
+	return cmd
+}
+
+type quickstartOptions struct{ format output.Format }
+
+func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
+	story := cmd.OutOrStdout()
+	if opts.format != "text" {
+		story = io.Discard
+	}
+	result, err := quickstart(cmd.Context(), story, cmdline.IsVerbose(cmd))
+	if err != nil {
+		return err
+	}
+	if err := opts.format.Write(cmd.OutOrStdout(), result, func(io.Writer) error { return nil }); err != nil {
+		return err
+	}
+	if !result.Match {
+		return errors.New("the two models differ, which is a bug in Weir; report it with the output of 'weir version'")
+	}
+	return nil
+}
+
+// quickstartResult is what 'weir quickstart -o json' prints.
+type quickstartResult struct {
+	// Accuracy on held-out records.
+	Accuracy float64 `json:"accuracy"`
+	// ModelDigest is that of the training that lost a server, CleanDigest that of the undisturbed one.
+	ModelDigest string `json:"model_digest"`
+	CleanDigest string `json:"clean_digest"`
+	Match       bool   `json:"match"`
+	// Versions is the number of training steps.
+	Versions uint64 `json:"versions"`
+	Restarts uint32 `json:"restarts"`
+	// FenceBefore and FenceAfter number the assignments on both sides of the loss.
+	FenceBefore uint64     `json:"fence_before"`
+	FenceAfter  uint64     `json:"fence_after"`
+	Killed      killedTask `json:"killed"`
+	// Pids of the disturbed training's processes by role, the killed one included.
+	Pids map[string][]uint32 `json:"pids"`
+	// Contributions are the gradients that the servers counted, by worker.
+	Contributions map[string]uint64 `json:"contributions"`
+	// TrainSeconds is the time of the undisturbed training, RecoverySeconds that from the death to the next training step.
+	TrainSeconds    float64 `json:"train_seconds"`
+	RecoverySeconds float64 `json:"recovery_seconds"`
+	// Prediction is the deployed model's answer for a held-out picture whose true class is Label.
+	Prediction   string `json:"prediction"`
+	Label        string `json:"label"`
+	ModelVersion string `json:"model_version"`
+}
+
+type killedTask struct {
+	Role    string `json:"role"`
+	PID     uint32 `json:"pid"`
+	Version uint64 `json:"version"`
+}
+
+func quickstart(ctx context.Context, out io.Writer, verbose bool) (*quickstartResult, error) {
+	folder, err := os.MkdirTemp("", "weir-quickstart-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(folder)
+	if err := os.CopyFS(filepath.Join(folder, "examples"), examples.Digits); err != nil {
+		return nil, fmt.Errorf("unpack the example: %w", err)
+	}
+	fmt.Fprintln(out, "[1/5] Starting a temporary cluster: 3 coordinators and 1 agent")
+	tour := demo{out: out, verbose: verbose, spec: filepath.Join(folder, "examples", "digits", "digits.yaml")}
+	if err := devcluster.With(ctx, devcluster.Options{Directory: filepath.Join(folder, "cluster")}, tour.run); err != nil {
+		return nil, err
+	}
+	program := "weir"
+	if _, err := exec.LookPath(program); err != nil { // It is not installed, as after 'make quickstart'.
+		program = os.Args[0]
+	}
+	fmt.Fprintf(out, `
+The temporary cluster has been deleted. To train on your own data:
+
+  %[1]s dev    # keep this running in a second terminal
+  %[1]s init my-model --data my-data.csv
+  %[1]s submit my-model/workflow.yaml --watch
+`, program)
+	return &tour.result, nil
+}
+
+// demo is the quickstart after the cluster has started.
+type demo struct {
+	out     io.Writer
+	verbose bool
+	spec    string
+	result  quickstartResult
+}
+
+func (t *demo) run(ctx context.Context, client weirv1.ControlClient) error {
+	submission, err := cmdline.PrepareWorkflow(ctx, t.spec, nil)
+	if err != nil {
+		return err
+	}
+	w, request := submission.Workflow, submission.Request
+	request.Fresh = true // It shows the work, and kills a process in the middle of it.
+	plan, test, err := t.planTraining(ctx, w, request.GetFiles())
+	if err != nil {
+		return err
+	}
+	t.result.Versions = plan.Steps()
+	t.result.Killed = killedTask{Role: "ps", Version: plan.Steps() / 2}
+	fmt.Fprintf(t.out, "\n[2/5] Training a digit classifier on %d images, with a fault:\n      a parameter server will be killed at step %d of %d\n\n",
+		plan.Records, t.result.Killed.Version, plan.Steps())
+	request.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_PS, Version: t.result.Killed.Version}}
+	disturbed, err := t.submit(ctx, client, request)
+	if err != nil {
+		return err
+	}
+	if err := t.recordFaultyRun(disturbed); err != nil {
+		return err
+	}
+	if err := t.predict(ctx, client, test); err != nil {
+		return err
+	}
+
+	fmt.Fprint(t.out, "\n[4/5] Training again, without the fault\n\n")
+	request.RequestId, request.Faults = cmdline.NewRequestID(), nil
+	clean, err := t.submit(ctx, client, request)
+	if err != nil {
+		return err
+	}
+	return t.compare(clean)
+}
+
+// planTraining finds out how long the training will be, and which records it will never see.
+func (t *demo) planTraining(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) (dataloader.Plan, dataloader.Dataset, error) {
+	var (
+		split workflow.SplitConfig
+		// The data of the real type is a reference as yet.
+		train struct{ Replicas, Batch, Epochs int }
+	)
+	for _, step := range w.Steps() {
+		var err error
+		switch traits := workflow.TraitsOf(step.GetOperator()); {
+		case traits.Splits:
+			err = json.Unmarshal([]byte(step.GetConfig()), &split)
+		case traits.BuiltInLoop():
+			err = json.Unmarshal([]byte(step.GetConfig()), &train)
+		}
+		if err != nil {
+			return dataloader.Plan{}, dataloader.Dataset{}, err
+		}
+	}
+	description := dataloader.Description{Label: split.Label, Ignore: split.Ignore, Normalize: "none", Holdout: split.Holdout, Seed: w.Seed}
+	for _, file := range files {
+		description.Files = append(description.Files, dataloader.File{Path: file.GetPath(), SHA256: file.GetSha256()})
+	}
+	trained, held, err := dataloader.Describe(ctx, source.Open, description)
+	return dataloader.Plan{Records: trained.Records, Replicas: train.Replicas, Batch: train.Batch, Epochs: train.Epochs, Seed: w.Seed}, held, err
+}
+
+// submit runs the workflow to its end and tells what happens.
+func (t *demo) submit(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
+	response, err := client.SubmitRun(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	view := &demoWatcher{demo: t, lines: runs.NewWatcher(t.out, t.verbose)}
+	run, err := runs.Follow(ctx, client, response.GetRun().GetId(), view)
+	if err != nil {
+		return nil, err
+	}
+	if run.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		var text strings.Builder
+		if err := runs.PrintExplanation(ctx, client, &text, run); err != nil {
+			return nil, err
+		}
+		return nil, fmt.Errorf("run %s %s%s", run.GetId(), output.Enum(run.GetState()), text.String())
+	}
+	if view.recovery.duration > 0 {
+		t.result.RecoverySeconds = view.recovery.duration.Seconds()
+	}
+	return run, nil
+}
+
+// demoWatcher prints the events of a run and measures it.
+type demoWatcher struct {
+	demo     *demo
+	lines    runs.Watcher
+	recovery recoveryTimer
+}
+
+// Show implements runs.Watcher.
+func (v *demoWatcher) Show(run *weirv1.Run, progress []*weirv1.Progress, leaderless string) {
+	v.lines.Show(run, progress, leaderless)
+	v.recovery.observe(run, progress)
+	v.demo.recordContributions(progress)
+}
+
+// recordContributions keeps the newest contributions of the first training.
+func (t *demo) recordContributions(progress []*weirv1.Progress) {
+	if t.result.ModelDigest != "" {
+		return
+	}
+	for _, p := range progress {
+		t.result.Contributions = make(map[string]uint64)
+		for worker, n := range p.GetContributions() {
+			t.result.Contributions[strconv.Itoa(int(worker))] = n
+		}
+	}
+}
+
+// recoveryTimer measures from the loss of a process to the first progress under the next assignment.
+type recoveryTimer struct {
+	lost     time.Time
+	fence    uint64
+	duration time.Duration
+}
+
+func (r *recoveryTimer) observe(run *weirv1.Run, progress []*weirv1.Progress) {
+	for _, event := range run.GetEvents() {
+		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && r.lost.IsZero() {
+			r.lost, r.fence = event.GetTime().AsTime(), event.GetIndex()
+		}
+	}
+	if r.lost.IsZero() || r.duration > 0 {
+		return
+	}
+	for _, p := range progress {
+		if p.GetFence().GetIndex() > r.fence {
+			r.duration = time.Since(r.lost)
+		}
+	}
+}
+
+// recordFaultyRun takes the facts of the disturbed training from the run.
+func (t *demo) recordFaultyRun(run *weirv1.Run) error {
+	train := runview.Step(run, "train")
+	t.result.Restarts = train.GetRestarts()
+	t.result.Pids = make(map[string][]uint32)
+	for _, event := range run.GetEvents() {
+		if event.GetStep() != train.GetName() {
+			continue
+		}
+		switch event.GetKind() {
+		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
+			role := strings.Split(event.GetTaskId(), "/")[3]
+			t.result.Pids[role] = append(t.result.Pids[role], event.GetPid())
+		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
+			t.result.Killed.PID = event.GetPid()
+		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
+			if t.result.Killed.PID == 0 {
+				t.result.FenceBefore = event.GetFence().GetIndex()
+			}
+			t.result.FenceAfter = event.GetFence().GetIndex()
+		}
+	}
+	if t.result.Killed.PID == 0 {
+		return fmt.Errorf("run %s: the injected fault did not kill a parameter server", run.GetId())
+	}
+	return errors.Join(
+		runview.DecodeOutput(train, "digest", &t.result.ModelDigest),
+		runview.DecodeOutput(runview.Step(run, "evaluate"), "accuracy", &t.result.Accuracy))
+}
+
+// predict shows a picture that the training never saw to the deployed model.
+func (t *demo) predict(ctx context.Context, client weirv1.ControlClient, test dataloader.Dataset) error {
+	table, err := dataloader.Open(ctx, source.Open, test)
+	if err != nil {
+		return err
+	}
+	picture := table.Block(0, 1)
+	var record []string
+	for _, value := range picture.Features {
+		record = append(record, strconv.FormatFloat(float64(value), 'g', -1, 32))
+	}
+	answer, err := serving.Predict(ctx, client, "digits", [][]string{record})
+	if err != nil {
+		return err
+	}
+	t.result.Prediction, t.result.ModelVersion = answer.Labels[0], answer.ModelVersion
+	t.result.Label = test.Schema.Classes[picture.Labels[0]]
+	fmt.Fprintf(t.out, "\n[3/5] Sending a test image to the deployed model\n\n%s\n", drawPicture(picture))
+	fmt.Fprintf(t.out, "  digits@%s predicts %s (true label: %s). Accuracy on %d test images: %.1f%%\n",
+		t.result.ModelVersion, t.result.Prediction, t.result.Label, test.Records, 100*t.result.Accuracy)
+	return nil
+}
+
+// drawPicture shows 8 × 8 grey values from 0 to 16.
+func drawPicture(picture model.Batch) string {
+	shades := []rune(" ░▒▓█")
+	var text strings.Builder
+	for row := range slices.Chunk(picture.Features, 8) {
+		line := "  "
+		for _, value := range row {
+			line += strings.Repeat(string(shades[int(value)*(len(shades)-1)/16]), 2)
+		}
+		fmt.Fprintln(&text, strings.TrimRight(line, " "))
+	}
+	return text.String()
+}
+
+// compare tells whether the loss of a server changed a bit of the model.
+func (t *demo) compare(clean *weirv1.Run) error {
+	train := runview.Step(clean, "train")
+	if err := runview.DecodeOutput(train, "digest", &t.result.CleanDigest); err != nil {
+		return err
+	}
+	t.result.TrainSeconds = runs.Elapsed(train.GetStartedAt(), train.GetEndedAt(), time.Now()).Seconds()
+	t.result.Match = t.result.ModelDigest == t.result.CleanDigest
+	verdict := "The models are bit-for-bit identical: the fault did not change the result."
+	if !t.result.Match {
+		verdict = "The models are DIFFERENT."
+	}
+	fmt.Fprintf(t.out, "\n[5/5] Comparing the SHA-256 digests of the two models\n\n  with fault  %s\n  no fault    %s\n\n  %s\n", t.result.ModelDigest, t.result.CleanDigest, verdict)
+	return nil
+}

@@ -1,0 +1,145 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/shell"
+	"github.com/weir-ml/weir/workflow/proposal"
+)
+
+// NewInitCommand returns the command 'weir init'.
+func NewInitCommand() *cobra.Command {
+	var from initOptions
+	cmd := &cobra.Command{
+		Use:   "init DIR",
+		Short: "Generate a workflow for a data file",
+		Long: `Read a data file, such as a CSV file with a header, and generate a workflow that trains a
+model on it. The workflow is written to DIR/workflow.yaml, with comments that explain each
+choice. The model is a
+classifier, or a regression model if the label column has many distinct numeric values.
+Without --data, the data file in DIR is used.
+
+The command reads all records once; 'weir data inspect' shows the statistics that it
+collects. For very large data, --records reads only the first records, but you may then
+have to adjust the workflow for values that appear only later in the data.`,
+		Example: `  weir init churn --data churn.csv --label churned
+  weir init clicks --data 'days/*.parquet' --records 100000
+  weir init digits --data digits.csv --class net:Net  # train your own PyTorch module`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return writeWorkflow(cmd.Context(), args[0], from, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	cmd.Flags().StringVar(&from.data, "data", "", "data file, directory or glob; see 'weir data --help' for formats")
+	cmd.Flags().StringVar(&from.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
+	cmd.Flags().StringVar(&from.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	from.addFlags(cmd)
+	return cmd
+}
+
+// initOptions says what to write a workflow for: a column of some data, and how to look at that.
+type initOptions struct {
+	data, label string
+	// class is a model of the user's own; empty for one that fits the data.
+	class string
+	readOptions
+}
+
+func writeWorkflow(ctx context.Context, directory string, from initOptions, out, progress io.Writer) error {
+	target := filepath.Join(directory, "workflow.yaml")
+	if _, err := os.Stat(target); err == nil {
+		return exitcode.Usagef("%s already exists; delete it or choose another directory", target)
+	}
+	data := from.data
+	if data == "" {
+		found, err := source.Find(ctx, directory)
+		if err != nil {
+			return exitcode.Wrap(exitcode.Usage, err)
+		}
+		if len(found) != 1 {
+			return exitcode.Usagef("%s contains %s; choose one with --data", directory, humanize.Amount(len(found), "data file"))
+		}
+		data = found[0]
+	}
+	_, profile, err := inspectFiles(ctx, []string{data}, from.readOptions, progress)
+	if bucket.NoAccess(err) {
+		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', which reads the bucket with the team's or the cluster's credentials", data, target)
+	}
+	if err != nil {
+		return err
+	}
+	p, err := proposal.New(data, profile, from.label)
+	if err != nil {
+		return exitcode.Wrap(exitcode.Usage, err)
+	}
+	p.Read = from.read
+	absolute, err := filepath.Abs(directory)
+	if err != nil {
+		return err
+	}
+	if !bucket.IsURL(data) {
+		if p.Data, err = relativePath(absolute, data); err != nil {
+			return err
+		}
+	}
+	text, err := p.WorkflowFor(proposal.Wishes{Name: proposal.NameOf(filepath.Base(absolute)), Class: from.class})
+	if err != nil && from.class != "" {
+		return exitcode.Wrap(exitcode.Usage, err)
+	}
+	if err != nil {
+		return fmt.Errorf("the generated workflow for %s is invalid, which is a bug in 'weir init': %w", data, err)
+	}
+	if err := os.MkdirAll(directory, 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(target, []byte(text), 0o644); err != nil {
+		return err
+	}
+	return printProposal(p, out, target, profile)
+}
+
+// printProposal says what a workflow was made of.
+func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *dataloader.Profile) error {
+	kind := fmt.Sprintf("%d classes", p.Classes)
+	if p.Deviation > 0 {
+		kind = "regression"
+	}
+	fmt.Fprintf(out, "wrote %s: predicts %s (%s) from %s and %s, based on %s\n", target, p.Label, kind,
+		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"), describeRecordCount(profile))
+	for _, warning := range p.ColumnWarnings(nil) {
+		fmt.Fprintln(out, warning)
+	}
+	if p.BadRecords > 0 {
+		fmt.Fprintf(out, "the workflow skips up to %s that cannot be parsed; the first is %s\n", humanize.Amount(p.BadRecords, "record"), p.Bad[0])
+	}
+	if len(profile.Empty) > 0 {
+		fmt.Fprintln(out, describeEmptyFiles(profile))
+	}
+	for _, warning := range p.Warnings {
+		fmt.Fprintln(out, warning)
+	}
+	if text := proposal.Doubt(profile); text != "" {
+		fmt.Fprintln(out, text)
+	}
+	_, err := fmt.Fprintf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n", shell.Quote(target))
+	return err
+}
+
+func relativePath(directory, file string) (string, error) {
+	absolute, err := filepath.Abs(file)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Rel(directory, absolute)
+}

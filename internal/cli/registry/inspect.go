@@ -1,0 +1,339 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/shell"
+	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/proposal"
+)
+
+func newInspectCommand() *cobra.Command {
+	var opts inspectOptions
+	cmd := &cobra.Command{
+		Use:   "inspect FILE...",
+		Short: "Show column statistics and suggest a train/test split step",
+		Long: `Show the type and statistics of each column, and suggest a 'split' step, the workflow step
+that divides the data into a training set and a test set. To generate a complete workflow,
+use 'weir init'.
+
+FILE is a file, directory or glob, either local or in a bucket, or a dataset registered
+in the cluster. The command reads all records once and uses little memory regardless of
+the data size. For very large data, use --records to read only the first records.`,
+		Example: `  weir data inspect flights.parquet --label delay
+  weir data inspect flights@latest
+  weir data inspect 's3://bucket/days/*.csv.gz' -o json`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: opts.run,
+	}
+	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	opts.look.addFlags(cmd)
+	output.AddFlag(cmd, &opts.format)
+	return cmd
+}
+
+type inspectOptions struct {
+	label  string
+	look   readOptions
+	format output.Format
+}
+
+func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
+	data := args[0]
+	if isStoredData(args) {
+		return inspectStored(cmd.Context(), data, opts.label, opts.format, cmd.OutOrStdout())
+	}
+	if len(args) > 1 { // A shell has replaced a glob by what it means.
+		data = source.CommonDirectory(args)
+	}
+	files, profile, err := inspectFiles(cmd.Context(), args, opts.look, cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	i := inspection{Files: files, Profile: profile}
+	i.proposal, i.problem = proposal.New(data, profile, opts.label)
+	if i.problem == nil {
+		i.proposal.Read = opts.look.read
+		i.Split = i.proposal.Settings()
+	} else if opts.label != "" {
+		return exitcode.Wrap(exitcode.Usage, i.problem)
+	}
+	return opts.format.Write(cmd.OutOrStdout(), i, i.print)
+}
+
+// readOptions says how to look at files: how many records to read, 0 for all, and what names the columns have if the first line is a record.
+type readOptions struct {
+	records  int
+	header   []string
+	noHeader bool
+	read     dataloader.ReadOptions
+}
+
+func (l *readOptions) addFlags(cmd *cobra.Command) {
+	cmd.Flags().IntVar(&l.records, "records", 0, "read only the first `N` records (default: all)")
+	cmd.Flags().StringSliceVar(&l.header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
+	cmd.Flags().BoolVar(&l.noHeader, "no-header", false, "read CSV files without a header row, and name the columns column1, column2 and so on")
+	cmd.Flags().StringVar(&l.read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
+	cmd.Flags().StringVar(&l.read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
+	cmd.Flags().Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
+		rows, err := strconv.Atoi(value)
+		l.read.SkipRows = &rows
+		return err
+	})
+}
+
+// asFlags rewrites the advice to use the setting read, for commands that have a flag for each option.
+func asFlags(text string) string {
+	return regexp.MustCompile(`read: \{(\w+): ([^}]+)\}`).ReplaceAllStringFunc(text, func(setting string) string {
+		name, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(setting, "read: {"), "}"), ": ")
+		return "--" + strings.ReplaceAll(name, "_", "-") + " " + value
+	})
+}
+
+// inspectFiles reads the files that names mean, and says on a terminal how far it is.
+func inspectFiles(ctx context.Context, names []string, look readOptions, out io.Writer) (files []string, profile *dataloader.Profile, err error) {
+	if look.records < 0 {
+		return nil, nil, exitcode.Usagef("--records must be at least 0, got %d", look.records)
+	}
+	if look.noHeader && look.header != nil {
+		return nil, nil, exitcode.Usagef("--header and --no-header are mutually exclusive")
+	}
+	if look.noHeader {
+		look.header = []string{}
+	}
+	table, err := source.New(nil, nil).Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: look.read, Header: look.header}, names...)
+	if err != nil && strings.Contains(err.Error(), "read: {") {
+		err = errors.New(asFlags(err.Error()))
+	}
+	if err != nil {
+		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+	}
+	for _, f := range table.Files {
+		files = append(files, f.Path)
+	}
+	for _, note := range table.Notes {
+		fmt.Fprintf(out, "warning: %s\n", asFlags(note))
+	}
+	progress := &transfer.ReadProgress{Out: out, Files: len(files)}
+	profile, err = dataloader.Look{Records: look.records, Header: look.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
+	progress.Clear()
+	if err != nil {
+		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+	}
+	for _, note := range profile.Notes[len(table.Notes):] {
+		fmt.Fprintf(out, "warning: %s\n", note)
+	}
+	return files, profile, nil
+}
+
+// describeRecordCount says how many records a profile is about.
+func describeRecordCount(p *dataloader.Profile) string {
+	if p.Partial {
+		return "the first " + humanize.Amount(p.Records, "record")
+	}
+	return humanize.Amount(p.Records, "record")
+}
+
+// describeEmptyFiles names the files that hold nothing.
+func describeEmptyFiles(p *dataloader.Profile) string {
+	return fmt.Sprintf("skipped %s with no content, such as %s", humanize.Amount(len(p.Empty), "file"), p.Empty[0])
+}
+
+// inspection is what 'weir data inspect' prints.
+type inspection struct {
+	Files []string `json:"files"`
+	*dataloader.Profile
+	// Split has the settings that would fit, if there are any.
+	Split map[string]any `json:"split,omitempty"`
+
+	proposal *proposal.Proposal
+	problem  error // why there is no proposal
+}
+
+var inspectionHead = []string{"COLUMN", "TYPE", "MISSING", "DISTINCT", "MIN", "MEAN", "MAX", "STDDEV", "MOST FREQUENT"}
+
+// maxListedColumns keeps a table of pixels readable.
+const maxListedColumns = 40
+
+func (i inspection) print(w io.Writer) error {
+	name := i.Files[0]
+	if len(i.Files) > 1 {
+		name = humanize.Amount(len(i.Files), "file")
+	}
+	fmt.Fprintf(w, "%s (%s): %s with %s\n\n", name, i.Format, describeRecordCount(i.Profile), humanize.Amount(len(i.Columns), "column"))
+	rows := [][]string{inspectionHead}
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		rows = append(rows, columnRow(c, i.Records))
+	}
+	if err := output.Table(w, rows); err != nil {
+		return err
+	}
+	if more := len(i.Columns) - maxListedColumns; more > 0 {
+		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
+	}
+	if i.Unreadable > 0 {
+		fmt.Fprintf(w, "\n%s cannot be parsed:\n", humanize.Amount(i.Unreadable, "record"))
+		for _, text := range i.Errors {
+			fmt.Fprintf(w, "  %s\n", text)
+		}
+	}
+	if len(i.Empty) > 0 {
+		fmt.Fprintf(w, "\n%s\n", describeEmptyFiles(i.Profile))
+	}
+	i.printUnexpectedValues(w)
+	i.printSpellings(w)
+	if text := proposal.Doubt(i.Profile); text != "" {
+		fmt.Fprintf(w, "\n%s\n", text)
+	}
+	if i.problem != nil {
+		_, err := fmt.Fprintf(w, "\nCannot suggest a split step: %v\n", i.problem)
+		return err
+	}
+	for _, warning := range i.proposal.Warnings {
+		fmt.Fprintf(w, "\n%s\n", warning)
+	}
+	fmt.Fprint(w, "\nSuggested split step:\n\n")
+	_, err := io.WriteString(w, i.proposal.Split())
+	return err
+}
+
+// printUnexpectedValues names the first odd value of each column that has any.
+func (i inspection) printUnexpectedValues(w io.Writer) {
+	head := "\nunexpected values:\n"
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		if c.Odd > 0 {
+			fmt.Fprintf(w, "%s  %s\n", head, asFlags(proposal.OddValues(c, i.Records)))
+			head = ""
+		}
+	}
+}
+
+// printSpellings tells which values are one although they are written differently, and which are not.
+func (i inspection) printSpellings(w io.Writer) {
+	head := "\nspelling variants:\n"
+	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
+		for _, text := range proposal.Spellings(c) {
+			fmt.Fprintf(w, "%s  %s: %s\n", head, output.OneLine(c.Name), text)
+			head = ""
+		}
+	}
+}
+
+func columnRow(c dataloader.Column, records int) []string {
+	distinct := strconv.Itoa(c.Distinct)
+	if c.Estimated {
+		distinct = "≈ " + output.ThreeDigits(float64(c.Distinct))
+	}
+	row := []string{output.OneLine(c.Name), c.Type, strconv.Itoa(c.Missing), distinct, "", "", "", ""}
+	switch c.Type {
+	case "":
+		row[1] = "-"
+	case dataloader.TypeStructure:
+		row[2], row[3] = "", ""
+	}
+	if n := c.Numbers; n != nil {
+		row = append(row[:4], shortNumber(n.Min), shortNumber(n.Mean), shortNumber(n.Max), shortNumber(n.Deviation))
+	}
+	var frequent []string
+	for _, value := range c.Frequent[:min(len(c.Frequent), 3)] {
+		if share := 100 * float64(value.Records) / float64(records); share >= 5 { // Others say little.
+			frequent = append(frequent, fmt.Sprintf("%s (%.0f%%)", output.OneLine(value.Value), share))
+		}
+	}
+	return append(row, strings.Join(frequent, ", "))
+}
+
+// shortNumber writes whole numbers as they are, and others with four digits that count.
+func shortNumber(x float64) string {
+	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	if size := math.Abs(x); size >= 1000 && size < 1e15 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(x, 'g', 4, 64)
+}
+
+// isStoredData reports whether a command is about a data set of the cluster, such as clicks@3, and about no file of that name.
+func isStoredData(args []string) bool {
+	if _, isName := workflow.ParseName(args[0]); !isName || len(args) > 1 {
+		return false
+	}
+	_, err := os.Stat(args[0])
+	return err != nil
+}
+
+// inspectStored asks the cluster what a data set holds.
+func inspectStored(ctx context.Context, data, label string, format output.Format, out io.Writer) error {
+	return login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+		response, err := client.InspectData(ctx, &weirv1.InspectDataRequest{Data: data, Label: label})
+		if err != nil {
+			return err
+		}
+		return format.Write(out, response, func(w io.Writer) error { return printStored(w, response) })
+	})
+}
+
+func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
+	fmt.Fprintf(w, "%s (%s): %s\n\n", r.GetData(), r.GetFormat(), r.GetSummary())
+	rows := [][]string{inspectionHead}
+	columns := r.GetColumns()
+	for _, c := range columns[:min(len(columns), maxListedColumns)] {
+		rows = append(rows, columnRow(columnOf(c), int(r.GetRecords())))
+	}
+	if err := output.Table(w, rows); err != nil {
+		return err
+	}
+	if more := len(columns) - maxListedColumns; more > 0 {
+		fmt.Fprintf(w, "… and %s; use -o json to see all columns\n", humanize.Plural(more, "more", "more"))
+	}
+	head := "\nnotes:\n"
+	for _, c := range columns {
+		for _, remark := range c.GetRemarks() {
+			fmt.Fprintf(w, "%s  %s: %s\n", head, output.OneLine(c.GetName()), remark)
+			head = ""
+		}
+	}
+	for _, note := range r.GetNotes() {
+		fmt.Fprintf(w, "\n%s\n", note)
+	}
+	if r.GetProblem() != "" {
+		_, err := fmt.Fprintf(w, "\nCannot suggest a workflow: %s\n", r.GetProblem())
+		return err
+	}
+	_, err := fmt.Fprintf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n", r.GetLabel(), shell.Quote(r.GetData()))
+	return err
+}
+
+// columnOf returns what a row of the table shows.
+func columnOf(c *weirv1.DataColumn) dataloader.Column {
+	column := dataloader.Column{Name: c.GetName(), Type: c.GetType(), Missing: int(c.GetMissing()), Distinct: int(c.GetDistinct()), Estimated: c.GetEstimated()}
+	if c.Mean != nil {
+		column.Numbers = &dataloader.Numbers{Min: c.GetMin(), Mean: c.GetMean(), Max: c.GetMax(), Deviation: c.GetDeviation()}
+	}
+	for _, value := range c.GetFrequent() {
+		column.Frequent = append(column.Frequent, dataloader.ValueCount{Value: value.GetValue(), Records: int(value.GetRecords())})
+	}
+	return column
+}

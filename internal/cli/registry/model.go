@@ -1,0 +1,227 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/model"
+)
+
+// NewModelCommand returns the command 'weir model'.
+func NewModelCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{})
+		return listModels(response.GetVersions(), output.ShortDigest), err
+	}
+	var format output.Format
+	show := &cobra.Command{
+		Use:   "show MODEL[@VERSION]",
+		Short: "Show a model's versions, full digests and signature",
+		Long: `Show the versions of a model, its signature (inputs and outputs) and an example request.
+The signature is shown for the specified version (default: the latest). Inputs are
+listed in the order that 'weir predict' expects. Classes are listed in the same order as
+in the output.`,
+		Example: `  weir model show digits
+  weir model show digits@champion -o json`,
+		Args: cobra.ExactArgs(1),
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			return showModel(ctx, client, args[0], format, cmd.OutOrStdout())
+		}),
+	}
+	output.AddListFlag(show, &format)
+	return cmdline.NewGroup("model", "Manage the model registry", cmdline.WithExamples(cmdline.NewList("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,
+		newModelPushCommand(), newModelPullCommand(), Models.aliasCommand(), Models.shareCommand(), Models.removeCommand())
+}
+
+func listModels(versions []*weirv1.ModelVersion, digest func(string) string) output.List {
+	l := output.List{
+		Value: output.Messages(versions), EmptyMessage: "no models in the registry; add one with an 'export' step or 'weir model push'",
+		Header: []string{"MODEL", "VERSION", "ALIASES", "SERVED BY", "DIGEST", "CREATED", "DERIVED FROM", "USED BY RUNS", "RUN", "STEP", "FILES"}, DefaultColumns: 8,
+	}
+	for _, v := range versions {
+		l.Rows = append(l.Rows, []string{
+			v.GetModel(), strconv.FormatUint(v.GetVersion(), 10), output.Join(v.GetAliases()), output.JoinFirst(v.GetDeployments()),
+			digest(v.GetDigest()), output.Age(v.GetCreatedAt(), time.Now()), formatSources(v.GetLineage()), formatUses(v.GetLineage()), v.GetRunId(), v.GetStep(), v.GetPrefix(),
+		})
+	}
+	return l
+}
+
+// showModel shows the versions of a model, and what the newest one takes, or the one that is named as in flats@2 or flats@champion.
+func showModel(ctx context.Context, client weirv1.ControlClient, name string, format output.Format, out io.Writer) error {
+	response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{})
+	if err != nil {
+		return err
+	}
+	name, wanted, _ := strings.Cut(name, "@")
+	var versions []*weirv1.ModelVersion
+	var names []string
+	for _, v := range response.GetVersions() {
+		if names = append(names, v.GetModel()); v.GetModel() == name {
+			versions = append(versions, v)
+		}
+	}
+	l := listModels(versions, strings.Clone)
+	if len(names) == 0 {
+		return l.Write(out, format)
+	}
+	if len(versions) == 0 {
+		return notFoundError("model", name, names)
+	}
+	version := slices.MaxFunc(versions, func(a, b *weirv1.ModelVersion) int { return int(a.GetVersion()) - int(b.GetVersion()) })
+	if wanted != "" {
+		i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool {
+			return strconv.FormatUint(v.GetVersion(), 10) == wanted || slices.Contains(v.GetAliases(), wanted)
+		})
+		if i < 0 {
+			return exitcode.Usagef("model %s: version %q not found; list the versions with 'weir model show %s'", name, wanted, name)
+		}
+		version = versions[i]
+	}
+	asked, err := servingName(ctx, client, version)
+	if err != nil {
+		return err
+	}
+	description, unknown := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: asked})
+	described := apijson.Value(version).(map[string]any)
+	if unknown != nil {
+		described["signature_error"] = exitcode.FromRPC(unknown).Error()
+	} else {
+		takes := signatureOf(description)
+		described["inputs"], described["outputs"] = takes.Inputs, takes.Outputs
+		if takes.Classes != nil {
+			described["classes"] = takes.Classes
+		}
+	}
+	l.Value.([]any)[slices.Index(versions, version)] = described
+	if err := l.Write(out, format); err != nil || format != "text" && format != "" {
+		return err
+	}
+	if unknown != nil {
+		_, err := fmt.Fprintf(out, "\ncannot read the signature of version %d: %v\n", version.GetVersion(), exitcode.FromRPC(unknown))
+		return err
+	}
+	return printSignature(out, description, asked)
+}
+
+// notFoundError says which names there are.
+func notFoundError(what, name string, names []string) error {
+	slices.Sort(names)
+	names = slices.Compact(names)
+	hint := ""
+	if best := humanize.Closest(name, names); best != "" {
+		hint = fmt.Sprintf(" (did you mean %q?)", best)
+	}
+	return exitcode.Usagef("%s %q not found%s; available: %s", what, name, hint, strings.Join(names, ", "))
+}
+
+// servingName returns how a model version is asked: by the name of a deployment that answers with it, or else by its number.
+func servingName(ctx context.Context, client weirv1.ControlClient, version *weirv1.ModelVersion) (string, error) {
+	for _, name := range version.GetDeployments() { // They may also try it, or wait for it.
+		response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Name: name})
+		if err != nil {
+			return "", err
+		}
+		for _, d := range response.GetDeployments() {
+			if d.GetModel() == version.GetModel() && d.GetVersion() == version.GetVersion() {
+				return name, nil
+			}
+		}
+	}
+	return fmt.Sprintf("%s@%d", version.GetModel(), version.GetVersion()), nil
+}
+
+// signatureOf returns what a description says of the inputs and outputs of a model.
+func signatureOf(d *weirv1.DescribeModelResponse) *model.Signature {
+	s := &model.Signature{Numbers: int(d.GetNumbers()), Classes: d.GetClasses()}
+	for _, in := range d.GetTakes() {
+		s.Inputs = append(s.Inputs, model.Port{Name: in.GetName(), Datatype: in.GetDatatype(), Shape: in.GetShape(), Kind: model.Kind(in.GetKind()), Optional: in.GetOptional()})
+	}
+	for _, out := range d.GetGives() {
+		s.Outputs = append(s.Outputs, model.Port{Name: out.GetName(), Datatype: out.GetDatatype(), Shape: out.GetShape()})
+	}
+	return s
+}
+
+// maxListed keeps what is printed readable.
+const maxListed = 100
+
+// printSignature says what a model version takes and answers, and how to ask it.
+func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) error {
+	s := signatureOf(d)
+	if d.GetAbout() != "" {
+		fmt.Fprintf(w, "\n%s\n", d.GetAbout())
+	}
+	fmt.Fprintf(w, "\nVersion %d expects %s per record, in this order:\n\n", d.GetVersion(), humanize.Amount(len(s.Inputs), "value"))
+	rows := [][]string{{"POSITION", "INPUT", "KIND", "OPTIONAL"}}
+	for i, input := range s.Inputs[:min(len(s.Inputs), maxListed)] {
+		kind, missing := string(input.Kind), "no"
+		if kind == "" {
+			kind = strings.TrimSpace(input.Datatype + " " + shapeOf(input.Shape))
+		}
+		if input.Optional {
+			missing = "yes"
+		}
+		rows = append(rows, []string{strconv.Itoa(i + 1), output.OneLine(input.Name), kind, missing})
+	}
+	if err := output.Table(w, rows); err != nil {
+		return err
+	}
+	if more := len(s.Inputs) - maxListed; more > 0 {
+		fmt.Fprintf(w, "… and %d more; -o json lists all of them\n", more)
+	}
+	printOutputs(w, s)
+	if d.GetCommand()+d.GetCurl() == "" {
+		_, err := fmt.Fprintf(w, "\nExample request:\n\n  weir predict %s --file records.csv\n", name)
+		return err
+	}
+	fmt.Fprintf(w, "\nExample request. %s\n\n", d.GetSource())
+	for _, line := range []string{d.GetCommand(), d.GetCurl()} {
+		if line == "" {
+			continue
+		}
+		if _, err := fmt.Fprintf(w, "  %s\n", line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printOutputs says which probability of an answer is whose.
+func printOutputs(w io.Writer, s *model.Signature) {
+	var names []string
+	if len(s.Classes) > 0 {
+		for _, class := range s.Classes[:min(len(s.Classes), maxListed)] {
+			names = append(names, output.OneLine(class))
+		}
+		if len(names) < len(s.Classes) {
+			names = append(names, "…")
+		}
+		fmt.Fprintf(w, "\nClasses, in the order of the probabilities: %s.\n", strings.Join(names, ", "))
+		return
+	}
+	for _, port := range s.Outputs {
+		names = append(names, strings.TrimSpace(output.OneLine(port.Name)+" "+shapeOf(port.Shape)))
+	}
+	fmt.Fprintf(w, "\nOutputs per record: %s.\n", strings.Join(names, ", "))
+}
+
+func shapeOf(shape []int64) string {
+	if len(shape) == 0 {
+		return ""
+	}
+	return strings.ReplaceAll(fmt.Sprint(shape), " ", ", ")
+}

@@ -1,0 +1,83 @@
+package runs
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// describeChildren says in a few words how far the runs of a step are.
+func describeChildren(children *weirv1.Children) string {
+	if !children.GetLoop() {
+		return fmt.Sprintf("run %d", children.GetList()[0].GetNumber())
+	}
+	ended, failed := finishedChildren(children), 0
+	for _, child := range children.GetList() {
+		if child.GetState() == weirv1.RunState_RUN_STATE_FAILED {
+			failed++
+		}
+	}
+	text := fmt.Sprintf("%d of %s finished", ended, humanize.Amount(len(children.GetList()), "run"))
+	if ended == len(children.GetList()) {
+		text = humanize.Amount(ended, "run")
+	}
+	if failed > 0 {
+		text += fmt.Sprintf(", %d failed", failed)
+	}
+	if early := workflow.EndedEarly(children); early > 0 {
+		text += fmt.Sprintf(", %d stopped early", early)
+	}
+	if best := workflow.BestChild(children); best >= 0 {
+		child := children.GetList()[best]
+		text += fmt.Sprintf(", best %s %s: run %d", children.GetScore(), roundNumber(child.GetOutputs()[children.GetScore()]), child.GetNumber())
+		if child.GetEach() != "" {
+			text += " with " + describeEach(child.GetEach())
+		}
+	}
+	return text
+}
+
+// finishedChildren counts the child runs that have finished.
+func finishedChildren(children *weirv1.Children) (n int) {
+	for _, child := range children.GetList() {
+		if workflow.RunEnded(child.GetState()) {
+			n++
+		}
+	}
+	return n
+}
+
+// describeEach writes the value of a loop as "rate 0.1, units 16".
+func describeEach(each string) string {
+	var values map[string]json.RawMessage
+	if json.Unmarshal([]byte(each), &values) != nil {
+		return output.ShortJSON(each)
+	}
+	words := make([]string, 0, len(values))
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		words = append(words, name+" "+output.ShortJSON(string(values[name])))
+	}
+	return strings.Join(words, ", ")
+}
+
+// roundNumber keeps the digits of a JSON number that people compare.
+func roundNumber(value string) string {
+	x, err := strconv.ParseFloat(value, 64)
+	if err != nil {
+		return value
+	}
+	return strconv.FormatFloat(x, 'g', 5, 64)
+}
+
+// isScalar reports whether a value is fit for a table: data sets, models and lists are not.
+func isScalar(value string) bool {
+	return value != "" && !strings.HasPrefix(value, "{") && !strings.HasPrefix(value, "[")
+}

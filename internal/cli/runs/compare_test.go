@@ -1,0 +1,26 @@
+package runs
+
+import (
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Of many runs the best ones are shown. The others are not left out without a word.
+func TestComparisonCountsWhatItLeavesOut(t *testing.T) {
+	for runs, want := range map[int]string{bestRuns: "", bestRuns + 2: "… and 2 more that ranked no higher"} {
+		c := &weirv1.CompareRunsResponse{Metric: "auc", Metrics: []*weirv1.ComparedMetric{{Name: "auc"}}}
+		for i := range runs {
+			c.Runs = append(c.Runs, &weirv1.RunSummary{Number: uint64(i)})
+			c.Metrics[0].Values = append(c.Metrics[0].Values, float64(i))
+		}
+		var out strings.Builder
+		if err := printComparison(&out, c); err != nil {
+			t.Fatal(err)
+		}
+		if _, told, _ := strings.Cut(out.String(), "…"); (told != "") != (want != "") || !strings.Contains(out.String(), want) {
+			t.Errorf("%d runs: %q, want %q", runs, out.String(), want)
+		}
+	}
+}

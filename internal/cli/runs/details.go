@@ -1,0 +1,259 @@
+package runs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/host/software"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// maxShownFiles is how many files of a run a person wants to see at once.
+const maxShownFiles = 20
+
+// printLogged shows what programs have logged to a run.
+func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total uint64) {
+	logged := run.GetLogged()
+	if len(logged.GetMetrics()) > 0 {
+		fmt.Fprintln(w, "\nmetrics")
+		rows := [][]string{}
+		for _, name := range slices.Sorted(maps.Keys(logged.Metrics)) {
+			m := logged.Metrics[name]
+			row := []string{"  " + output.OneLine(name), summary.Digits(m.GetValue())}
+			if m.GetStep() != 0 {
+				row = append(row, fmt.Sprintf("at step %d", m.GetStep()))
+			}
+			rows = append(rows, row)
+		}
+		// The writer's error comes back from the last print of the caller, here and below.
+		_ = output.Table(w, rows)
+	}
+	for _, d := range logged.GetData() {
+		fmt.Fprintf(w, "data      %s  digest %s\n", output.OneLine(d.GetName()), d.GetDigest())
+	}
+	if len(files) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "\nfiles     (download with 'weir run fetch %d PATH')\n", run.GetNumber())
+	rows := [][]string{}
+	for _, f := range files[:min(len(files), maxShownFiles)] {
+		rows = append(rows, []string{"  " + output.OneLine(f.GetPath()), humanize.Bytes(f.GetBytes())})
+	}
+	_ = output.Table(w, rows)
+	if more := int(total) - len(rows); more > 0 {
+		fmt.Fprintf(w, "  and %d more\n", more)
+	}
+}
+
+// printNested says how many runs a program has nested in one, and how to see them.
+func printNested(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
+	if !run.GetLogged().GetAlone() {
+		return nil
+	}
+	within := filter.Filter{Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/")}}
+	list, err := client.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Filter: within.String(), Limit: 1})
+	if err != nil || list.GetTotal() == 0 {
+		return err
+	}
+	fmt.Fprintf(w, "\nruns      %d nested; 'weir run ls --of %[2]d' lists them, 'weir run compare %[2]d' ranks them\n", list.GetTotal(), run.GetNumber())
+	return nil
+}
+
+// fewPackages are listed without --packages.
+const fewPackages = 8
+
+// printSoftware shows the interpreters and packages of a run, once for all steps that share them.
+func printSoftware(w io.Writer, run *weirv1.Run, allPackages bool) {
+	var distinct []*weirv1.Software
+	steps := make(map[string][]string) // by digest
+	for _, step := range run.GetSteps() {
+		s := step.GetSoftware()
+		if s.GetPython() == "" {
+			continue
+		}
+		if steps[s.GetDigest()] == nil {
+			distinct = append(distinct, s)
+		}
+		steps[s.GetDigest()] = append(steps[s.GetDigest()], step.GetName())
+	}
+	for _, s := range distinct {
+		fmt.Fprintf(w, "python    %s (%s) with %s, in %s\n", output.OneLine(s.GetPython()), output.OneLine(s.GetExecutable()),
+			humanize.Amount(int(s.GetPackageCount()), "package"), strings.Join(steps[s.GetDigest()], ", "))
+		if !allPackages && len(s.GetPackages()) > fewPackages {
+			fmt.Fprintf(w, "          'weir run show %d --packages' lists their versions\n", run.GetNumber())
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.GetPackages())) {
+			fmt.Fprintf(w, "          %s %s\n", output.OneLine(name), output.OneLine(s.GetPackages()[name]))
+		}
+	}
+}
+
+// softwareWarning returns why the software of a step is not fully known, or "".
+func softwareWarning(step *weirv1.Step) string {
+	s := step.GetSoftware()
+	var editable []string
+	for _, name := range slices.Sorted(maps.Keys(s.GetPackages())) {
+		if strings.HasSuffix(s.GetPackages()[name], software.Editable) {
+			editable = append(editable, name)
+		}
+	}
+	switch {
+	case s.GetProblem() != "":
+		return "the step cache does not apply, because the installed software could not be recorded: " + s.GetProblem()
+	case s.GetMixed():
+		return "the tasks had different software installed, so the result is not cached; only the first task's software is shown"
+	case step.GetReusedFrom() != "" && len(editable) > 0:
+		return fmt.Sprintf("the result is cached, and the cache does not detect changes in editable packages (%s); submit with --fresh if you changed them",
+			strings.Join(editable, ", "))
+	}
+	return ""
+}
+
+// printUsage shows what the processes of each step have used of their resources, to set those by. Processes that lived too
+// briefly for anybody to see their memory are left out.
+func printUsage(w io.Writer, run *weirv1.Run) {
+	type usage struct {
+		cpu         float64 // seconds, of all processes
+		peak, asked uint64  // bytes, of the largest process
+	}
+	rows := [][]string{}
+	for _, step := range run.GetSteps() {
+		byRole := make(map[weirv1.Role]usage)
+		for _, task := range step.GetTasks() {
+			u := byRole[task.GetRole()]
+			u.cpu += task.GetExit().GetCpuSeconds()
+			u.peak = max(u.peak, task.GetExit().GetPeakMemoryBytes())
+			u.asked = max(u.asked, task.GetResources().GetMemoryBytes())
+			byRole[task.GetRole()] = u
+		}
+		for _, role := range []weirv1.Role{weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_COMMAND} {
+			if u := byRole[role]; u.peak > 0 {
+				rows = append(rows, []string{
+					"  " + step.GetName(), output.Enum(role), output.Duration(time.Duration(u.cpu*float64(time.Second))) + " CPU time",
+					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.asked)),
+				})
+			}
+		}
+	}
+	if len(rows) > 0 {
+		fmt.Fprintln(w, "\nresource usage")
+		// The writer's error comes back from the last print of the caller.
+		_ = output.Table(w, rows)
+	}
+}
+
+// printSlices shows how well a model does on parts of the records, if its evaluation has any. A metric that no part has gets no
+// column.
+func printSlices(w io.Writer, step *weirv1.Step) {
+	var parts []map[string]any
+	if json.Unmarshal([]byte(step.GetOutputs()["slices"]), &parts) != nil || len(parts) == 0 {
+		return
+	}
+	columns := slices.DeleteFunc([]string{"slice", "value", "records", "accuracy", "log_loss", "auc", "group_auc", "calibration", "rmse"}, func(column string) bool {
+		return !slices.ContainsFunc(parts, func(part map[string]any) bool { return part[column] != nil })
+	})
+	rows := [][]string{strings.Split(strings.ToUpper(strings.ReplaceAll(strings.Join(columns, " "), "_", "-")), " ")}
+	for _, part := range parts {
+		row := make([]string, len(columns))
+		for i, column := range columns {
+			switch value := part[column].(type) {
+			case string:
+				row[i] = value
+			case float64:
+				row[i] = fmt.Sprintf("%.4f", value)
+				if column == "records" {
+					row[i] = fmt.Sprintf("%.0f", value)
+				}
+			}
+		}
+		rows = append(rows, row)
+	}
+	fmt.Fprintf(w, "\nslices of %s\n", step.GetName())
+	// The writer's error comes back from the last print of the caller.
+	_ = output.Table(w, rows)
+}
+
+// PrintExplanation says what came of a run: if it has failed why, with the lines of the log that tell it, and what to do.
+func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
+	explained, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
+	switch status.Code(err) {
+	case codes.Unimplemented, codes.PermissionDenied: // by coordinators of an earlier release
+		if run.GetFailure() != nil {
+			_, err = fmt.Fprintf(w, "\n%s failed: %s\n", run.GetFailure().GetStep(), run.GetFailure().GetMessage())
+			return err
+		}
+		return nil
+	case codes.OK:
+	default:
+		return err
+	}
+	if run.GetEndedAt() == nil {
+		return nil // Its steps say how they go.
+	}
+	fmt.Fprintf(w, "\n%s\n", explained.GetSentence())
+	if explained.GetCause() == nil {
+		return nil
+	}
+	fmt.Fprintln(w, "  "+describeCause(explained.GetCause()))
+	if lines := explained.GetCause().GetLines(); len(lines) > 0 {
+		fmt.Fprintln(w)
+		for i, line := range lines {
+			mark := " "
+			if int32(i) == explained.GetCause().GetGuilty() {
+				mark = ">"
+			}
+			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), line.GetText())
+		}
+	}
+	fmt.Fprintln(w, "\nnext steps")
+	rows := make([][]string, 0, len(explained.GetAdvice()))
+	for _, advice := range explained.GetAdvice() {
+		rows = append(rows, []string{"  " + advice.GetCommand(), advice.GetText()})
+	}
+	return output.Table(w, rows)
+}
+
+// describeCause says where and when it happened, and how the process ended.
+func describeCause(c *weirv1.Cause) string {
+	words := []string{"step " + c.GetStep()}
+	if c.GetStep() == "" {
+		words[0] = "no step"
+	}
+	if c.GetRun() > 0 {
+		words[0] += fmt.Sprintf(" of run %d", c.GetRun())
+	}
+	if c.GetMaxAttempts() > 1 {
+		words = append(words, fmt.Sprintf("attempt %d of %d", c.GetAttempt(), c.GetMaxAttempts()))
+	}
+	if task := c.GetTask(); task != nil {
+		words = append(words, c.GetProcess()+" on "+task.GetNode(), describeExit(task.GetExit()))
+	}
+	if c.GetTime() != nil {
+		words = append(words, c.GetTime().AsTime().Local().Format("15:04:05"))
+	}
+	return strings.Join(words, ", ")
+}
+
+func describeExit(exit *weirv1.Exit) string {
+	switch {
+	case exit.GetOutOfMemory():
+		return "out of memory"
+	case exit.GetSignal() != "":
+		return exit.GetSignal()
+	}
+	return fmt.Sprintf("exit code %d", exit.GetCode())
+}

@@ -1,0 +1,277 @@
+package runs
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/cli/progress"
+	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const (
+	// A reason is told when it has stood for reasonDelay: most are gone by then. A step whose reason changes is told of again after
+	// reasonRepeatInterval.
+	reasonDelay          = time.Second
+	reasonRepeatInterval = 10 * time.Second
+	// A training may have ten checkpoints a second. One line in checkpointReportInterval says that there are some.
+	checkpointReportInterval = 5 * time.Second
+)
+
+// eventWatcher prints every event once, and why a step does not get on.
+type eventWatcher struct {
+	out io.Writer
+	// clock is the layout of timestamps; the default has milliseconds.
+	clock string
+	last  uint64
+	// reasons are those that stand now, by step; "" has why no coordinator leads.
+	reasons map[string]*waitReason
+	// checkpoints has the version of the last one and when one was told of, by step.
+	checkpoints map[string]*weirv1.Event
+	// leaks has the steps whose memory leak has been reported.
+	leaks []string
+}
+
+// waitReason is a reason and what was told of it.
+type waitReason struct {
+	text       string
+	since      time.Time
+	told       string
+	lastToldAt time.Time
+	event      string // the last one of this step, which may have said it already
+}
+
+// isRepeat reports whether an event says no more than another one did a moment ago.
+func (l *eventWatcher) isRepeat(event *weirv1.Event) bool {
+	if event.GetKind() != weirv1.EventKind_EVENT_KIND_CHECKPOINT {
+		return false
+	}
+	if l.checkpoints == nil {
+		l.checkpoints = make(map[string]*weirv1.Event)
+	}
+	last := l.checkpoints[event.GetStep()]
+	if last == nil || event.GetVersion() <= last.GetVersion() || // That is one which was damaged.
+		event.GetTime().AsTime().Sub(last.GetTime().AsTime()) >= checkpointReportInterval {
+		l.checkpoints[event.GetStep()] = event
+		return false
+	}
+	l.checkpoints[event.GetStep()] = &weirv1.Event{Time: last.GetTime(), Version: event.GetVersion()}
+	return true
+}
+
+// Show implements Watcher.
+func (l *eventWatcher) Show(run *weirv1.Run, _ []*weirv1.Progress, leaderless string) {
+	for _, event := range run.GetEvents() {
+		if event.GetIndex() <= l.last || l.isRepeat(event) {
+			continue
+		}
+		// Messages about a step as a whole begin with its name, which is there already.
+		l.print(event.GetTime().AsTime(), event.GetStep(), strings.TrimPrefix(event.GetMessage(), event.GetStep()+" "))
+		l.waitReason(event.GetStep()).event = event.GetMessage()
+	}
+	if events := run.GetEvents(); len(events) > 0 {
+		l.last = events[len(events)-1].GetIndex()
+	}
+	l.explainAll(run, leaderless, time.Now())
+}
+
+// explainAll reports why steps wait, memory leaks, and the lack of a leader.
+func (l *eventWatcher) explainAll(run *weirv1.Run, leaderless string, now time.Time) {
+	for _, step := range run.GetSteps() {
+		l.explain(step.GetName(), blockedReason(step), now, reasonDelay)
+		if leak := explain.Leak(run, step); leak != "" && !slices.Contains(l.leaks, step.GetName()) {
+			l.leaks = append(l.leaks, step.GetName())
+			fmt.Fprintf(l.out, "warning: %s: %s\n", step.GetName(), leak)
+		}
+	}
+	l.explain("", leaderless, now, 0)
+}
+
+// blockedReason says why a step that should get on does not; it is empty if it does.
+func blockedReason(step *weirv1.Step) string {
+	switch step.GetState() {
+	case weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING:
+		return step.GetReason()
+	}
+	return ""
+}
+
+func (l *eventWatcher) waitReason(step string) *waitReason {
+	if l.reasons == nil {
+		l.reasons = make(map[string]*waitReason)
+	}
+	if l.reasons[step] == nil {
+		l.reasons[step] = new(waitReason)
+	}
+	return l.reasons[step]
+}
+
+// explain tells a reason that has stood for so long.
+func (l *eventWatcher) explain(step, reason string, now time.Time, after time.Duration) {
+	s := l.waitReason(step)
+	if reason == "" || strings.HasSuffix(s.event, reason) {
+		*s = waitReason{event: s.event}
+		return
+	}
+	if s.text == "" {
+		s.since = now
+	}
+	s.text = reason
+	if now.Sub(s.since) < after || reason == s.told || s.told != "" && now.Sub(s.lastToldAt) < reasonRepeatInterval {
+		return
+	}
+	s.told, s.lastToldAt = reason, now
+	if step != "" {
+		reason = "waiting: " + reason
+	}
+	l.print(now, step, reason)
+}
+
+// print writes a line about a step, or about the whole run if step is empty.
+func (l *eventWatcher) print(at time.Time, step, text string) {
+	if step != "" {
+		text = fmt.Sprintf("%-10s %s", step, text)
+	}
+	fmt.Fprintf(l.out, "%s  %s\n", at.Local().Format(cmp.Or(l.clock, "15:04:05.000")), text)
+}
+
+// progressWatcher is the view of a run for pipes and log files. It prints when steps start and finish, faults and
+// recoveries, why steps wait, and an occasional line of progress.
+type progressWatcher struct {
+	waits   eventWatcher
+	printed map[string]bool
+	meters  meters
+	pacers  map[string]*progress.Pacer
+}
+
+func newProgressWatcher(out io.Writer) *progressWatcher {
+	return &progressWatcher{
+		waits:   eventWatcher{out: out, clock: time.TimeOnly},
+		printed: make(map[string]bool), meters: make(meters), pacers: make(map[string]*progress.Pacer),
+	}
+}
+
+// milestone is a line that is printed once.
+type milestone struct {
+	// key identifies the milestone across updates of the run.
+	key        string
+	at         time.Time
+	step, text string
+}
+
+// Show implements Watcher.
+func (l *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, leaderless string) {
+	now := time.Now()
+	for _, m := range milestones(run, now) {
+		if !l.printed[m.key] {
+			l.printed[m.key] = true
+			l.waits.print(m.at, m.step, m.text)
+			l.waits.waitReason(m.step).event = m.text
+		}
+	}
+	for _, step := range run.GetSteps() {
+		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
+			continue
+		}
+		text, share := "", 0.0
+		if p := reportOf(step, reports); p != nil {
+			text, share = progress.Training(p, l.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
+		} else if children := step.GetChildren(); children.GetLoop() && len(children.GetList()) > 0 {
+			text, share = describeChildren(children), float64(finishedChildren(children))/float64(len(children.GetList()))
+		}
+		if l.pacers[step.GetName()] == nil {
+			l.pacers[step.GetName()] = new(progress.Pacer)
+		}
+		if text != "" && l.pacers[step.GetName()].Due(share, now) {
+			l.waits.print(now, step.GetName(), text)
+		}
+	}
+	l.waits.explainAll(run, leaderless, now)
+}
+
+// milestones returns the notices of a run, the start and end of each step and the end of the run, oldest first.
+func milestones(run *weirv1.Run, now time.Time) []milestone {
+	var list []milestone
+	for _, n := range progress.Notices(run) {
+		key := fmt.Sprint(n.Event.GetIndex(), n.Event.GetKind(), n.Event.GetStep(), n.Event.GetTaskId())
+		list = append(list, milestone{key, n.Event.GetTime().AsTime(), n.Event.GetStep(), n.Text})
+	}
+	add := func(what string, at *timestamppb.Timestamp, step, text string) {
+		if at == nil {
+			return
+		}
+		m := milestone{fmt.Sprint(what, step, at.AsTime().UnixNano()), at.AsTime(), step, text}
+		if submitted := run.GetSubmittedAt().AsTime(); m.at.Before(submitted) { // A reused step keeps its original times.
+			m.at = submitted
+		}
+		list = append(list, m)
+	}
+	for _, step := range run.GetSteps() {
+		if step.GetReusedFrom() == "" {
+			text := "started"
+			if step.GetAttempt() > 1 {
+				text += fmt.Sprintf(" (attempt %d)", step.GetAttempt())
+			}
+			add("start ", step.GetStartedAt(), step.GetName(), text)
+		}
+		add("end ", step.GetEndedAt(), step.GetName(), describeEnd(step, now))
+	}
+	outcome := "run " + output.Enum(run.GetState())
+	if run.GetState() == weirv1.RunState_RUN_STATE_CANCELLED {
+		outcome = "run was cancelled"
+	}
+	if run.GetStartedAt() != nil {
+		outcome += " after " + output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now))
+	}
+	add("end ", run.GetEndedAt(), "", outcome)
+	slices.SortStableFunc(list, func(a, b milestone) int { return a.at.Compare(b.at) })
+	return list
+}
+
+// describeEnd reports how a step finished.
+func describeEnd(step *weirv1.Step, now time.Time) string {
+	text := output.Enum(step.GetState())
+	if run, _, reused := strings.Cut(step.GetReusedFrom(), "/"); reused {
+		text += " (cached from run " + run + ")"
+	} else if step.GetStartedAt() != nil {
+		text += " after " + output.Duration(workflow.Worked(step, now))
+	}
+	detail := step.GetReason()
+	if step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED {
+		if detail = progress.Result(step); len(step.GetChildren().GetList()) > 0 {
+			detail = describeChildren(step.GetChildren())
+		}
+	}
+	if detail != "" {
+		text += ": " + detail
+	}
+	return text
+}
+
+// meters estimates the remaining time of training jobs, by step name.
+type meters map[string]*progress.Meter
+
+func (m meters) eta(step *weirv1.Step, p *weirv1.Progress, now time.Time) time.Duration {
+	if m[step.GetName()] == nil {
+		m[step.GetName()] = new(progress.Meter)
+	}
+	return m[step.GetName()].ETA(p, workflow.Worked(step, now), now)
+}
+
+// reportOf returns the latest progress report of a running training job, or nil.
+func reportOf(step *weirv1.Step, reports []*weirv1.Progress) *weirv1.Progress {
+	for _, p := range reports {
+		if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
+			return p
+		}
+	}
+	return nil
+}

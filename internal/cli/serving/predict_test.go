@@ -1,0 +1,218 @@
+package serving
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/transfer"
+)
+
+// adder is a model of the numbers a and b and of the text c that predicts a + b, and one more for each byte of c.
+func adder(t *testing.T) *predictor {
+	t.Helper()
+	requests := 0
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if requests++; requests == 3 { // as a server that ends
+			http.Error(w, `{"error": "not now"}`, http.StatusServiceUnavailable)
+			return
+		}
+		body, err := io.ReadAll(r.Body)
+		if err != nil || len(body) > 16<<20 {
+			t.Errorf("a request of %d bytes: %v", len(body), err)
+		}
+		header, err := strconv.Atoi(r.Header.Get("Inference-Header-Content-Length"))
+		var request struct{ Inputs []modelTensor }
+		if err != nil || json.Unmarshal(body[:header], &request) != nil {
+			t.Errorf("%v in %.100q", err, body)
+		}
+		numbers, texts := body[header:], body[header+request.Inputs[0].Parameters.BinaryDataSize:]
+		var sums []string
+		for range request.Inputs[0].Shape[0] {
+			value := func() float32 {
+				v := math.Float32frombits(binary.LittleEndian.Uint32(numbers))
+				numbers = numbers[4:]
+				return v
+			}
+			a, b, length := value(), value(), binary.LittleEndian.Uint32(texts)
+			texts = texts[4+length:]
+			if b != b {
+				b = -1
+			}
+			sums = append(sums, fmt.Sprint(a+b+float32(length)))
+		}
+		fmt.Fprintf(w, `{"model_name": "adder", "model_version": "1", "outputs": [{"name": "prediction", "data": [%s]}]}`, strings.Join(sums, ","))
+	}))
+	t.Cleanup(server.Close)
+	q := &predictor{http: new(httpClient), url: server.URL, deployment: "adder", classes: 1}
+	if err := json.Unmarshal([]byte(`[{"name": "features", "datatype": "FP32", "shape": [-1, 2], "parameters": {"columns": ["a", "b"], "missing_values": ["NA"]}},
+		{"name": "c", "datatype": "BYTES", "shape": [-1]}]`), &q.inputs); err != nil {
+		t.Fatal(err)
+	}
+	return q
+}
+
+// answersTo returns the lines of the answers to a file, and how the asking ended.
+func answersTo(t *testing.T, name, content string) ([]string, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	q := recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
+	err := q.predictAll(t.Context(), adder(t), &predictionWriter{out: &out})
+	return strings.Split(strings.TrimSpace(out.String()), "\n"), err
+}
+
+// Every record of a file has its answer, in its place, however large the file is and wherever its columns are.
+func TestFilesHaveAllAnswers(t *testing.T) {
+	const records = 3*maxBatchRecords + 5
+	var bare, table, lines strings.Builder
+	table.WriteString("label;c;b;a\n")
+	want := []string{"PREDICTION"}
+	for i := range records {
+		fmt.Fprintf(&bare, "%d,0.5,%s\n", i, strings.Repeat("x", i%3))
+		fmt.Fprintf(&table, "yes;%s;0.5;%d\n", strings.Repeat("x", i%3), i)
+		fmt.Fprintf(&lines, `{"a": %d, "b": 0.5, "c": %q}`+"\n", i, strings.Repeat("x", i%3))
+		want = append(want, fmt.Sprint(float64(i)+0.5+float64(i%3)))
+	}
+	want = append(want, "served by version 1 of adder")
+	for name, content := range map[string]string{"bare.csv": bare.String(), "records": bare.String(), "table.csv": table.String(), "a.jsonl": lines.String()} {
+		if got, err := answersTo(t, name, content); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %d lines, %v; want %d", name, len(got), err, len(want))
+		}
+	}
+}
+
+func TestRecordsThatCannotBeAsked(t *testing.T) {
+	for content, want := range map[string]string{
+		"a,b,c\n1,2,x\n1,two,x\n": `a.csv:3: column b: "two" is not a number`,
+		"1,2,x\n1,2\n":            "a.csv:2: the record has 2 columns",
+		"a,c\n1,x\n":              `a.csv has no column "b"`,
+		"A,B,C\n1,2,x\n":          `a.csv has no column "a" (did you mean "A"?`,
+		"1,2\n":                   "a.csv: the first record has 2 values, but there are 3 columns: a, b, c",
+		"a,b,c\n":                 "a.csv: no records",
+	} {
+		got, err := answersTo(t, "a.csv", content)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", content, err, want)
+		}
+		if whole := strings.HasSuffix(content, "two,x\n") || strings.HasPrefix(content, "1,2,x"); whole && !slices.Equal(got, []string{"PREDICTION", "4"}) {
+			t.Errorf("%q: the record before has the answers %q", content, got)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "records.csv")
+	if err := os.WriteFile(path, []byte("a,b,c\n1,2,x\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	named := recordSource{values: []string{path}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
+	if err := named.predictAll(t.Context(), adder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "use --file "+path) {
+		t.Errorf("a file in the place of values: %v", err)
+	}
+	if got, err := answersTo(t, "a.csv", "a,b,c\n1,NA,NA\n"); err != nil || got[1] != "2" {
+		t.Errorf("a missing value: %q, %v", got, err)
+	}
+}
+
+// nodesAlone is a cluster whose nodes have a gateway, without a deployment.
+type nodesAlone struct {
+	weirv1.ControlClient
+	gateway string
+}
+
+func (c nodesAlone) ListDeployments(context.Context, *weirv1.ListDeploymentsRequest, ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
+	return &weirv1.ListDeploymentsResponse{}, nil
+}
+
+func (c nodesAlone) ListNodes(context.Context, *weirv1.ListNodesRequest, ...grpc.CallOption) (*weirv1.ListNodesResponse, error) {
+	return &weirv1.ListNodesResponse{Nodes: []*weirv1.Node{{Connected: true, Gateway: c.gateway}}}, nil
+}
+
+// An output is no other one for having the name that ours have.
+func TestOutputsOfOthersMayHaveOurNames(t *testing.T) {
+	for _, outputs := range []string{
+		`{"name": "probabilities", "datatype": "FP32", "shape": [1, 3], "data": [0, 0.5, 0.5]}`,
+		`{"name": "label", "datatype": "INT64", "shape": [1], "data": [2]}, {"name": "probabilities", "datatype": "FP32", "shape": [1, 3], "data": [0, 0.5, 0.5]}`,
+		`{"name": "prediction", "datatype": "FP32", "shape": [1, 2], "data": [1, 2]}`,
+	} {
+		a, err := parsePredictions(http.StatusOK, []byte(`{"outputs": [`+outputs+`]}`))
+		if err != nil || a.records() != 1 || len(a.Outputs) != strings.Count(outputs, "name") {
+			t.Errorf("%s: %+v, %v", outputs, a, err)
+		}
+	}
+}
+
+// A version answers without a deployment, and a model from elsewhere has outputs of its own.
+func TestVersionsAreAskedByTheirNames(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v2/models/iris/versions/champion":
+			fmt.Fprint(w, `{"inputs": [{"name": "x", "datatype": "INT64", "shape": [-1, 2]}], "outputs": [{"name": "scores", "datatype": "FP64", "shape": [-1, 2]}]}`)
+		case "/v2/models/iris/versions/champion/infer":
+			body, err := io.ReadAll(r.Body)
+			if err != nil || !bytes.HasSuffix(body, []byte("\x01\x00\x00\x003\x02\x00\x00\x0042")) {
+				t.Errorf("asked %q, %v", body, err)
+			}
+			fmt.Fprint(w, `{"model_name": "iris", "model_version": "7", "outputs": [{"name": "scores", "datatype": "FP64", "shape": [1, 2], "data": [0.5, 2]}, {"name": "label", "datatype": "INT64", "shape": [1], "data": [1]}]}`)
+		default:
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprint(w, `{"error": "iris has no version 9"}`)
+		}
+	}))
+	defer server.Close()
+	client := nodesAlone{gateway: strings.TrimPrefix(server.URL, "http://")}
+	var out strings.Builder
+	q := recordSource{values: []string{"3,42"}, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
+	inquiry, err := newPredictor(t.Context(), client, "iris@champion")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "LABEL  SCORES\n1      [0.5,2]\nserved by version 7 of iris\n"
+	if err := q.predictAll(t.Context(), inquiry, &predictionWriter{out: &out}); err != nil || out.String() != want {
+		t.Errorf("%v\n%s\nwant\n%s", err, &out, want)
+	}
+	if _, err := newPredictor(t.Context(), client, "iris@9"); err == nil || err.Error() != "iris has no version 9" {
+		t.Errorf("an unknown version: %v", err)
+	}
+	if _, err := newPredictor(t.Context(), client, "iris"); err == nil || !strings.Contains(err.Error(), "deployment iris not found") {
+		t.Errorf("a model without a deployment: %v", err)
+	}
+}
+
+func TestAnswersSayWhatTheModelHasNeverSeen(t *testing.T) {
+	const portion = `{"model_name":"m","model_version":"1","parameters":{"unknown_share":0.5,"unknown_categories":"store, city"},"outputs":[{"name":"prediction","data":[1,2]}]}`
+	known := `{"model_name":"m","model_version":"1","outputs":[{"name":"prediction","data":[1,2,3,4,5,6]}]}`
+	var out strings.Builder
+	all := &predictionWriter{out: &out}
+	for _, content := range []string{known, portion, strings.Replace(portion, "store, city", "city", 1)} {
+		a, err := parsePredictions(200, []byte(content))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := all.add(a); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := all.flush(); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(out.String(), "\n20 % of the categorical values were not seen in training and carry no information; affected columns: city, store\n") {
+		t.Errorf("got\n%s", out.String())
+	}
+}

@@ -1,0 +1,203 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
+package slurm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/slurm/launch"
+)
+
+func sallocCommand() command {
+	return command{
+		name: "salloc", usage: "[OPTIONS] [COMMAND [ARGS]]", short: "Allocate nodes for an interactive shell or a command",
+		examples: []string{"weir salloc --nodes 2 --time 30"},
+		about: `Wait for an allocation, then run COMMAND, or your shell, on this machine. Each srun inside it
+starts tasks on the allocated nodes. The allocation is released when the command exits.`,
+		options: batch.SallocOptions, launches: true, run: salloc,
+	}
+}
+
+func salloc(ctx context.Context, call *invocation) error {
+	request, err := readRequest(call, batch.SallocOptions, nil)
+	if err != nil {
+		return err
+	}
+	command := call.Args
+	if len(command) == 0 {
+		command = []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")}
+	}
+	request.Spec.Name = cmp.Or(request.Spec.Name, "interactive")
+	ticket, err := allocate(ctx, call, request, "Job submit/allocate failed")
+	if err != nil {
+		return err
+	}
+	job := launch.Open(ticket)
+	defer job.Close()
+	allocation, err := job.Hold(context.WithoutCancel(ctx))
+	if err != nil {
+		return abandon(ctx, ticket.Job, err)
+	}
+	notef := noteFunc(call, request)
+	notef("Granted job allocation %d", ticket.Job)
+	code, err := runWithin(call, command, request.Spec.Directory, ticket, allocation)
+	select {
+	case <-allocation.Ended:
+	default:
+		notef("Relinquishing job allocation %d", ticket.Job)
+		allocation.Release(int32(code), 0)
+	}
+	return cmp.Or(err, exitcode.Silent(code))
+}
+
+// noteFunc returns what tells the user a line, unless they want quiet.
+func noteFunc(call *invocation, request *batch.Request) func(format string, args ...any) {
+	if request.Has("quiet") {
+		return func(string, ...any) {}
+	}
+	return call.notef
+}
+
+// runWithin runs the command of salloc, and returns its exit code. As in Slurm it goes on if the nodes are taken away.
+func runWithin(call *invocation, words []string, folder string, ticket launch.Ticket, allocation *launch.Allocation) (code int, err error) {
+	private, err := os.MkdirTemp("", "weir-salloc-")
+	if err != nil {
+		return exitcode.Failed, err
+	}
+	defer os.RemoveAll(private) // Its ticket is of no use after the job.
+	variables := batch.ParseEnvironment(os.Environ())
+	if variables["SLURM_JOB_ID"] != "" { // They describe another job.
+		maps.DeleteFunc(variables, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_") })
+	}
+	maps.Copy(variables, batch.ParseEnvironment(allocation.Environment))
+	variables[launch.TicketVariable], variables["PATH"] = filepath.Join(private, "ticket"), private+string(filepath.ListSeparator)+variables["PATH"]
+	if _, err = createLinks(private); err == nil {
+		err = errors.Join(ticket.Write(variables[launch.TicketVariable]), os.Setenv("PATH", variables["PATH"]))
+	}
+	if err != nil {
+		return exitcode.Failed, err
+	}
+	command := exec.Command(words[0], words[1:]...)
+	command.Dir, command.Env, command.Stdin, command.Stdout, command.Stderr = folder, variables.List(), call.stdin, call.stdout, call.stderr
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	if err := command.Start(); err != nil {
+		return exitcode.Failed, fmt.Errorf("Unable to exec command %q: %w", words[0], errors.Unwrap(err))
+	}
+	exited := make(chan struct{})
+	go func() { // ends before runWithin does
+		defer close(exited)
+		_ = command.Wait() // ProcessState has it.
+	}()
+	for revoked := allocation.Ended; ; {
+		select {
+		case received := <-signals:
+			if received == syscall.SIGHUP || received == syscall.SIGTERM { // The terminal sends the others to the command itself.
+				_ = command.Process.Signal(syscall.SIGHUP) // It may have ended.
+			}
+		case <-revoked:
+			if revoked = nil; allocation.Ending == weirv1.JobState_JOB_STATE_TIMEOUT {
+				call.notef("Job %d has exceeded its time limit and its allocation has been revoked.", ticket.Job)
+			} else {
+				call.notef("Job allocation %d has been revoked.", ticket.Job)
+			}
+		case <-exited:
+			if status := command.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
+				return 128 + int(status.Signal()), nil
+			}
+			return command.ProcessState.ExitCode(), nil
+		}
+	}
+}
+
+// queuedAfter is how long a job may wait for its nodes before its owner is told that it does.
+const queuedAfter = 500 * time.Millisecond
+
+// allocate asks for the nodes of srun or salloc, and returns when the job has them. If it gives up, it cancels the job.
+func allocate(ctx context.Context, call *invocation, request *batch.Request, failure string) (ticket launch.Ticket, err error) {
+	request.Spec.Kind, request.Spec.Command = weirv1.JobKind_JOB_KIND_INTERACTIVE, toValidUTF8(call.Args[:min(len(call.Args), 1)])
+	if err := setSubmitContext(request.Spec); err != nil {
+		return ticket, err
+	}
+	patience, err := strconv.ParseUint(cmp.Or(request.Value("immediate"), "1"), 10, 31)
+	if err != nil {
+		return ticket, reportOptionError(call, batch.Mistake{Text: "Invalid --immediate specification", Code: 255})
+	}
+	notef := noteFunc(call, request)
+	err = withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+		job, err := submitJob(context.WithoutCancel(ctx), call, client, request, nil, failure)
+		if err != nil {
+			return err
+		}
+		var told sync.WaitGroup
+		told.Add(1)
+		queued := time.AfterFunc(queuedAfter, func() {
+			defer told.Done()
+			if call.name == "salloc" {
+				notef("Pending job allocation %d", job.Id)
+			}
+			notef("job %d queued and waiting for resources", job.Id)
+		})
+		waiting := ctx
+		if request.Has("immediate") {
+			var cancel context.CancelFunc
+			waiting, cancel = context.WithTimeout(ctx, time.Duration(max(patience, 1))*time.Second)
+			defer cancel()
+		}
+		last, err := watchJob(waiting, client, job.Id, func(r *weirv1.WatchJobResponse) bool { return r.Address != "" })
+		waited := !queued.Stop()
+		if waited {
+			told.Wait()
+		}
+		switch ticket = (launch.Ticket{Job: job.Id, Address: last.GetAddress(), Key: last.GetKey()}); {
+		case ticket.Address != "" && waited:
+			notef("job %d has been allocated resources", job.Id)
+		case ticket.Address != "":
+		case ctx.Err() != nil || err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED:
+			call.notef("Job allocation %d has been revoked", job.Id)
+			return abandon(ctx, job.Id, exitcode.Silent(exitcode.Failed))
+		case waiting.Err() != nil:
+			return abandon(ctx, job.Id, fmt.Errorf("%s: Requested nodes are busy", failure))
+		case err != nil:
+			return abandon(ctx, job.Id, err)
+		default:
+			return fmt.Errorf("%s: %s", failure, last.GetJob().GetDetail())
+		}
+		return nil
+	})
+	return ticket, err
+}
+
+// abandon cancels a job that its srun or salloc cannot use, and returns the reason. If the cluster does not hear of it, the job ends soon after
+// its start, for want of a holder.
+func abandon(ctx context.Context, id uint64, reason error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
+	defer cancel()
+	_ = withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error { // see above
+		_, err := client.ChangeJobs(ctx, &weirv1.ChangeJobsRequest{
+			RequestId: cmdline.NewRequestID(), Jobs: []*weirv1.JobID{{Id: id}}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL},
+		})
+		return err
+	})
+	return reason
+}

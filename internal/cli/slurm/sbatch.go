@@ -1,0 +1,173 @@
+//lint:file-ignore ST1005 Errors have Slurm's words, which scripts look for.
+
+package slurm
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const sbatchFailure = "Batch job submission failed"
+
+func sbatchCommand() command {
+	return command{
+		name: "sbatch", usage: "[OPTIONS] [SCRIPT [ARGS] | WORKFLOW [NAME=VALUE]...]", short: "Submit a batch script or a workflow",
+		examples: []string{"weir sbatch --gpus 2 --time 4:00:00 train.sh", "weir sbatch --array 0-9 sweep.sh", "weir sbatch workflow.yaml epochs=3"},
+		about: `Options are read from the script's #SBATCH lines, then from SBATCH_* variables, then from the
+command line; later values override earlier ones. Without SCRIPT, the script is read from
+standard input. Each job is also a run, so 'weir run logs ID' shows its output.
+
+A file that ends in .yaml is submitted as a workflow, and NAME=VALUE sets one of its inputs.`,
+		options: batch.SbatchOptions, launches: true, run: sbatch,
+	}
+}
+
+func sbatch(ctx context.Context, call *invocation) error {
+	script, name, err := readScript(call)
+	if err != nil {
+		return err
+	}
+	if extension := filepath.Ext(name); (extension == ".yaml" || extension == ".yml") && !bytes.HasPrefix(script, []byte("#!")) {
+		return sbatchWorkflow(ctx, call)
+	}
+	if err := batch.CheckScript(script); err != nil {
+		return err
+	}
+	directives, notes, err := batch.Directives(script)
+	if err != nil {
+		return reportOptionError(call, err)
+	}
+	request, err := readRequest(call, batch.SbatchOptions, directives, notes...)
+	if err != nil {
+		return err
+	}
+	spec := request.Spec
+	if err := setSubmitContext(spec); err != nil {
+		return err
+	}
+	spec.Kind, spec.Script, spec.Name = weirv1.JobKind_JOB_KIND_BATCH, script, cmp.Or(spec.Name, name)
+	if spec.Command = slices.Clone(call.Args); len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
+		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
+	}
+	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)
+	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
+		job, err := submitJob(ctx, call, client, request, variables, sbatchFailure)
+		if err != nil {
+			return err
+		}
+		return announceJob(ctx, call, client, request, job.Id)
+	})
+}
+
+// readScript returns the script of a call, and the name that its job has by default.
+func readScript(call *invocation) (script []byte, name string, err error) {
+	from, name := call.stdin, "sbatch"
+	switch {
+	case call.Has("wrap") && len(call.Args) > 0:
+		return nil, "", errors.New("Script arguments not permitted with --wrap option")
+	case call.Has("wrap"):
+		return batch.Wrap(call.Value("wrap")), "wrap", nil
+	case len(call.Args) > 0 && call.Args[0] != "-":
+		file, err := os.Open(call.Args[0])
+		if err != nil {
+			return nil, "", fmt.Errorf("Unable to open file %s", call.Args[0])
+		}
+		defer file.Close() // was only read
+		from, name = file, strings.ToValidUTF8(filepath.Base(call.Args[0]), "?")
+	}
+	script, err = io.ReadAll(io.LimitReader(from, batch.MaxScriptBytes+1))
+	return script, name, err
+}
+
+// announceJob prints the id of a new job, and waits for its end if that is asked for.
+func announceJob(ctx context.Context, call *invocation, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
+	if request.Has("parsable") {
+		_, err = fmt.Fprintln(call.stdout, id)
+	} else if !request.Has("quiet") {
+		_, err = fmt.Fprintln(call.stdout, "Submitted batch job", id)
+	}
+	if err != nil || !request.Has("wait") {
+		return err
+	}
+	last, err := watchJob(ctx, client, id, func(*weirv1.WatchJobResponse) bool { return false })
+	if ctx.Err() != nil {
+		return exitcode.Silent(interrupted) // The job goes on.
+	} else if err != nil {
+		return err
+	}
+	if note := last.GetJob().GetNote(); note != "" && !request.Has("quiet") {
+		call.notef("%s", note)
+	}
+	return exitcode.Silent(int(batch.ExitCode(last.GetJob())))
+}
+
+// interrupted is the exit code after Ctrl-C.
+const interrupted = 130
+
+// workflowOptions are the options that apply to a workflow. Its file says all else for each step.
+var workflowOptions = []string{
+	"dependency", "hold", "begin", "kill-on-invalid-dep", "parsable", "wait", "job-name", "account", "qos", "nice", "comment", "quiet", "verbose", "test-only",
+}
+
+// sbatchWorkflow submits a workflow as 'weir submit' does, under the terms of a job.
+func sbatchWorkflow(ctx context.Context, call *invocation) error {
+	var notes []string
+	for i, setting := range call.Settings {
+		if slices.Contains(workflowOptions, setting.Name) || strings.HasPrefix(setting.Name, "mail-") {
+			continue
+		}
+		if i >= len(batch.SbatchOptions.FromEnvironment(os.LookupEnv)) {
+			return fmt.Errorf("--%s applies only to scripts; set it for each step in %s", setting.Name, call.Args[0])
+		}
+		notes = append(notes, fmt.Sprintf("the environment variable for --%s is ignored for a workflow", setting.Name))
+	}
+	request, err := readRequest(call, batch.SbatchOptions, nil, notes...)
+	if err != nil {
+		return err
+	}
+	submission, err := client.Prepare(ctx, call.Args[0], call.Args[1:])
+	if err != nil {
+		return errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "-p "), " -p ", " ")) // That is how 'weir submit' names an input.
+	}
+	run := submission.Request
+	run.Terms, run.Note, request.Terms.Name = request.Terms, request.Spec.Comment, request.Spec.Name
+	if request.Priority != "" {
+		if run.Priority, err = workflow.ParsePriority(request.Priority); err != nil {
+			return fmt.Errorf("%w\n%s: %s", err, sbatchFailure, batch.BadQOS)
+		}
+	}
+	if cmdline.PrintWarnings(call.stderr, submission); request.Has("test-only") {
+		call.notef("%s is valid", call.Args[0])
+		return nil
+	}
+	return withJobs(control.For(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
+		if err := submission.Store(ctx, cluster, transfer.UploadProgress()); err != nil {
+			return err
+		}
+		response, err := cluster.SubmitRun(ctx, run)
+		if err != nil {
+			return failedSubmission(err, request, sbatchFailure)
+		}
+		for _, warning := range response.GetWarnings() {
+			call.notef("%s", warning)
+		}
+		return announceJob(ctx, call, cluster, request, response.GetRun().GetNumber())
+	})
+}

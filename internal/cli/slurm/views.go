@@ -1,0 +1,194 @@
+package slurm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"strconv"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/slurm/format"
+)
+
+func squeueCommand() command {
+	return command{
+		name: "squeue", usage: "[OPTIONS]", short: "List pending and running jobs", options: format.QueueOptions,
+		examples: []string{"weir squeue --me", "weir squeue --start"},
+		about:    "Workflow runs are listed as jobs too; the job ID is the run number.\n'weir queue why ID' explains in detail why a job is pending.",
+		run: func(ctx context.Context, call *invocation) error {
+			queue, err := format.NewQueue(call.Line)
+			if err != nil {
+				return err
+			}
+			err = call.print(ctx, queue.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				jobs, err := listJobs(ctx, client, queue.Request(view))
+				if err != nil {
+					return "", err
+				}
+				return queue.Print(jobs, view)
+			})
+			if errors.Is(err, format.ErrUnknownJob) {
+				return call.failf("%v", err)
+			}
+			return err
+		},
+	}
+}
+
+func sinfoCommand() command {
+	return command{
+		name: "sinfo", usage: "[OPTIONS]", short: "List partitions and nodes", options: format.InfoOptions,
+		examples: []string{"weir sinfo", "weir sinfo -N -l"},
+		about:    "The partition \"all\" contains every node. To add a node to another partition, run\n'weir node label NODE partition=NAME'.",
+		run: func(ctx context.Context, call *invocation) error {
+			info, err := format.NewInfo(call.Line)
+			if err != nil {
+				return err
+			}
+			return call.print(ctx, info.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
+				if err != nil {
+					return "", err
+				}
+				return info.Print(response.GetNodes(), view)
+			})
+		},
+	}
+}
+
+func sacctCommand() command {
+	return command{
+		name: "sacct", usage: "[OPTIONS]", short: "Show accounting data for current and finished jobs and their steps", options: format.AccountingOptions,
+		examples: []string{"weir sacct -S now-2days", "weir sacct -j 17 --format JobID,State,Elapsed,MaxRSS"},
+		about:    "A TIME is 2026-01-31, 2026-01-31T14:30, 14:30, today or now-2days.",
+		run: func(ctx context.Context, call *invocation) error {
+			if call.Has("helpformat") {
+				_, err := io.WriteString(call.stdout, format.AccountingFields())
+				return err
+			}
+			accounting, err := format.NewAccounting(call.Line, os.Getenv("SACCT_FORMAT"), time.Now())
+			if err != nil {
+				return err
+			}
+			for _, warning := range accounting.Warnings() {
+				call.notef("%s", warning)
+			}
+			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				jobs, err := listJobs(ctx, client, accounting.Request(view))
+				if err != nil {
+					return "", err
+				}
+				return accounting.Print(jobs, view)
+			})
+		},
+	}
+}
+
+func sacctmgrCommand() command {
+	return command{
+		name: "sacctmgr", usage: "[OPTIONS] show user|assoc|account [format=FIELDS]", options: format.AssociationOptions,
+		examples: []string{"weir sacctmgr show user"},
+		short:    "List the accounts that you can submit jobs to", about: "Accounts are Weir teams; manage them with 'weir team'.",
+		run: func(ctx context.Context, call *invocation) error {
+			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+				teams, err := ownTeams(ctx, client)
+				if err != nil {
+					return "", err
+				}
+				return format.Associations(call.Line, teams, view)
+			})
+		},
+	}
+}
+
+// ownTeams returns those for which the caller may submit, the default first. Some may come twice.
+func ownTeams(ctx context.Context, client weirv1.ControlClient) ([]string, error) {
+	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+	teams := []string{caller.GetTeam()}
+	for team, right := range caller.GetRights() {
+		if right >= weirv1.Right_RIGHT_SUBMITTER {
+			teams = append(teams, team)
+		}
+	}
+	if caller.GetEverywhere() >= weirv1.Right_RIGHT_SUBMITTER {
+		all, _ := client.ListTeams(ctx, &weirv1.ListTeamsRequest{}) // A job may not ask, and has its own team alone.
+		for _, team := range all.GetTeams() {
+			if team.GetName() != rbac.Cluster {
+				teams = append(teams, team.GetName())
+			}
+		}
+	}
+	return teams, err
+}
+
+// print connects and prints what a command makes of the cluster: once, or again and again with --iterate.
+func (c *invocation) print(ctx context.Context, warnings []string, render func(context.Context, weirv1.ControlClient, format.View) (string, error)) error {
+	seconds, err := strconv.ParseUint(c.Value("iterate"), 10, 31)
+	if c.Has("iterate") && (err != nil || seconds == 0) {
+		return fmt.Errorf("--iterate=%s: must be a positive number of seconds", c.Value("iterate"))
+	}
+	for _, warning := range warnings {
+		c.errorf("%s", warning)
+	}
+	return withJobs(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
+		view, err := newView(ctx, client)
+		for err == nil {
+			var printed string
+			if printed, err = render(ctx, client, view); err != nil {
+				break
+			}
+			if _, err = io.WriteString(c.stdout, printed); err != nil || seconds == 0 {
+				break
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case view.Now = <-time.After(time.Duration(seconds) * time.Second):
+				_, err = fmt.Fprintln(c.stdout)
+			}
+		}
+		return err
+	})
+}
+
+// newView asks the cluster who is calling.
+func newView(ctx context.Context, client weirv1.ControlClient) (format.View, error) {
+	caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+	view := format.View{
+		Now: time.Now(), Me: caller.GetUser(), Login: os.Getenv("USER"), Admin: caller.GetEverywhere() == weirv1.Right_RIGHT_ADMIN,
+		TimeFormat: os.Getenv("SLURM_TIME_FORMAT"),
+	}
+	if person, err := user.Current(); err == nil {
+		view.Login = person.Username
+	}
+	numbers := map[string]string{}
+	view.UID = func(name string) string {
+		if _, known := numbers[name]; !known {
+			numbers[name] = ""
+			if person, err := user.Lookup(name); err == nil {
+				numbers[name] = person.Uid
+			}
+		}
+		return numbers[name]
+	}
+	return view, err
+}
+
+// listJobs reads all pages.
+func listJobs(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListJobsRequest) (jobs []*weirv1.Job, err error) {
+	for {
+		response, err := client.ListJobs(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, response.GetJobs()...)
+		if request.After = response.GetNext(); request.After == 0 {
+			return jobs, nil
+		}
+	}
+}

@@ -1,0 +1,193 @@
+// Package runner executes fault drills against a cluster.
+//
+// It trains once without faults, then injects the plan's faults into further training jobs and records what happens.
+// Package drill, which does no I/O, chooses the faults and judges the observations. Start with Run.
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/drill"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/shell"
+)
+
+// Options configures a drill.
+type Options struct {
+	File              string
+	Plan              *drill.Plan
+	Seed              uint64
+	Local             bool
+	Duration          time.Duration
+	MaxShrinkAttempts int
+	// Log is told how the drill goes.
+	Log io.Writer
+	// UploadProgress returns the progress reporter for one upload of input files.
+	UploadProgress func() client.Progress
+}
+
+// CommandLine is the line that repeats the drill.
+func (o Options) CommandLine() string {
+	line := fmt.Sprintf("weir drill run %s --seed %d", shell.Quote(o.File), o.Seed)
+	if o.Local {
+		line += " --local"
+	}
+	return line
+}
+
+// Run finds or starts a cluster and lets the training have its faults there.
+func Run(ctx context.Context, o Options) (*drill.Result, error) {
+	known, err := login.Load()
+	if err != nil {
+		return nil, err
+	}
+	if !o.Local && len(known.Addresses) > 0 && known.IsListening(ctx) {
+		fmt.Fprintf(o.Log, "using the cluster at %s; no faults are injected into agents or coordinators\n", strings.Join(known.Addresses, ", "))
+		var result *drill.Result
+		err := known.With(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
+			result, err = (&runner{Options: o, client: client}).run(ctx)
+			return err
+		})
+		return result, err
+	}
+	return runOnLocalCluster(ctx, o)
+}
+
+// runner leads a drill on a cluster.
+type runner struct {
+	Options
+	client   weirv1.ControlClient
+	cluster  *localCluster // nil if it is not ours
+	stalls   *stallWatch
+	stepTime time.Duration // of a version without faults
+}
+
+func (d *runner) run(ctx context.Context) (*drill.Result, error) {
+	d.stalls = watchStalls()
+	defer d.stalls.stop()
+	fmt.Fprintln(d.Log, "training without faults")
+	clean, shape, err := d.trainBaseline(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(d.Log, "  %d steps, digest %s\n", shape.Versions, clean.Digest)
+	result := &drill.Result{Clean: clean.Digest}
+	began := time.Now()
+	for seed := d.Seed; ; seed++ {
+		blows, skipped := d.Plan.Draw(seed, shape)
+		if seed == d.Seed {
+			result.Skipped = skipped
+		}
+		if err := d.injectAll(ctx, result, blows); err != nil {
+			return result, err
+		}
+		if len(result.Violations()) > 0 || time.Since(began) >= d.Duration {
+			break
+		}
+	}
+	return result, nil
+}
+
+// injectAll lets trainings have blows until none is left.
+func (d *runner) injectAll(ctx context.Context, result *drill.Result, blows []drill.Blow) error {
+	retried := map[*drill.Fault]bool{}
+	for len(blows) > 0 {
+		fmt.Fprintf(d.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(blows))
+		w, dealt, err := d.trainWithFaults(ctx, blows)
+		if err != nil {
+			return err
+		}
+		verdict := result.Add(w.o, d.Plan.Expect)
+		for _, recovery := range verdict.Recoveries {
+			fmt.Fprintf(d.Log, "  %s\n", describeRecovery(recovery))
+		}
+		if len(verdict.Violations) > 0 {
+			for _, violation := range verdict.Violations {
+				fmt.Fprintf(d.Log, "  VIOLATION: %s\n", violation)
+			}
+			if path, err := w.saveLog(); err != nil {
+				fmt.Fprintf(d.Log, "  cannot save the log: %v\n", err)
+			} else {
+				fmt.Fprintf(d.Log, "  log saved to %s\n", path)
+			}
+			return d.shrink(ctx, result.Clean, dealt)
+		}
+		if len(dealt) == 0 {
+			for _, blow := range blows {
+				result.Skipped = append(result.Skipped, blow.Faults[0].String()+": the training job finished first")
+			}
+			return nil
+		}
+		blows = slices.DeleteFunc(slices.Clone(blows), func(b drill.Blow) bool {
+			name := &b.Faults[0]
+			if !slices.ContainsFunc(dealt, func(done drill.Blow) bool { return &done.Faults[0] == name }) {
+				return false
+			}
+			missed := w.o.Missed(b)
+			if len(missed) > 0 && !retried[name] { // The training may have ended first.
+				retried[name] = true
+				return false
+			}
+			for _, f := range missed {
+				result.Skipped = append(result.Skipped, f.String()+": the process did not reach this point")
+			}
+			return true
+		})
+	}
+	return nil
+}
+
+func describeRecovery(r drill.Recovery) string {
+	text := r.Hit.Fault.String()
+	if r.Known {
+		text += fmt.Sprintf(": recovered in %v, %s repeated", r.Took.Round(time.Millisecond), humanize.Amount(r.Repeated, "step"))
+	}
+	if r.LastCopy {
+		text += "; the last copy of a partition was lost"
+	}
+	return text
+}
+
+// shrink looks for the fewest blows with which the training still fails, and prints them as a plan.
+func (d *runner) shrink(ctx context.Context, clean string, blows []drill.Blow) error {
+	if d.MaxShrinkAttempts > 0 && len(blows) > 1 {
+		fmt.Fprintf(d.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(blows))
+	}
+	fewest, err := drill.Shrink(blows, d.MaxShrinkAttempts, func(some []drill.Blow) (bool, error) {
+		w, _, err := d.trainWithFaults(ctx, some)
+		failed := err == nil && len(drill.Judge(w.o, clean, d.Plan.Expect).Violations) > 0
+		if err == nil {
+			fmt.Fprintf(d.Log, "  with %d: %s\n", len(some), map[bool]string{true: "still fails", false: "passes"}[failed])
+		}
+		return failed, err
+	})
+	if ctx.Err() != nil {
+		return errors.Join(err, ctx.Err())
+	}
+	fmt.Fprintln(d.Log, "to reproduce the violation, put these faults in the plan:\nfaults:")
+	for _, blow := range fewest {
+		for _, f := range blow.Faults {
+			fmt.Fprintf(d.Log, "  - {at: %q, kind: %s", f.Place(), f.Kind)
+			if f.Peer != "" {
+				fmt.Fprintf(d.Log, ", from: %s", f.Peer)
+			}
+			if f.For > 0 {
+				fmt.Fprintf(d.Log, ", for: %v", f.For)
+			}
+			if f.Process > 0 {
+				fmt.Fprintf(d.Log, ", process: %d", f.Process)
+			}
+			fmt.Fprintln(d.Log, "}")
+		}
+	}
+	return nil
+}
