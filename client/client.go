@@ -1,7 +1,8 @@
-// Package client prepares a workflow for submission: it finds and hashes the input files, validates the workflow, and
-// uploads the files that nodes cannot access. Clients have no key to the blob store: all goes through the coordinators.
+// Package client connects Go programs to a cluster, and prepares workflows for submission.
 //
-// Start with Prepare, which needs no cluster; then Store.
+// Dial connects with the user's saved login and returns a client of the Control API. Prepare, which needs no cluster,
+// finds and hashes the input files of a workflow and validates it. Submission.Store then uploads the files that nodes
+// cannot access. Uploads go through the coordinators, so clients need no credentials for the blob store.
 package client
 
 import (

@@ -8,7 +8,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
+// Ref identifies stored content by its SHA-256 digest and size.
+type Ref = cas.Ref
+
+// File describes a stored file, or a directory that is stored as an archive.
+type File = cas.File
+
 // StoreContent stores content that no file has, of any length.
-func StoreContent(ctx context.Context, control weirv1.ControlClient, content io.Reader) (cas.Ref, error) {
+func StoreContent(ctx context.Context, control weirv1.ControlClient, content io.Reader) (Ref, error) {
 	return (&upload{control: control}).chunks(ctx, content, "")
 }

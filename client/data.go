@@ -76,7 +76,7 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, folder string
 }
 
 // DataVersion returns the version of a data set that a stored file or folder makes. It lacks the name.
-func DataVersion(set cas.File) (*weirv1.NamedVersion, error) {
+func DataVersion(set File) (*weirv1.NamedVersion, error) {
 	value, err := json.Marshal(set)
 	if strings.Contains(string(value), "\\") {
 		return nil, errors.Join(err, fmt.Errorf("%s: the file name contains unsupported special characters; rename the file", set.Name))
