@@ -188,8 +188,7 @@ func (opts *configPrintOptions) run(cmd *cobra.Command, args []string) error {
 			rows = append(rows, []string{s.Command, "--" + s.Flag, s.Value, s.Origin})
 		}
 		if len(rows) == 1 {
-			_, err := fmt.Fprintf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
-			return err
+			return output.Printf(w, "no flags are set in the environment or in %s; use --effective to show the defaults\n", file.path)
 		}
 		return output.Table(w, rows)
 	})

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"os"
 
@@ -29,8 +28,7 @@ compute bit-for-bit identical results.`,
 			}
 			info := cmdline.CurrentVersion()
 			return format.Write(cmd.OutOrStdout(), info, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "weir %s (%s, %s, numerics %s on %s)\n", info.Version, info.Platform, info.Go, info.Numerics, info.CPU)
-				return err
+				return output.Printf(w, "weir %s (%s, %s, numerics %s on %s)\n", info.Version, info.Platform, info.Go, info.Numerics, info.CPU)
 			})
 		},
 	}
@@ -55,8 +53,7 @@ in $MANPATH, 'man weir-submit' shows the page for 'weir submit'.`,
 			if err := doc.GenManTree(root, &doc.GenManHeader{Title: "WEIR", Section: "1", Source: "weir " + cmdline.CurrentVersion().Version}, args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "wrote man pages to %s; view them with: man %s/weir.1\n", args[0], args[0])
-			return err
+			return output.Printf(cmd.OutOrStdout(), "wrote man pages to %s; view them with: man %s/weir.1\n", args[0], args[0])
 		},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/coordinator/httpapi"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
@@ -64,8 +65,7 @@ func (opts *apiOptions) run(cmd *cobra.Command, args []string) error {
 		if c.Token == "" {
 			return login.UnreachableError(c)
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), c.Token)
-		return err
+		return output.Println(cmd.OutOrStdout(), c.Token)
 	}
 	if opts.showCertificate {
 		return printCACertificate(cmd.Context(), c, cmd.OutOrStdout())

@@ -221,19 +221,13 @@ func NewWhoamiCommand() *cobra.Command {
 		Short:   "Show the current user, cluster and roles",
 		Example: "  weir whoami",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := login.Load()
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
+			caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
 			if err != nil {
 				return err
 			}
-			return c.With(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-				caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
-				if err != nil {
-					return err
-				}
-				return format.Write(cmd.OutOrStdout(), caller, func(w io.Writer) error { return printCaller(w, c, caller) })
-			})
-		},
+			return format.Write(cmd.OutOrStdout(), caller, func(w io.Writer) error { return printCaller(w, login.FromContext(ctx), caller) })
+		}),
 	}
 	output.AddFlag(cmd, &format)
 	return cmd

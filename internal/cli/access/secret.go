@@ -35,8 +35,7 @@ func NewSecretCommand() *cobra.Command {
 				if _, err := client.RemoveSecret(ctx, &weirv1.RemoveSecretRequest{Name: args[0]}); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed secret %s\n", args[0])
-				return err
+				return output.Printf(cmd.OutOrStdout(), "removed secret %s\n", args[0])
 			}),
 		})
 }
@@ -97,8 +96,7 @@ func (opts *setSecretOptions) run(cmd *cobra.Command, args []string) error {
 		if response.GetReplaced() {
 			what = "was updated"
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], what)
-		return err
+		return output.Printf(cmd.OutOrStdout(), "secret %s %s; use it in a step with 'secrets: [%[1]s]'\n", args[0], what)
 	})
 }
 

@@ -118,8 +118,7 @@ func (opts *teamAddOptions) run(cmd *cobra.Command, args []string) error {
 		if _, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0]}); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
-		return err
+		return output.Printf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
 	})
 }
 
@@ -175,16 +174,14 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(out, "removed user %s\n%s", opts.person, describeSuspended(response.GetSuspendedSchedules()))
-			return err
+			return output.Printf(out, "removed user %s\n%s", opts.person, describeSuspended(response.GetSuspendedSchedules()))
 		}
 		if len(args) == 1 {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(out, "removed team %s\n%s", args[0], describeSuspended(response.GetSuspendedSchedules()))
-			return err
+			return output.Printf(out, "removed team %s\n%s", args[0], describeSuspended(response.GetSuspendedSchedules()))
 		}
 		var suspended []string
 		for _, member := range args[1:] {
@@ -195,7 +192,6 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 			}
 			suspended = append(suspended, response.GetSuspendedSchedules()...)
 		}
-		_, err := fmt.Fprintf(out, "removed %s from team %s\n%s", strings.Join(args[1:], ", "), args[0], describeSuspended(suspended))
-		return err
+		return output.Printf(out, "removed %s from team %s\n%s", strings.Join(args[1:], ", "), args[0], describeSuspended(suspended))
 	})
 }

@@ -92,25 +92,20 @@ func (opts *tokenCreateOptions) run(cmd *cobra.Command, _ []string) error {
 		opts.request.Right = weirv1.Right(parsed)
 	}
 	opts.request.Lifetime = opts.life.Proto()
-	c, err := login.Load()
-	if err != nil {
-		return err
-	}
-	return c.With(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		response, err := client.CreateToken(ctx, &opts.request)
 		if err != nil {
 			return err
 		}
-		command, err := loginCommandLine(ctx, client, c, response.GetToken())
+		command, err := loginCommandLine(ctx, client, login.FromContext(ctx), response.GetToken())
 		if err != nil {
 			return err
 		}
 		out := cmd.OutOrStdout()
 		return opts.format.Write(out, response, func(w io.Writer) error {
 			about := response.GetAbout()
-			_, err := fmt.Fprintf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
+			return output.Printf(w, "Login command for %s (shown only once):\n\n  %s\n\nToken %s is valid %s.\n",
 				about.GetPerson(), command, about.GetId(), formatExpiry(about.GetExpiresAt()))
-			return err
 		})
 	})
 }

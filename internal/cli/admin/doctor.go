@@ -318,6 +318,5 @@ func printMachineFindings(w io.Writer, findings []*weirv1.Examined) error {
 		}
 		findings = findings[end:]
 	}
-	_, err := fmt.Fprintln(w, "\nNot checked:\n  "+strings.Join(append(unknown, uncheckedNote), "\n  "))
-	return err
+	return output.Println(w, "\nNot checked:\n  "+strings.Join(append(unknown, uncheckedNote), "\n  "))
 }

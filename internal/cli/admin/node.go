@@ -113,8 +113,7 @@ func labelNode(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "labels of %s: %s\n", args[0], strings.Join(labelsOf(response.GetNode()), " "))
-		return err
+		return output.Printf(cmd.OutOrStdout(), "labels of %s: %s\n", args[0], strings.Join(labelsOf(response.GetNode()), " "))
 	})
 }
 
@@ -158,8 +157,7 @@ func (opts *drainOptions) run(ctx context.Context, cmd *cobra.Command, client we
 	}
 	out := cmd.OutOrStdout()
 	if opts.atOnce && response.GetNode().GetTasks() > 0 {
-		_, err = fmt.Fprintf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
-		return err
+		return output.Printf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
 	}
 	return awaitDrained(ctx, client, out, args[0])
 }
@@ -185,8 +183,7 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 			}
 		}
 		if len(left) == 0 {
-			_, err := fmt.Fprintf(out, "%s is drained; you can stop its agent, or return it to service with 'weir node undrain %[1]s'\n", name)
-			return err
+			return output.Printf(out, "%s is drained; you can stop its agent, or return it to service with 'weir node undrain %[1]s'\n", name)
 		}
 		if now := strings.Join(left, ", "); now != said {
 			said = now
@@ -212,8 +209,7 @@ func newUndrainCommand() *cobra.Command {
 			if _, err := client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: args[0]}); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
-			return err
+			return output.Printf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
 		}),
 	}
 }
@@ -236,8 +232,7 @@ Disconnected nodes disappear from the list automatically after a day.`,
 			if _, err := client.RemoveNode(ctx, &weirv1.RemoveNodeRequest{Node: args[0], RequestId: cmdline.NewRequestID(), Force: force}); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed node %s\n", args[0])
-			return err
+			return output.Printf(cmd.OutOrStdout(), "removed node %s\n", args[0])
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "stop the node's tasks immediately")
@@ -287,8 +282,7 @@ func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, clien
 		return err
 	}
 	err = opts.format.Write(cmd.OutOrStdout(), response, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, bootstrap.JoinCommand(request.Role, response))
-		return err
+		return output.Println(w, bootstrap.JoinCommand(request.Role, response))
 	})
 	if err == nil {
 		explainToken(cmd.ErrOrStderr(), request.Role, response)

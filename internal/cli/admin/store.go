@@ -137,8 +137,7 @@ func setStoreQuota(cmd *cobra.Command, args []string) error {
 		if _, err := client.SetStoreQuota(ctx, request); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "team %s %s\n", request.Team, result)
-		return err
+		return output.Printf(cmd.OutOrStdout(), "team %s %s\n", request.Team, result)
 	})
 }
 
@@ -208,6 +207,5 @@ func (opts *pruneOptions) run(ctx context.Context, cmd *cobra.Command, client we
 	}
 	// Older coordinators send only the list.
 	count, total = max(count, uint64(len(objects))), max(bytes, total)
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
-	return err
+	return output.Printf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
 }

@@ -100,97 +100,97 @@ type agentOptions struct {
 }
 
 func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
-	ctx := cmd.Context()
+	ctx, cfg := cmd.Context(), opts.cfg
 	if err := cmdline.SelectKernels(); err != nil {
 		return err
 	}
 	if opts.servePort != 0 {
-		opts.cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
+		cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
 	}
 	var err error
-	if opts.cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
+	if cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
 		return exitcode.Usagef("--task-ports: %w", err)
 	}
-	if opts.cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
+	if cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
 		return err
 	}
 	var groups *agent.Groups
 	if opts.engines.name == "" {
-		if groups, err = openGroups(opts.quota, opts.cfg.Logger); err != nil {
+		if groups, err = openGroups(opts.quota, cfg.Logger); err != nil {
 			return err
 		}
-		defer closeGroups(groups, opts.cfg.Logger)
+		defer closeGroups(groups, cfg.Logger)
 		// After the tasks of a killed agent are gone: their memory is free again.
-		if opts.cfg.Resources, err = agent.Detect(); err != nil {
+		if cfg.Resources, err = agent.Detect(); err != nil {
 			return err
 		}
-		if err := opts.devices.apply(&opts.cfg); err != nil {
+		if err := opts.devices.apply(&cfg); err != nil {
 			return err
 		}
 	}
-	opts.cfg.CPUClass, opts.cfg.Numerics, opts.cfg.Version = kernel.Class(), kernel.Numerics, cmdline.CurrentVersion().Version
-	opts.cfg.TaskLogLevel, opts.cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)
-	if opts.cfg.Node == "" {
-		if opts.cfg.Node, err = os.Hostname(); err != nil {
+	cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.Class(), kernel.Numerics, cmdline.CurrentVersion().Version
+	cfg.TaskLogLevel, cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)
+	if cfg.Node == "" {
+		if cfg.Node, err = os.Hostname(); err != nil {
 			return fmt.Errorf("get host name: %w; set the node name with --name", err)
 		}
 	}
-	opts.cfg.CacheBytes = opts.cacheSize << 30
-	if opts.cfg.Cache == "" {
-		opts.cfg.Cache = defaultCacheDir(opts.cfg.Logger)
+	cfg.CacheBytes = opts.cacheSize << 30
+	if cfg.Cache == "" {
+		cfg.Cache = defaultCacheDir(cfg.Logger)
 	}
-	opts.cfg.GatewayApart, opts.cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
-	opts.cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
-	opts.cfg.EndsAll = opts.cfg.WhileLocked != ""
-	opts.cfg.Faults = watchFaultFile(ctx, opts.cfg.Logger)
-	reach, keep, err := opts.identity.Configure(ctx, &opts.cfg)
+	cfg.GatewayApart, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
+	cfg.EndsAll = cfg.WhileLocked != ""
+	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
+	controlConfig, renew, err := opts.identity.Configure(ctx, &cfg)
 	if err != nil {
 		return err
 	}
-	opts.cfg.Environment, opts.cfg.Private = os.Environ(), []string{opts.identity.Dir}
-	if opts.cfg.Serving == "" {
-		opts.cfg.Serving = defaultServingDir(opts.cfg.Node, opts.cfg.Storage)
+	cfg.Environment, cfg.Private = os.Environ(), []string{opts.identity.Dir}
+	if cfg.Serving == "" {
+		cfg.Serving = defaultServingDir(cfg.Node, cfg.Storage)
 	}
-	if opts.cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, opts.cfg.Logger); err != nil {
+	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
 		return err
 	}
-	store, err := bucket.Open(ctx, opts.cfg.Storage)
+	store, err := bucket.Open(ctx, cfg.Storage)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	if opts.cfg.Engine, err = opts.engines.open(ctx, opts.cfg.Node, store, opts.cfg.Logger); err != nil {
+	if cfg.Engine, err = opts.engines.open(ctx, cfg.Node, store, cfg.Logger); err != nil {
 		return err
 	}
-	opts.cfg.Keys = reach.Keys
-	client, err := control.New(reach)
+	cfg.Keys = controlConfig.Keys
+	client, err := control.New(controlConfig)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	registry := telemetry.NewRegistry(opts.cfg.Version, opts.cfg.Numerics)
-	opts.cfg.Registry = registry
-	ctx, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	keeping, stopKeeping := context.WithCancel(ctx)
+	registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
+	cfg.Registry = registry
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	renewCtx, stopRenewing := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
-	renewing.Go(func() { keep(keeping) })
+	renewing.Go(func() { renew(renewCtx) })
 	defer renewing.Wait()
-	defer stopKeeping()
-	var ending error // why this agent gives up
-	same := &storeCheck{url: opts.cfg.Storage, store: store, mark: client.StoreMark, giveUp: func(err error) { ending = err; giveUp(err) }}
-	opts.cfg.Admit = same.check
-	a, err := agent.New(opts.cfg, removalWatcher{client, same.giveUp}, store, agent.Processes{Groups: groups})
+	defer stopRenewing()
+	var fatalErr error // why this agent gives up
+	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
+	cfg.Admit = check.check
+	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.Processes{Groups: groups})
 	if err != nil {
 		return err
 	}
-	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), newAgentGuard(client, opts.cfg.Keys, opts.cfg.Certificate), opts.cfg.Logger)
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), newAgentGuard(client, cfg.Keys, cfg.Certificate), cfg.Logger)
 	if err != nil {
 		return err
 	}
 	defer stop()
 	err = a.Run(ctx)
-	return errors.Join(err, ending)
+	return errors.Join(err, fatalErr)
 }
 
 // userIDs returns the ids that an agent gives to runs. Agents from before there were tokens to join have commands that may count on being who
@@ -271,10 +271,10 @@ func (r removalWatcher) Node(ctx context.Context) (weirv1.NodeService_ConnectCli
 // storeCheck finds out whether an agent has the store of the coordinators: it looks for the object that the leader has named. Only the
 // goroutine that connects the agent calls check.
 type storeCheck struct {
-	url    string
-	store  blob.Store
-	mark   func() string
-	giveUp func(error) // ends the agent
+	url   string
+	store blob.Store
+	mark  func() string
+	abort func(error) // ends the agent
 
 	found bool
 	since time.Time // of the first look in vain
@@ -302,7 +302,7 @@ func (s *storeCheck) check(ctx context.Context) error {
 	}
 	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
 	if time.Since(s.since) > markGracePeriod {
-		s.giveUp(err)
+		s.abort(err)
 	}
 	return err
 }

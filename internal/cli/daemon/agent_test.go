@@ -19,7 +19,7 @@ func TestAgentWithAnotherStoreGivesUpBeforeItWorks(t *testing.T) {
 		defer ours.Close()
 		var gaveUp error
 		mark := "cluster/c1/a"
-		s := &storeCheck{url: "file:///srv/weir", store: ours, mark: func() string { return mark }, giveUp: func(err error) { gaveUp = err }}
+		s := &storeCheck{url: "file:///srv/weir", store: ours, mark: func() string { return mark }, abort: func(err error) { gaveUp = err }}
 		if err := s.check(t.Context()); err == nil || gaveUp != nil {
 			t.Errorf("the first look: %v, gave up: %v; leaders may have changed", err, gaveUp)
 		}
@@ -51,7 +51,7 @@ func (hanging) Get(ctx context.Context, _ string, _ int64) ([]byte, error) {
 func TestAgentReachesItsLeaderWhileTheStoreHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		giveUp := func(err error) { t.Errorf("gave up: %v", err) }
-		s := &storeCheck{store: hanging{}, mark: func() string { return "cluster/c1/a" }, giveUp: giveUp}
+		s := &storeCheck{store: hanging{}, mark: func() string { return "cluster/c1/a" }, abort: giveUp}
 		began := time.Now()
 		if err := s.check(t.Context()); err != nil || time.Since(began) > 2*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)

@@ -7,18 +7,22 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/oidc"
@@ -80,70 +84,71 @@ type coordinatorOptions struct {
 }
 
 func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
+	ctx, cfg := cmd.Context(), opts.cfg
 	logger, err := cmdline.NewLogger(cmd)
 	if err != nil {
 		return err
 	}
-	if err := bootstrap.CheckStorageURL(opts.cfg.Storage); err != nil && !bootstrap.HasRaftLog(opts.cfg.Directory) {
+	if err := bootstrap.CheckStorageURL(cfg.Storage); err != nil && !bootstrap.HasRaftLog(cfg.Directory) {
 		return err
 	}
-	founded := false
-	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" && !strings.Contains(opts.endpoint.Join, "@") && !bootstrap.HasRecord(opts.cfg.Directory) {
-		err = configurePeers(&opts.cfg, opts.peers, opts.endpoint.Join)
+	created := false
+	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" && !strings.Contains(opts.endpoint.Join, "@") && !bootstrap.HasRecord(cfg.Directory) {
+		err = configurePeers(&cfg, opts.peers, opts.endpoint.Join)
 	} else {
-		founded, err = opts.endpoint.Configure(cmd.Context(), &opts.cfg)
+		created, err = opts.endpoint.Configure(ctx, &cfg)
 	}
 	if err != nil {
 		return err
 	}
-	opts.cfg.Development = os.Getenv(bootstrap.DevelopmentVariable) == "true"
-	opts.cfg.Numerics, opts.cfg.Version = kernel.Numerics, cmdline.CurrentVersion().Version
-	if opts.cfg.Storage == "" {
-		absolute, err := filepath.Abs(opts.cfg.Directory)
+	cfg.Development = os.Getenv(bootstrap.DevelopmentVariable) == "true"
+	cfg.Numerics, cfg.Version = kernel.Numerics, cmdline.CurrentVersion().Version
+	if cfg.Storage == "" {
+		absolute, err := filepath.Abs(cfg.Directory)
 		if err != nil {
 			return err
 		}
 		var warning string
-		if opts.cfg.Storage, warning = bootstrap.DefaultStorage(absolute, absolute); warning != "" {
+		if cfg.Storage, warning = bootstrap.DefaultStorage(absolute, absolute); warning != "" {
 			logger.Warn(warning)
 		}
-	} else if err := bootstrap.CheckStorageURL(opts.cfg.Storage); err != nil {
+	} else if err := bootstrap.CheckStorageURL(cfg.Storage); err != nil {
 		logger.Warn(err.Error())
 	}
 	if folder := os.Getenv("WEIR_CONSOLE_FILES"); folder != "" {
-		opts.cfg.Console = os.DirFS(folder) // for those who work on the console
+		cfg.Console = os.DirFS(folder) // for those who work on the console
 	}
-	store, err := bucket.Open(cmd.Context(), opts.cfg.Storage)
+	store, err := bucket.Open(ctx, cfg.Storage)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	registry := telemetry.NewRegistry(opts.cfg.Version, opts.cfg.Numerics)
-	opts.cfg.Registry = registry
+	registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
+	cfg.Registry = registry
 	if err := coordinator.CollectRaft(registry); err != nil {
 		return err
 	}
-	if opts.cfg.SignIn, err = opts.signIn.provider(); err != nil {
+	if cfg.SignIn, err = opts.signIn.provider(); err != nil {
 		return err
 	}
-	opts.cfg.Faults = watchFaultFile(cmd.Context(), logger)
-	c, err := coordinator.New(opts.cfg, coordinator.Network{}, nil, store, logger)
+	cfg.Faults = watchFaultFile(ctx, logger)
+	c, err := coordinator.New(cfg, coordinator.Network{}, nil, store, logger)
 	if err != nil {
 		return err
 	}
-	stop, err := serveMetrics(cmd.Context(), opts.metricsAddress, registry, c.Checks(), c.Guard(), logger)
+	stop, err := serveMetrics(ctx, opts.metricsAddress, registry, c.Checks(), c.Guard(), logger)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	telling, silence := context.WithCancel(cmd.Context())
-	var told sync.WaitGroup
-	defer told.Wait()
-	defer silence()
-	if founded {
-		told.Go(func() { bootstrap.WriteInstructions(telling, opts.cfg, os.Stdout, logger) })
+	instructionsCtx, stopInstructions := context.WithCancel(ctx)
+	var instructions sync.WaitGroup
+	defer instructions.Wait()
+	defer stopInstructions()
+	if created {
+		instructions.Go(func() { bootstrap.WriteInstructions(instructionsCtx, cfg, os.Stdout, logger) })
 	}
-	return c.Run(cmd.Context())
+	return c.Run(ctx)
 }
 
 // configurePeers is for coordinators that are told who the others are, and have the secret of the cluster.
@@ -209,4 +214,52 @@ func (f *oidcFlags) provider() (*oidc.Provider, error) {
 		return nil, exitcode.Usagef("%w", err)
 	}
 	return provider, nil
+}
+
+func newCoordinatorListCommand() *cobra.Command {
+	return cmdline.WithExamples(cmdline.NewList("ls", "List the coordinators and their Raft roles", cobra.NoArgs, func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
+		return listCoordinators(response.GetCoordinators()), err
+	}), "weir coordinator ls")
+}
+
+func listCoordinators(coordinators []*weirv1.Coordinator) output.List {
+	l := output.List{Value: output.Messages(coordinators), Header: []string{"COORDINATOR", "STATE", "ADDRESS", "RAFT ADDRESS"}, DefaultColumns: 3}
+	for _, c := range coordinators {
+		state := "follower"
+		switch {
+		case c.GetLeader():
+			state = "leader"
+		case c.GetSilent():
+			state = "unreachable"
+		case !c.GetVoter():
+			state = "catching up"
+		}
+		l.Rows = append(l.Rows, []string{c.GetId(), state, c.GetAddress(), c.GetRaftAddress()})
+	}
+	return l
+}
+
+// removeTimeout bounds the wait for the others to go on without a member; one that leads has to hand over first.
+const removeTimeout = time.Minute
+
+func newCoordinatorRemoveCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "remove ID",
+		Short: "Remove a coordinator from the cluster",
+		Long: `Remove a coordinator from the cluster, whether or not it is running. A running coordinator
+transfers leadership if it is the leader, then exits. It can rejoin only as a new member
+with an empty data directory.`,
+		Example: "  weir coordinator remove c3",
+		Args:    cobra.ExactArgs(1),
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+			defer cancel()
+			if _, err := client.RemoveCoordinator(ctx, &weirv1.RemoveCoordinatorRequest{RequestId: cmdline.NewRequestID(), Id: args[0]}); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed coordinator %s\n", args[0])
+			return err
+		}),
+	}
 }

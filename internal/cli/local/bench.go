@@ -252,8 +252,7 @@ func (t *benchTable) show(row bench.Row) {
 
 // end says what all rows have in common.
 func (t *benchTable) end(c bench.Conditions) error {
-	_, err := fmt.Fprintf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
-	return err
+	return output.Printf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
 }
 
 // significant shows a number with three digits that mean something.

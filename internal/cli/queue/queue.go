@@ -229,8 +229,7 @@ func setPriority(cmd *cobra.Command, args []string) error {
 		if response.Granted != priority {
 			bounded = ", the highest that the queue settings allow for its owner"
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
-		return err
+		return output.Printf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), bounded)
 	})
 }
 
@@ -333,7 +332,6 @@ func setSettings(cmd *cobra.Command, args []string) error {
 		for _, warning := range response.Warnings {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), "updated the queue settings; 'weir queue shares' shows the current usage")
-		return err
+		return output.Println(cmd.OutOrStdout(), "updated the queue settings; 'weir queue shares' shows the current usage")
 	})
 }

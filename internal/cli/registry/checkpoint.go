@@ -27,20 +27,7 @@ import (
 
 // NewCheckpointCommand returns the command 'weir checkpoint'.
 func NewCheckpointCommand() *cobra.Command {
-	list := cmdline.NewList("ls [RUN]", "List checkpoints", cobra.MaximumNArgs(1), func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {
-		response, err := client.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: cmdline.OptionalArg(args)})
-		l := output.List{
-			Value: output.Messages(response.GetCheckpoints()), EmptyMessage: "no checkpoints yet; they are written by training jobs and by commands that call weir.checkpoint()",
-			Header: []string{"CHECKPOINT", "STEP", "DIGEST", "SIZE", "STORED", "COMMITTED"},
-		}
-		for _, c := range response.GetCheckpoints() {
-			l.Rows = append(l.Rows, []string{
-				checkpointName(c), strconv.FormatUint(c.GetVersion(), 10), output.ShortDigest(c.GetModelDigest()),
-				humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()), output.Age(c.GetCommittedAt(), time.Now()),
-			})
-		}
-		return l, err
-	})
+	list := cmdline.NewList("ls [RUN]", "List checkpoints", cobra.MaximumNArgs(1), listCheckpoints)
 	list.Example = "  weir checkpoint ls\n  weir checkpoint ls 12"
 	var format output.Format
 	show := &cobra.Command{
@@ -66,20 +53,36 @@ func NewCheckpointCommand() *cobra.Command {
 		Long:    `Read an entire checkpoint and verify every digest.` + directAccessHelp,
 		Example: `  weir checkpoint verify 01MAS6GX8M7YJRMFWYPKPNZWHY/train/000000000144-1`,
 		Args:    cobra.ExactArgs(1),
-		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			if c, err := findCommandCheckpoint(ctx, client, args[0]); c != nil || err != nil {
-				return errors.Join(err, verifyCommandCheckpoint(ctx, client, cmd.OutOrStdout(), c))
-			}
-			return withCheckpoint(ctx, client, args[0], func(store blob.Store, m *checkpoint.Manifest) error {
-				if err := m.Verify(ctx, store); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "checkpoint %s is intact: step %d, model digest %s\n", args[0], m.Version, m.ModelDigest)
-				return err
-			})
-		}),
+		RunE:    cmdline.Connected(verifyCheckpoint),
 	}
 	return cmdline.NewGroup("checkpoint", "List, inspect and verify checkpoints", list, show, verify)
+}
+
+func listCheckpoints(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {
+	response, err := client.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: cmdline.OptionalArg(args)})
+	l := output.List{
+		Value: output.Messages(response.GetCheckpoints()), EmptyMessage: "no checkpoints yet; they are written by training jobs and by commands that call weir.checkpoint()",
+		Header: []string{"CHECKPOINT", "STEP", "DIGEST", "SIZE", "STORED", "COMMITTED"},
+	}
+	for _, c := range response.GetCheckpoints() {
+		l.Rows = append(l.Rows, []string{
+			checkpointName(c), strconv.FormatUint(c.GetVersion(), 10), output.ShortDigest(c.GetModelDigest()),
+			humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()), output.Age(c.GetCommittedAt(), time.Now()),
+		})
+	}
+	return l, err
+}
+
+func verifyCheckpoint(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	if c, err := findCommandCheckpoint(ctx, client, args[0]); c != nil || err != nil {
+		return errors.Join(err, verifyCommandCheckpoint(ctx, client, cmd.OutOrStdout(), c))
+	}
+	return withCheckpoint(ctx, client, args[0], func(store blob.Store, m *checkpoint.Manifest) error {
+		if err := m.Verify(ctx, store); err != nil {
+			return err
+		}
+		return output.Printf(cmd.OutOrStdout(), "checkpoint %s is intact: step %d, model digest %s\n", args[0], m.Version, m.ModelDigest)
+	})
 }
 
 const (
@@ -142,15 +145,13 @@ func verifyCommandCheckpoint(ctx context.Context, client weirv1.ControlClient, w
 	if _, _, err := command.Fetch(ctx, store, []*weirv1.Checkpoint{c}, folder); err != nil {
 		return explainStoreAccess(err)
 	}
-	_, err = fmt.Fprintf(w, "checkpoint %s is intact: %s, sha256 %s\n", checkpointName(c), c.GetFile(), c.GetModelDigest())
-	return err
+	return output.Printf(w, "checkpoint %s is intact: %s, sha256 %s\n", checkpointName(c), c.GetFile(), c.GetModelDigest())
 }
 
 func printCommandCheckpoint(w io.Writer, c *weirv1.Checkpoint) error {
-	_, err := fmt.Fprintf(w, "job        %s\nstep       %d\nfile       %s\nsha256     %s\nsize       %s, %s stored\ncommitted  %s\n",
+	return output.Printf(w, "job        %s\nstep       %d\nfile       %s\nsha256     %s\nsize       %s, %s stored\ncommitted  %s\n",
 		c.GetTraining(), c.GetVersion(), c.GetFile(), c.GetModelDigest(), humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()),
 		c.GetCommittedAt().AsTime().Local().Format(time.DateTime))
-	return err
 }
 
 // openStorage opens the store where the cluster keeps checkpoints and models.

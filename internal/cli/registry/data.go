@@ -83,9 +83,8 @@ func (opts *synthOptions) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	return opts.format.Write(cmd.OutOrStdout(), truth, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "wrote %s: %d records, %.1f%% with a click\nbest possible scores on these records: AUC %.4f, log loss %.4f\n",
+		return output.Printf(w, "wrote %s: %d records, %.1f%% with a click\nbest possible scores on these records: AUC %.4f, log loss %.4f\n",
 			args[0], opts.clicks.Records, 100*truth.Clicked, truth.AUC, truth.LogLoss)
-		return err
 	})
 }
 

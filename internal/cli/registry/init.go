@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
@@ -132,8 +133,7 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	if text := proposal.Doubt(profile); text != "" {
 		fmt.Fprintln(out, text)
 	}
-	_, err := fmt.Fprintf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n", shell.Quote(target))
-	return err
+	return output.Printf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n", shell.Quote(target))
 }
 
 func relativePath(directory, file string) (string, error) {

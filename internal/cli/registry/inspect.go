@@ -207,8 +207,7 @@ func (i inspection) print(w io.Writer) error {
 		fmt.Fprintf(w, "\n%s\n", text)
 	}
 	if i.problem != nil {
-		_, err := fmt.Fprintf(w, "\nCannot suggest a split step: %v\n", i.problem)
-		return err
+		return output.Printf(w, "\nCannot suggest a split step: %v\n", i.problem)
 	}
 	for _, warning := range i.proposal.Warnings {
 		fmt.Fprintf(w, "\n%s\n", warning)
@@ -319,11 +318,9 @@ func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 		fmt.Fprintf(w, "\n%s\n", note)
 	}
 	if r.GetProblem() != "" {
-		_, err := fmt.Fprintf(w, "\nCannot suggest a workflow: %s\n", r.GetProblem())
-		return err
+		return output.Printf(w, "\nCannot suggest a workflow: %s\n", r.GetProblem())
 	}
-	_, err := fmt.Fprintf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n", r.GetLabel(), shell.Quote(r.GetData()))
-	return err
+	return output.Printf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n", r.GetLabel(), shell.Quote(r.GetData()))
 }
 
 // columnOf returns what a row of the table shows.

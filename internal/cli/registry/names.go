@@ -103,31 +103,33 @@ that watches it.`,
 		Example: `  weir ` + n.commandName() + ` alias digits champion 3
   weir ` + n.commandName() + ` alias digits champion none`,
 		Args: cobra.ExactArgs(3),
-		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) (err error) {
-			request := &weirv1.SetAliasRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: args[0], Alias: args[1]}
-			if args[2] != noVersion {
-				if request.Version, err = n.resolveVersion(ctx, client, args[0], args[2]); err != nil {
-					return err
-				}
-			}
-			response, err := client.SetAlias(ctx, request)
-			if err != nil {
-				return err
-			}
-			before := "previously unset"
-			if response.GetPrevious() > 0 {
-				before = fmt.Sprintf("previously version %d", response.GetPrevious())
-			}
-			message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, before)
-			if request.Version == 0 {
-				message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
-			}
-			if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || n.Name != Models.Name || request.Version == 0 {
-				return err
-			}
-			return printStaleDeployments(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
-		}),
+		RunE: cmdline.Connected(n.setAlias),
 	}
+}
+
+func (n Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) (err error) {
+	request := &weirv1.SetAliasRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: args[0], Alias: args[1]}
+	if args[2] != noVersion {
+		if request.Version, err = n.resolveVersion(ctx, client, args[0], args[2]); err != nil {
+			return err
+		}
+	}
+	response, err := client.SetAlias(ctx, request)
+	if err != nil {
+		return err
+	}
+	before := "previously unset"
+	if response.GetPrevious() > 0 {
+		before = fmt.Sprintf("previously version %d", response.GetPrevious())
+	}
+	message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, before)
+	if request.Version == 0 {
+		message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
+	}
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || n.Name != Models.Name || request.Version == 0 {
+		return err
+	}
+	return printStaleDeployments(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
 }
 
 // printStaleDeployments says which deployments answer with another version of a model than the one that an alias names now: an alias moves none.
@@ -157,27 +159,29 @@ func (n Kind) removeCommand() *cobra.Command {
 active run uses it. Version numbers are never reused.`,
 		Example: `  weir ` + n.commandName() + ` rm digits@1 digits@2`,
 		Args:    cobra.MinimumNArgs(1),
-		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			for _, arg := range args {
-				name, text, ok := strings.Cut(arg, "@")
-				if !ok {
-					return exitcode.Usagef("%s: no version specified; use NAME@VERSION, such as %s@1", arg, arg)
-				}
-				version, err := n.resolveVersion(ctx, client, name, text)
-				if err != nil {
-					return err
-				}
-				request := &weirv1.RemoveVersionRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: name, Version: version}
-				if _, err := client.RemoveVersion(ctx, request); err != nil {
-					return err
-				}
-				if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", n.Noun, name, version); err != nil {
-					return err
-				}
-			}
-			return nil
-		}),
+		RunE:    cmdline.Connected(n.removeVersions),
 	}
+}
+
+func (n Kind) removeVersions(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	for _, arg := range args {
+		name, text, ok := strings.Cut(arg, "@")
+		if !ok {
+			return exitcode.Usagef("%s: no version specified; use NAME@VERSION, such as %s@1", arg, arg)
+		}
+		version, err := n.resolveVersion(ctx, client, name, text)
+		if err != nil {
+			return err
+		}
+		request := &weirv1.RemoveVersionRequest{RequestId: cmdline.NewRequestID(), Kind: n.Name, Name: name, Version: version}
+		if _, err := client.RemoveVersion(ctx, request); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "removed %s %s@%d\n", n.Noun, name, version); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // formatSources writes what a version came from.
@@ -259,8 +263,7 @@ func register(ctx context.Context, control weirv1.ControlClient, version *weirv1
 	} else if same > 0 {
 		note = fmt.Sprintf(", with the same content as %s@%d", added.GetName(), same)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), humanize.Bytes(added.GetBytes()), note)
-	return err
+	return output.Printf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), humanize.Bytes(added.GetBytes()), note)
 }
 
 // findDuplicateVersion returns the newest earlier version with the content of a new one, or 0: a model that learns every day learns it again.

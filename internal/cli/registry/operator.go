@@ -152,8 +152,7 @@ func printOperator(w io.Writer, operator *workflow.Operator) error {
 	if operator.OpenOutputs {
 		fmt.Fprintln(w, "  any other outputs that the command defines")
 	}
-	_, err := fmt.Fprintln(w)
-	return err
+	return output.Println(w)
 }
 
 // writeWrapped writes a text in lines that fit a terminal.
@@ -207,8 +206,7 @@ func printInterface(w io.Writer, name string, about *workflow.Interface) error {
 	if len(example) > 0 {
 		with = ", with: {" + strings.Join(example, ", ") + "}"
 	}
-	_, err := fmt.Fprintf(w, "\nusage in a workflow\n  %s: {operator: %s%s}\n", about.Name, name, with)
-	return err
+	return output.Printf(w, "\nusage in a workflow\n  %s: {operator: %s%s}\n", about.Name, name, with)
 }
 
 func newOperatorAddCommand() *cobra.Command {

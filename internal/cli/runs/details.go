@@ -193,8 +193,7 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	switch status.Code(err) {
 	case codes.Unimplemented, codes.PermissionDenied: // by coordinators of an earlier release
 		if run.GetFailure() != nil {
-			_, err = fmt.Fprintf(w, "\n%s failed: %s\n", run.GetFailure().GetStep(), run.GetFailure().GetMessage())
-			return err
+			return output.Printf(w, "\n%s failed: %s\n", run.GetFailure().GetStep(), run.GetFailure().GetMessage())
 		}
 		return nil
 	case codes.OK:

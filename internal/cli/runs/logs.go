@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/runview"
@@ -123,8 +124,7 @@ func searchLog(ctx context.Context, client weirv1.ControlClient, part *weirv1.Re
 	if shown := len(response.GetLines()); uint64(shown) < response.GetTotal() {
 		more = fmt.Sprintf("; showing the first %d", shown)
 	}
-	_, err = fmt.Fprintf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, more)
-	return err
+	return output.Printf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, more)
 }
 
 // explainEmptyLog says why a run, or a step of it, has no logs.

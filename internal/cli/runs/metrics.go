@@ -113,8 +113,7 @@ func (v *metricsOptions) print(ctx context.Context, client weirv1.ControlClient,
 			return nil
 		}
 		if len(all) == 0 && v.format == "text" {
-			_, err := fmt.Fprintln(out, v.emptyMessage(slices.Sorted(maps.Keys(known)), response.GetOver()))
-			return err
+			return output.Println(out, v.emptyMessage(slices.Sorted(maps.Keys(known)), response.GetOver()))
 		}
 		return v.printAll(out, request.Step, all)
 	}

@@ -8,7 +8,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -140,8 +145,7 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 	if opts.watch {
 		return watchToEnd(ctx, cmd, control, run.GetId())
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "run %d is %s again\n", run.GetNumber(), output.Enum(run.GetState()))
-	return err
+	return output.Printf(cmd.OutOrStdout(), "run %d is %s again\n", run.GetNumber(), output.Enum(run.GetState()))
 }
 
 func newRunScaleCommand() *cobra.Command {
@@ -195,8 +199,7 @@ func (opts *scaleOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "scaling run %d; 'weir run show %[1]d' shows the current workers and servers\n", response.GetRun().GetNumber())
-		return err
+		return output.Printf(cmd.OutOrStdout(), "scaling run %d; 'weir run show %[1]d' shows the current workers and servers\n", response.GetRun().GetNumber())
 	})
 }
 
@@ -252,4 +255,144 @@ func removeRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
 	}
 	return nil
+}
+
+func newRunFetchCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "fetch RUN STEP.OUTPUT [PATH]",
+		Short: "Download an output file of a run",
+		Long: `Download a file or directory that a step produced, such as a table of predictions.
+'weir run show' lists the outputs of a run. If a command step or a workflow outputs a
+value instead of a file, such as a long list, the value is saved as JSON.
+
+Existing files are never overwritten. If PATH is -, the content is written to stdout.`,
+		Example: `  weir run fetch last predict.table
+  weir run fetch 12 predict.table monday.csv
+  weir run fetch 12 predict.table - | head`,
+		Args: cobra.RangeArgs(2, 3),
+		RunE: cmdline.Connected(fetchOutput),
+	}
+}
+
+func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	file, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
+	if err != nil {
+		return err
+	}
+	path := filepath.Base(file.GetName())
+	if len(args) > 2 {
+		path = args[2]
+	}
+	if path == "-" {
+		_, err := io.Copy(cmd.OutOrStdout(), content)
+		return err
+	}
+	if err := transfer.Save(file, content, path); err != nil {
+		return err
+	}
+	return output.Println(cmd.OutOrStdout(), path)
+}
+
+// fetchLargeOutputs puts into a run the outputs that were too large for the response that described it. One that
+// cannot be read stays a reference, with a warning.
+func fetchLargeOutputs(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run, stderr io.Writer) {
+	fetch := func(prefix string, outputs map[string]string) {
+		for name, value := range outputs {
+			if !workflow.IsStored(value) {
+				continue
+			}
+			var content []byte
+			stream, err := client.ReadFile(ctx, &weirv1.ReadFileRequest{Run: run.GetId(), Output: prefix + name})
+			if err == nil {
+				content, err = io.ReadAll(transfer.NewStreamReader(stream.Recv, (*weirv1.ReadFileResponse).GetContent))
+			}
+			if err != nil {
+				fmt.Fprintf(stderr, "warning: output %s%s is shown as a reference, because its value cannot be read: %v\n", prefix, name, err)
+				continue
+			}
+			outputs[name] = string(content)
+		}
+	}
+	for _, step := range run.GetSteps() {
+		fetch(step.GetName()+".", step.GetOutputs())
+	}
+	fetch("", run.GetOutputs())
+}
+
+func newRunTagCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "tag RUN NAME=VALUE...",
+		Short: "Set or remove tags on a run",
+		Long:  `Set tags on a run. 'weir run ls' can filter by tag. An empty value removes a tag.`,
+		Example: `  weir run tag 12 team=ads sweep=rates
+  weir run tag 12 sweep=  # remove a tag
+  weir run ls "tags.team = 'ads'"`,
+		Args: cobra.MinimumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			tags, err := parseTags(args[1:])
+			if err != nil {
+				return err
+			}
+			return labelRun(cmd, &weirv1.LabelRunRequest{Run: args[0], Tags: tags})
+		},
+	}
+}
+
+func newRunNoteCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "note RUN TEXT",
+		Short:   "Add or replace a run's note",
+		Long:    `Add a note to a run, replacing any existing note. An empty TEXT removes the note.`,
+		Example: `  weir run note 12 "first run with the new data"`,
+		Args:    cobra.MinimumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			note := strings.Join(args[1:], " ")
+			return labelRun(cmd, &weirv1.LabelRunRequest{Run: args[0], Note: &note})
+		},
+	}
+}
+
+func labelRun(cmd *cobra.Command, request *weirv1.LabelRunRequest) error {
+	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
+		request.RequestId = cmdline.NewRequestID()
+		response, err := client.LabelRun(ctx, request)
+		if err != nil {
+			return err
+		}
+		printLabels(cmd.OutOrStdout(), response.GetRun().GetTags(), response.GetRun().GetNote())
+		return nil
+	})
+}
+
+// printLabels shows what people say of a run, if they do.
+func printLabels(w io.Writer, tags map[string]string, note string) {
+	if text := tagText(tags); text != "" {
+		fmt.Fprintf(w, "tags      %s\n", text)
+	}
+	if note != "" {
+		fmt.Fprintf(w, "note      %s\n", output.OneLine(note))
+	}
+}
+
+func parseTags(texts []string) (map[string]string, error) {
+	tags := make(map[string]string)
+	for _, text := range texts {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok || name == "" {
+			return nil, exitcode.Usagef("tag %q: invalid format; use name=value", text)
+		}
+		tags[name] = value
+	}
+	return tags, nil
+}
+
+func tagText(tags map[string]string) string {
+	texts := make([]string, 0, len(tags))
+	for _, name := range slices.Sorted(maps.Keys(tags)) {
+		if strings.HasPrefix(name, "mlflow.") { // What its client tells itself.
+			continue
+		}
+		texts = append(texts, output.Excerpt(name+"="+tags[name]))
+	}
+	return strings.Join(texts, " ")
 }

@@ -158,8 +158,7 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
-			return err
+			return output.Printf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
 		}),
 	}
 }

@@ -44,8 +44,7 @@ This command does not need a cluster.`,
 				return exitcode.Wrap(exitcode.Usage, problems)
 			}
 			cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n", args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
-			return err
+			return output.Printf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n", args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
 		},
 	}
 	cmdline.AddParameterFlag(cmd, &parameters)

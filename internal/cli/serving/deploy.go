@@ -249,8 +249,7 @@ func deploy(ctx context.Context, client weirv1.ControlClient, wishes []string, w
 		return err
 	}
 	if len(names) > 1 {
-		_, err := fmt.Fprintf(out, "%d deployments are serving; list them with 'weir deployment ls'\n%s", len(names), &changed)
-		return err
+		return output.Printf(out, "%d deployments are serving; list them with 'weir deployment ls'\n%s", len(names), &changed)
 	}
 	response, err := client.ShowDeployment(ctx, &weirv1.ShowDeploymentRequest{Name: names[0]})
 	if err != nil {
@@ -375,13 +374,11 @@ func printDeployed(out io.Writer, shown *weirv1.ShowDeploymentResponse, changedS
 		fmt.Fprintln(out, checks)
 	}
 	if d.GetTrial() != nil {
-		_, err := fmt.Fprintf(out, "  status      weir deployment show %s\n  promote     weir deployment promote %[1]s\n  roll back   weir deployment rollback %[1]s\n", d.GetName())
-		return err
+		return output.Printf(out, "  status      weir deployment show %s\n  promote     weir deployment promote %[1]s\n  roll back   weir deployment rollback %[1]s\n", d.GetName())
 	}
 	advice := "  predict     weir predict %s --file FILE\n"
 	if len(d.GetEarlier()) > 0 {
 		advice += "  roll back   weir deployment rollback %[1]s\n"
 	}
-	_, err := fmt.Fprintf(out, advice, d.GetName())
-	return err
+	return output.Printf(out, advice, d.GetName())
 }

@@ -76,11 +76,11 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
-		inquiry, err := newPredictor(ctx, client, args[0])
+		p, err := newPredictor(ctx, client, args[0])
 		if err != nil {
 			return err
 		}
-		return opts.from.predictAll(ctx, inquiry, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
+		return opts.from.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
 	})
 }
 
@@ -94,16 +94,16 @@ type recordSource struct {
 }
 
 // predictAll sends the records in portions, in their order, and writes the answers as they come.
-func (q *recordSource) predictAll(ctx context.Context, inquiry *predictor, to *predictionWriter) error {
-	next := inquiry.newBatch()
+func (q *recordSource) predictAll(ctx context.Context, p *predictor, to *predictionWriter) error {
+	next := p.newBatch()
 	send := func() error {
-		answer, err := inquiry.predict(ctx, next)
+		answer, err := p.predict(ctx, next)
 		switch {
 		case err != nil:
 		case answer.records() != next.records:
 			err = fmt.Errorf("sent %d records but received %d predictions", next.records, answer.records())
 		default:
-			next = inquiry.newBatch()
+			next = p.newBatch()
 			q.progress.Clear()
 			return to.add(answer)
 		}
@@ -113,11 +113,11 @@ func (q *recordSource) predictAll(ctx context.Context, inquiry *predictor, to *p
 		return err
 	}
 	unsent := error(nil) // the error of a request, and not of the file
-	err := q.read(ctx, inquiry.columns(), func(fields []string, wrong func(int, error) error) error {
+	err := q.read(ctx, p.columns(), func(fields []string, wrong func(int, error) error) error {
 		if field, err := next.add(fields); err != nil {
 			return wrong(field, err)
 		}
-		if inquiry.isFull(next) {
+		if p.isFull(next) {
 			unsent = send()
 		}
 		return unsent

@@ -179,12 +179,12 @@ func TestVersionsAreAskedByTheirNames(t *testing.T) {
 	client := nodesAlone{gateway: strings.TrimPrefix(server.URL, "http://")}
 	var out strings.Builder
 	q := recordSource{values: []string{"3,42"}, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
-	inquiry, err := newPredictor(t.Context(), client, "iris@champion")
+	p, err := newPredictor(t.Context(), client, "iris@champion")
 	if err != nil {
 		t.Fatal(err)
 	}
 	const want = "LABEL  SCORES\n1      [0.5,2]\nserved by version 7 of iris\n"
-	if err := q.predictAll(t.Context(), inquiry, &predictionWriter{out: &out}); err != nil || out.String() != want {
+	if err := q.predictAll(t.Context(), p, &predictionWriter{out: &out}); err != nil || out.String() != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, &out, want)
 	}
 	if _, err := newPredictor(t.Context(), client, "iris@9"); err == nil || err.Error() != "iris has no version 9" {

@@ -247,8 +247,7 @@ func (w *predictionWriter) flush() error {
 		if len(w.versions) > 1 {
 			version = "versions "
 		}
-		_, err := fmt.Fprintf(out, "served by %s%s of %s\n", version, w.all.ModelVersion, w.all.Model)
-		return err
+		return output.Printf(out, "served by %s%s of %s\n", version, w.all.ModelVersion, w.all.Model)
 	})
 }
 
@@ -278,6 +277,5 @@ func (s *unseenCategories) print(w io.Writer) error {
 	if s.UnknownCategories == "" {
 		return nil
 	}
-	_, err := fmt.Fprintf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n", 100*s.UnknownShare, s.UnknownCategories)
-	return err
+	return output.Printf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n", 100*s.UnknownShare, s.UnknownCategories)
 }

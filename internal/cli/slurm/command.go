@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
@@ -192,8 +193,7 @@ never overwritten.`,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "created links in %s: %s\n", args[0], strings.Join(names, " "))
-			return err
+			return output.Printf(cmd.OutOrStdout(), "created links in %s: %s\n", args[0], strings.Join(names, " "))
 		},
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/format"
@@ -73,8 +74,7 @@ func scontrol(ctx context.Context, call *invocation) error {
 	case command == "":
 		return call.failf("invalid keyword: %s\n'scontrol --help' lists the supported commands", call.Args[0])
 	case command == "version":
-		_, err := fmt.Fprintln(call.stdout, "slurm", slurm.Release)
-		return err
+		return output.Println(call.stdout, "slurm", slurm.Release)
 	case command == "ping":
 		return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, _ format.View) (string, error) {
 			cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
@@ -147,8 +147,7 @@ func showHosts(call *invocation, entity, list string) error {
 	if entity != "hostnames" {
 		hosts = []string{slurm.CompressHosts(hosts)}
 	}
-	_, err = fmt.Fprintln(call.stdout, strings.Join(hosts, "\n"))
-	return err
+	return output.Println(call.stdout, strings.Join(hosts, "\n"))
 }
 
 func showJobs(ctx context.Context, client weirv1.ControlClient, call *invocation, show format.Show, list string, steps bool) (string, error) {
