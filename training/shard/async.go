@@ -10,19 +10,20 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// In the modes ssp and async replicas do not wait for each other: what a worker sends is an update of its own, applied when it
-// arrives. What is exact is which of them are in (rule M1): a mark for each replica says how many of its training steps are, and
-// moves together with the values. The version of a partition is then the lowest mark, so all updates before it are there, and
-// some later ones may be.
+// In ssp and async, replicas do not wait for each other: each push is applied on arrival as a separate update. The
+// partition tracks exactly which steps it contains (M1), with one mark per replica that counts the applied steps and
+// advances atomically with the values. The version is the lowest mark, so it includes all earlier steps and possibly
+// some later ones.
 
-// ErrPartlyIn says that a step is in for some replicas of a contribution and not for others. The worker that carried them before may have sent it late.
+// ErrPartlyApplied reports that a step was already applied for only some replicas of a contribution, for example by a
+// delayed push from their previous worker.
 var ErrPartlyIn = errors.New("the update was already applied for some of these replicas, but not for all")
 
-// Push applies the contribution of a subtree of replicas. It reports whether that made a new version. A step that is in already
-// is dropped without an error; one that would leave a gap makes no sense here.
+// Push applies the contribution of a subtree of replicas, and reports whether that produced a new version. A duplicate
+// step is dropped without an error. A step that would leave a gap is an error.
 func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	if err := p.check(&c); err != nil {
-		c.refuse()
+		c.reject()
 		return false, false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 	}
 	defer p.Drop(&c)
@@ -44,18 +45,18 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	for i := range marks {
 		marks[i]++
 	}
-	p.begun.Records += c.Records
-	p.begun.Loss += c.Loss
+	p.partial.Records += c.Records
+	p.partial.Loss += c.Loss
 	if version := slices.Min(p.marks); version > p.current.Version {
-		p.current.Version, p.current.Records, p.current.Loss = version, p.begun.Records, p.begun.Loss
-		p.begun = Learned{}
+		p.current.Version, p.current.Records, p.current.Loss = version, p.partial.Records, p.partial.Loss
+		p.partial = Learned{}
 		p.expireRows(version)
 		return true, true, nil
 	}
 	return true, false, nil
 }
 
-// Takes reports whether a contribution would be applied by Push: its step is the next one of all its replicas.
+// Accepts reports whether c is valid and is the next step of all its replicas.
 func (p *Partition) Takes(c *Contribution) bool {
 	if p.check(c) != nil {
 		return false
@@ -64,14 +65,15 @@ func (p *Partition) Takes(c *Contribution) bool {
 	return c.Step == slices.Min(marks) && c.Step == slices.Max(marks)
 }
 
-// Updates is the number of contributions in the newest values, those of each replica counted by themselves.
+// Updates returns the number of applied steps, summed over all replicas.
 func (p *Partition) Updates() uint64 { return p.updates }
 
-// update changes the values by the mean gradient of a contribution: in place, unless somebody reads them.
+// update applies the mean gradient of a contribution. It works in place, or copies the values first if they are being
+// read.
 func (p *Partition) update(c *Contribution) error {
 	p.updates += uint64(c.leaves())
 	if p.current.readers > 0 {
-		next := p.room()
+		next := p.allocValues()
 		next.Version, next.Records, next.Loss = p.current.Version, p.current.Records, p.current.Loss
 		copy(next.Data, p.current.Data)
 		p.old, p.current = append(p.old, p.current), next
@@ -85,13 +87,14 @@ func (p *Partition) update(c *Contribution) error {
 	for i, table := range p.tables {
 		table.Optimizer = table.Optimizer.Several(c.leaves())
 		if table.Spec.ExpireAfter > 0 {
-			c.Tables[i].places = nil // A row may have gone since its worker read it.
+			c.Tables[i].ids = nil // A row may have expired since the worker read it, so its cached ID is unsafe.
 		}
 	}
 	return p.applyTables(c.Step+1, p.updates, c.Tables, scale)
 }
 
-// updateDense updates the parameters piece by piece. What was lent stays as it is: if this copy is lost, another one gets the same memory (W3).
+// updateDense updates the parameters block by block. It does not modify a borrowed gradient, because the worker resends
+// the same memory if this copy is lost (W3).
 func (p *Partition) updateDense(c *Contribution, scale float32) {
 	optimizer := p.cfg.Optimizer.Several(c.leaves())
 	trained := p.Len() - p.cfg.Averages
@@ -113,17 +116,17 @@ func (p *Partition) updateDense(c *Contribution, scale float32) {
 	}
 }
 
-// Newest lends the newest values until Release.
+// Newest returns the latest values, which the caller must Release.
 func (p *Partition) Newest() *Values {
 	p.current.readers++
 	return p.current
 }
 
-// Marks says how many training steps of each replica are in the newest values. It is nil unless Config.Async is set, belongs to
-// the partition and changes with the next Push.
+// Marks returns the number of applied steps per replica, or nil unless Config.Async is set. The partition owns the
+// slice, and the next Push modifies it.
 func (p *Partition) Marks() []uint64 { return p.marks }
 
-// setMarks begins with those of a state; one that was never saved has none.
+// setMarks initializes the marks from a state. An initial state has none.
 func (p *Partition) setMarks(s *State) error {
 	if !p.cfg.Async {
 		return nil

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// TestEveryGradientIsAppliedOnce sends the steps of replicas late, twice and from several workers, and restarts the partition from
-// saved states, after which replicas go on from their marks. A gradient of 1 with a rate of R takes exactly 1 away from every
-// parameter, so the values count the updates.
+// TestEveryGradientIsAppliedOnce sends steps late, twice and from several workers, and restores the partition from
+// saved states. With a learning rate of R, a gradient of 1 subtracts exactly 1 from every parameter, so the values
+// count the updates.
 func TestEveryGradientIsAppliedOnce(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 			}
 			state := saved(t, p)
 			for range 300 {
-				// A worker with some replicas that are at the same step sends their sum, one with others sends them by themselves.
+				// Replicas at the same step are pushed as a sum, and others one at a time.
 				nodes := Cover(replicas, func(r int) bool { return random.IntN(2) == 0 })
 				if len(nodes) == 0 {
 					continue
@@ -39,18 +39,18 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 				if slices.Min(marks) != slices.Max(marks) {
 					node.Hi = node.Lo + 1
 				}
-				step := marks[0] - min(marks[0], uint64(random.IntN(3))) // it, or one that is in already
+				step := marks[0] - min(marks[0], uint64(random.IntN(3))) // the next step, or a duplicate
 				before := slices.Clone(p.Marks())
-				lent := p.Newest()
-				values := slices.Clone(lent.Data)
+				borrowed := p.Newest()
+				values := slices.Clone(borrowed.Data)
 				applied, newVersion, err := p.Push(ones(p, node, step))
 				if err != nil || applied != (step == before[node.Lo]) || newVersion != (slices.Min(p.Marks()) > slices.Min(before)) {
 					t.Fatalf("step %d of %v at %v: applied %v, new version %v, %v", step, node, before, applied, newVersion, err)
 				}
-				if !slices.Equal(values, lent.Data) {
-					t.Fatal("values changed while they were lent")
+				if !slices.Equal(values, borrowed.Data) {
+					t.Fatal("values changed while they were being read")
 				}
-				p.Release(lent)
+				p.Release(borrowed)
 				switch random.IntN(20) {
 				case 0:
 					state = saved(t, p)
@@ -58,7 +58,7 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 					if p, err = New(cfg, state); err != nil {
 						t.Fatal(err)
 					}
-					state = saved(t, p) // the state belongs to the partition now
+					state = saved(t, p) // The partition owns the old state now.
 				}
 				checkCount(t, p)
 			}
@@ -74,7 +74,7 @@ func ones(p *Partition, replicas Subtree, step uint64) Contribution {
 	return Contribution{Name: Name{Subtree: replicas, Records: 1}, Step: step, Gradient: gradient}
 }
 
-// checkCount compares the marks with what the values say.
+// checkCount compares the marks with the number of updates in the values.
 func checkCount(t *testing.T, p *Partition) {
 	t.Helper()
 	total := uint64(0)
@@ -92,7 +92,7 @@ func checkCount(t *testing.T, p *Partition) {
 	p.Release(p.current)
 }
 
-func TestGapsAreRefused(t *testing.T) {
+func TestPushRejectsGaps(t *testing.T) {
 	cfg := testConfig(t, 2, 4)
 	cfg.Async = true
 	p := newPartition(t, cfg)
@@ -103,6 +103,6 @@ func TestGapsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := p.Push(ones(p, Subtree{0, 2}, 0)); err == nil {
-		t.Error("a sum was taken of which a part is in already")
+		t.Error("Push accepted a sum that was partly applied")
 	}
 }

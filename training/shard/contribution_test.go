@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// add gives a partition the contribution of one replica to the step in progress, changed by the test.
+// add adds one replica's contribution to the current step, after passing it to change.
 func add(t *testing.T, p *Partition, replica int, change func(*Contribution)) error {
 	t.Helper()
 	c := Contribution{
@@ -21,22 +21,22 @@ func add(t *testing.T, p *Partition, replica int, change func(*Contribution)) er
 	return err
 }
 
-// Every replica may send the wish for a checkpoint along, and only that of replica 0 counts: else partitions would freeze different versions.
-func TestOnlyReplica0AsksForCheckpoints(t *testing.T) {
-	for asks := range 3 {
+// Only replica 0 may request a checkpoint. Otherwise partitions could freeze different versions.
+func TestOnlyReplica0RequestsCheckpoints(t *testing.T) {
+	for requester := range 3 {
 		p := newPartition(t, testConfig(t, 3, 8))
 		for replica := range 3 {
-			if err := add(t, p, replica, func(c *Contribution) { c.Freeze = replica == asks }); err != nil {
+			if err := add(t, p, replica, func(c *Contribution) { c.Freeze = replica == requester }); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if u := p.Reduce(); u.Freeze != (asks == 0) {
-			t.Errorf("replica %d asks for a checkpoint, and there is one: %v", asks, u.Freeze)
+		if u := p.Reduce(); u.Freeze != (requester == 0) {
+			t.Errorf("replica %d requested a checkpoint: got Freeze %v", requester, u.Freeze)
 		}
 	}
 }
 
-func TestStepKnowsItsRecordsAndItsLoss(t *testing.T) {
+func TestReduceSumsRecordsAndLoss(t *testing.T) {
 	p := newPartition(t, testConfig(t, 4, 8))
 	for replica := range 4 {
 		want := []uint32{0, 1, 2, 3}[replica:]
@@ -55,8 +55,8 @@ func TestStepKnowsItsRecordsAndItsLoss(t *testing.T) {
 	}
 }
 
-// A second copy of a contribution must say the same in all that counts.
-func TestCopiesOfAContributionAreCompared(t *testing.T) {
+// A duplicate must match the original in digest, record count and loss.
+func TestDuplicateContributionsAreCompared(t *testing.T) {
 	for what, change := range map[string]func(*Contribution){
 		"gradient":          func(c *Contribution) { c.Digest++ },
 		"number of records": func(c *Contribution) { c.Records++ },
@@ -64,10 +64,10 @@ func TestCopiesOfAContributionAreCompared(t *testing.T) {
 	} {
 		p := newPartition(t, testConfig(t, 2, 8))
 		if err := errors.Join(add(t, p, 0, nil), add(t, p, 0, nil)); err != nil {
-			t.Fatalf("an equal copy: %v", err)
+			t.Fatalf("identical duplicate: %v", err)
 		}
 		if err := add(t, p, 0, change); !errors.Is(err, ErrMismatch) {
-			t.Errorf("another %s: %v", what, err)
+			t.Errorf("duplicate with different %s: got %v, want ErrMismatch", what, err)
 		}
 	}
 }

@@ -2,12 +2,12 @@ package shard
 
 import "fmt"
 
-// Cut returns the part of the flat vector that belongs to partition p of a number of partitions, like Range, where no partition may
-// cross certain ends: those of the parameters that each shard of a divided model has. The last end is that of the vector. Every
-// shard has at least one partition, and about as many as are due to its size. There are as many partitions as ends, or more.
+// Cut is like Range for a model-parallel job: it returns the shard and the range of partition p, such that no partition
+// spans two shards. ends has the end of each shard's parameters, and the last is the length of the vector. Each shard
+// gets at least one partition, and otherwise a share proportional to its size. partitions must be at least len(ends).
 func Cut(ends []int, partitions, p int) (shard, first, end int) {
 	total := ends[len(ends)-1]
-	before, start := 0, 0 // partitions and parameters of the shards before
+	before, start := 0, 0 // partitions and parameters of the preceding shards
 	for i, end := range ends {
 		next := partitions
 		if i < len(ends)-1 {

@@ -7,11 +7,11 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// blockValues is the number of parameters that are updated at once: few enough that their gradients, values and state stay in the
-// cache, so that each passes through memory once.
+// blockValues is the number of parameters that are updated together. Their gradients, values and state fit in the CPU
+// cache, so each passes through memory only once.
 const blockValues = 4096
 
-// Sum adds up the gradient of an update that Reduce has just returned.
+// Sum computes u.Gradient for the update that Reduce has just returned.
 func (p *Partition) Sum(u *Update) {
 	u.Gradient = p.Buffer()
 	p.sum = u.Gradient
@@ -20,7 +20,7 @@ func (p *Partition) Sum(u *Update) {
 	}
 }
 
-// advance sets next to the parameters that an update makes of the current ones.
+// advance sets next to the current parameters with the update applied.
 func (p *Partition) advance(u *Update, next []float32, scale float32) {
 	before := p.current.Data
 	if u.Control != nil && len(u.Control.Writes) > 0 {
@@ -59,40 +59,42 @@ func (p *Partition) advance(u *Update, next []float32, scale float32) {
 
 func (p *Partition) numBlocks() int { return (p.Len() + blockValues - 1) / blockValues }
 
-// cutBlocks divides a slot of state.
+// cutBlocks splits a slot of optimizer state into blocks.
 func cutBlocks(slot []float32) [][]float32 { return slices.Collect(slices.Chunk(slot, blockValues)) }
 
-// changeState returns the optimizer's state for the values [first, end) of a block, valid until the next call. If a snapshot needs the block as
-// it is, the state moves to other memory: that takes less time than to copy it there, since the update writes it anyway.
+// changeState returns the writable optimizer state for the values [first, end) of one block, valid until the next call.
+// If a snapshot still needs the block, the snapshot keeps the old memory and the live state moves. That is cheaper than
+// copying the other way, because the update writes the live block anyway.
 func (p *Partition) changeState(first, end int) [][]float32 {
 	block := first / blockValues
 	p.slices = p.slices[:0]
 	for i, slot := range p.state {
-		if place, needed := p.past.keep(uint32(i*p.numBlocks() + block)); needed {
+		if index, needed := p.history.beforeWrite(uint32(i*p.numBlocks() + block)); needed {
 			old := slot[block]
-			slot[block] = p.takeRelic(place, len(old))
+			slot[block] = p.takeSpareBlock(index, len(old))
 			copy(slot[block], old)
-			p.relics[place] = old
+			p.preimages[index] = old
 		}
 		p.slices = append(p.slices, slot[block][:end-first])
 	}
 	return p.slices
 }
 
-// takeRelic returns memory of a place that is free. It stays with the partition: new memory takes longer than a copy.
-func (p *Partition) takeRelic(place uint32, size int) []float32 {
-	if int(place) == len(p.relics) {
+// takeSpareBlock returns the memory of a free preimage slot. The partition pools this memory, because allocating is
+// slower than copying.
+func (p *Partition) takeSpareBlock(index uint32, size int) []float32 {
+	if int(index) == len(p.preimages) {
 		const together = 64
 		size := min(blockValues, p.Len())
-		p.relics = append(p.relics, slices.Collect(slices.Chunk(make([]float32, together*size), size))...)
+		p.preimages = append(p.preimages, slices.Collect(slices.Chunk(make([]float32, together*size), size))...)
 	}
-	if b := p.relics[place]; cap(b) >= size {
+	if b := p.preimages[index]; cap(b) >= size {
 		return b[:size]
 	}
 	return make([]float32, size, blockValues)
 }
 
-// gradient returns a piece of the summed gradient, of at most blockValues.
+// gradient returns up to blockValues values of the summed gradient.
 func (p *Partition) gradient(u *Update, first, end int) []float32 {
 	if u.Gradient != nil {
 		return u.Gradient[first:end]
@@ -102,21 +104,22 @@ func (p *Partition) gradient(u *Update, first, end int) []float32 {
 	return sum
 }
 
-// adder adds the gradients of contributions piece by piece along the fixed tree (C2).
+// adder sums the gradients of contributions block by block along the fixed tree (C2).
 type adder struct {
-	contributions []Contribution // that are not in the sum yet
-	first         int            // of the piece in hand
-	blocks        [][]float32    // memory for the sums of subtrees, by depth
+	contributions []Contribution // not yet added
+	first         int            // offset of the current block
+	blocks        [][]float32    // scratch for the sums of subtrees, by depth
 }
 
-// add sets sum to that of all contributions, which are in ascending order and cover all replicas, for the values from first on.
+// add sets sum to the total of the contributions from offset first. They must be in ascending order and cover all
+// replicas.
 func (a *adder) add(contributions []Contribution, sum []float32, first int) {
 	last := &contributions[len(contributions)-1]
 	a.contributions, a.first = contributions, first
 	a.subtree(Subtree{0, last.Hi}, sum, 1)
 }
 
-// subtree sets sum to that of a node.
+// subtree sets sum to the total of s.
 func (a *adder) subtree(s Subtree, sum []float32, depth int) {
 	if gradient := a.take(s, len(sum)); gradient != nil {
 		copy(sum, gradient)
@@ -132,7 +135,7 @@ func (a *adder) subtree(s Subtree, sum []float32, depth int) {
 	kernel.Add(sum, gradient)
 }
 
-// take returns the piece of the next contribution if that is the whole of a node.
+// take consumes the next contribution and returns its current block if it covers exactly s. Otherwise it returns nil.
 func (a *adder) take(s Subtree, size int) []float32 {
 	if a.contributions[0].Subtree != s {
 		return nil

@@ -7,43 +7,43 @@ import (
 	"unsafe"
 )
 
-// File is a place on disk for what memory has no room for. Nobody else uses it, and nothing in it outlives the partition.
+// File is private scratch storage for rows that do not fit in memory. Its contents do not outlive the partition.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 }
 
-// ErrDisk is returned when a file of a table could not be read or written. The partition makes no version after that.
+// ErrDisk reports an I/O error on a table's file. The partition cannot be updated afterward.
 var ErrDisk = errors.New("disk I/O for an embedding table failed")
 
-// blockMark says what is known of a block.
-type blockMark uint8
+// blockFlags holds the cache state of a block.
+type blockFlags uint8
 
 const (
-	blockUsed    blockMark = 1 << iota // since the hand of the clock has passed
-	blockChanged                       // since it was written
+	blockUsed  blockFlags = 1 << iota // referenced since the clock hand last passed
+	blockDirty                        // dirty
 )
 
-// diskBlockBytes is the greatest size of a block that can go to disk, unless a single record is larger: whoever needs one record
-// reads the whole block.
+// diskBlockBytes is the maximum size of an on-disk block, unless a single record is larger. It is small because reading
+// one record reads its whole block.
 const diskBlockBytes = 8 << 10
 
-// disk keeps the blocks of a table that were used last in memory, and all others in a file. The blocks in memory stand in a circle,
-// round which a hand goes: it takes the first one that was not used since it passed there the last time (the clock of Corbató 1968).
+// disk caches the recently used blocks of a table in memory and spills the others to a file. It evicts with the CLOCK
+// approximation of LRU (Corbató 1968).
 type disk struct {
 	open       func() (File, error)
 	file       File
 	blockBytes int
-	marks      []blockMark
-	resident   []uint32 // numbers of the blocks in memory
+	flags      []blockFlags
+	resident   []uint32 // indices of the blocks in memory
 	hand       int
-	spare      [][]uint64 // memory of blocks that were written
-	kept       File       // has blocks as they were, for snapshots; nil if there are none
-	err        error      // the first one; every block that is read after it is empty
+	spare      [][]uint64 // buffers of evicted blocks
+	preimages  File       // preimages of blocks for open snapshots, or nil
+	err        error      // first error; all later reads return zeros
 }
 
-// newDiskRecords returns records of which a file has those that memory has no room for.
+// newDiskRecords returns a record store that spills to a file.
 func newDiskRecords(width int, open func() (File, error)) (records, error) {
 	s := newRecords(width)
 	for s.bits = 0; 2*8*s.words<<s.bits <= diskBlockBytes; s.bits++ {
@@ -63,24 +63,24 @@ func (d *disk) fail(err error) {
 }
 
 func (d *disk) close() {
-	if d.kept != nil {
-		d.closeKept()
+	if d.preimages != nil {
+		d.closePreimages()
 	}
 	d.fail(errors.New("the file is closed"))
-	_ = d.file.Close() // nothing in it is needed
+	_ = d.file.Close() // The contents are disposable.
 }
 
-// add puts an empty block behind all others.
+// add appends a zeroed block.
 func (d *disk) add(blocks [][]uint64) [][]uint64 {
-	d.marks = append(d.marks, blockUsed|blockChanged)
+	d.flags = append(d.flags, blockUsed|blockDirty)
 	d.resident = append(d.resident, uint32(len(blocks)))
-	b := d.room()
+	b := d.allocBlock()
 	clear(b)
 	return append(blocks, b)
 }
 
-// room returns memory for a block, whatever is in it.
-func (d *disk) room() []uint64 {
+// allocBlock returns an uninitialized block buffer.
+func (d *disk) allocBlock() []uint64 {
 	n := len(d.spare)
 	if n == 0 {
 		return make([]uint64, d.blockBytes/8)
@@ -90,17 +90,17 @@ func (d *disk) room() []uint64 {
 	return b
 }
 
-// fetch brings a block into memory. It never writes one to make room: the caller may have records in hand. See shrink.
+// fetch loads a block into memory. It never evicts, because the caller may hold records; see evict.
 func (d *disk) fetch(blocks [][]uint64, i int) []uint64 {
-	b := d.room()
+	b := d.allocBlock()
 	d.read(d.file, i, b)
 	blocks[i] = b
-	d.marks[i] |= blockUsed
+	d.flags[i] |= blockUsed
 	d.resident = append(d.resident, uint32(i))
 	return b
 }
 
-// bytesOf returns a block as it lies in memory: no other machine will read it.
+// bytesOf returns a block's bytes in native order, which is safe because the file never leaves this machine.
 func bytesOf(b []uint64) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(b))), 8*len(b))
 }
@@ -125,10 +125,10 @@ func (d *disk) write(to File, i int, b []uint64) {
 	}
 }
 
-// openKept makes the file for blocks as they were, unless it is there.
-func (d *disk) openKept() (err error) {
-	if d.kept == nil {
-		d.kept, err = d.open()
+// openPreimages creates the preimage file if it does not exist.
+func (d *disk) openPreimages() (err error) {
+	if d.preimages == nil {
+		d.preimages, err = d.open()
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDisk, err)
@@ -136,28 +136,28 @@ func (d *disk) openKept() (err error) {
 	return nil
 }
 
-func (d *disk) closeKept() {
-	_ = d.kept.Close() // nothing in it is needed
-	d.kept = nil
+func (d *disk) closePreimages() {
+	_ = d.preimages.Close() // The contents are disposable.
+	d.preimages = nil
 }
 
-// shrink takes blocks out of memory until there are no more than a number. Nobody may have a record in hand.
-func (d *disk) shrink(blocks [][]uint64, most int) {
-	for len(d.resident) > most {
+// evict removes blocks from memory until at most limit remain. It invalidates all records that the caller holds.
+func (d *disk) evict(blocks [][]uint64, limit int) {
+	for len(d.resident) > limit {
 		if d.hand >= len(d.resident) {
 			d.hand = 0
 		}
 		i := d.resident[d.hand]
-		if d.marks[i]&blockUsed != 0 {
-			d.marks[i] &^= blockUsed
+		if d.flags[i]&blockUsed != 0 {
+			d.flags[i] &^= blockUsed
 			d.hand++
 			continue
 		}
-		if d.marks[i]&blockChanged != 0 {
+		if d.flags[i]&blockDirty != 0 {
 			d.write(d.file, int(i), blocks[i])
-			d.marks[i] &^= blockChanged
+			d.flags[i] &^= blockDirty
 		}
-		if len(d.spare) < leastBlocks {
+		if len(d.spare) < minResidentBlocks {
 			d.spare = append(d.spare, blocks[i])
 		}
 		blocks[i] = nil

@@ -11,20 +11,20 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// file is a File in memory. After some operations it fails.
-type file struct {
+// fakeFile is an in-memory File that fails after a number of operations.
+type fakeFile struct {
 	content []byte
 	left    int
 	closed  bool
 }
 
-var errWorn = errors.New("worn out")
+var errInjected = errors.New("injected disk failure")
 
-func openFile() (File, error) { return &file{left: 1 << 30}, nil }
+func openFile() (File, error) { return &fakeFile{left: 1 << 30}, nil }
 
-func (f *file) ReadAt(p []byte, at int64) (int, error) {
+func (f *fakeFile) ReadAt(p []byte, at int64) (int, error) {
 	if f.left--; f.left < 0 || f.closed {
-		return 0, errWorn
+		return 0, errInjected
 	}
 	if at+int64(len(p)) > int64(len(f.content)) {
 		return 0, io.ErrUnexpectedEOF
@@ -32,9 +32,9 @@ func (f *file) ReadAt(p []byte, at int64) (int, error) {
 	return copy(p, f.content[at:]), nil
 }
 
-func (f *file) WriteAt(p []byte, at int64) (int, error) {
+func (f *fakeFile) WriteAt(p []byte, at int64) (int, error) {
 	if f.left--; f.left < 0 || f.closed {
-		return 0, errWorn
+		return 0, errInjected
 	}
 	if end := int(at) + len(p); end > len(f.content) {
 		f.content = append(f.content, make([]byte, end-len(f.content))...)
@@ -42,16 +42,16 @@ func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	return copy(f.content[at:], p), nil
 }
 
-func (f *file) Close() error {
+func (f *fakeFile) Close() error {
 	f.closed = true
 	return nil
 }
 
-// diskAndMemory returns two partitions with the same table, of which one has room for a small part of it in memory.
+// diskAndMemory returns two partitions with the same table. The first can cache only a small part of it.
 func diskAndMemory(t testing.TB, open func() (File, error)) (onDisk, inMemory *Partition) {
 	t.Helper()
 	cfg := testConfig(t, 1, 8)
-	cfg.Tables = testTables(t)[2:] // 17 values and as many of state
+	cfg.Tables = testTables(t)[2:] // 17 values and 17 of optimizer state
 	cfg.Tables[0].Spec = TableSpec{ExpireAfter: 100}
 	inMemory = newPartition(t, cfg)
 	cfg.Tables = slices.Clone(cfg.Tables)
@@ -60,13 +60,13 @@ func diskAndMemory(t testing.TB, open func() (File, error)) (onDisk, inMemory *P
 	return newPartition(t, cfg), inMemory
 }
 
-// train makes a version of a partition from a gradient for some of many rows, and reads others.
+// train reads a random subset of the rows and updates them.
 func train(t testing.TB, p *Partition) error {
 	t.Helper()
 	random := rand.New(rand.NewPCG(p.Version(), 3))
 	var keys []uint64
 	for range 300 {
-		// Some rows are used often, most hardly ever.
+		// The key distribution is skewed.
 		keys = append(keys, testKey(int(20_000*random.Float64()*random.Float64())))
 	}
 	slices.Sort(keys)
@@ -89,8 +89,8 @@ func train(t testing.TB, p *Partition) error {
 	return p.Apply(p.Reduce())
 }
 
-// TestDiskHasTheBitsOfMemory trains a table of which a tenth fits into memory, and reads a snapshot while training goes on.
-func TestDiskHasTheBitsOfMemory(t *testing.T) {
+// A tenth of the table fits in memory, and a snapshot is read while training continues.
+func TestDiskTableMatchesMemoryTable(t *testing.T) {
 	onDisk, inMemory := diskAndMemory(t, openFile)
 	both := func() {
 		for _, p := range []*Partition{onDisk, inMemory} {
@@ -108,11 +108,11 @@ func TestDiskHasTheBitsOfMemory(t *testing.T) {
 		got := rowsOf(t, frozen, 0, both)
 		frozen.Close()
 		if !reflect.DeepEqual(byKey(got), byKey(want)) {
-			t.Errorf("the snapshot has %d rows, want %d, or others", len(got.Keys), len(want.Keys))
+			t.Errorf("snapshot rows differ: got %d rows, want %d", len(got.Keys), len(want.Keys))
 		}
 	}
 	if onDisk.chain != inMemory.chain || !slices.Equal(onDisk.Digests(), inMemory.Digests()) {
-		t.Error("a table on disk has other bits than one in memory")
+		t.Error("the on-disk and in-memory tables differ")
 	}
 	records := &onDisk.tables[0].records
 	if all := len(records.blocks); len(records.disk.resident) > all/4 {
@@ -120,7 +120,7 @@ func TestDiskHasTheBitsOfMemory(t *testing.T) {
 	}
 }
 
-// byKey returns rows as a map, which has no order.
+// byKey returns rows as a map, to compare them regardless of order.
 func byKey(rows sparse.Rows) map[uint64]any {
 	m := make(map[uint64]any)
 	for i, key := range rows.Keys {
@@ -129,22 +129,22 @@ func byKey(rows sparse.Rows) map[uint64]any {
 	return m
 }
 
-// TestBrokenDiskEndsTheTraining lets the file fail after any number of operations: some call says so, and no version follows.
-func TestBrokenDiskEndsTheTraining(t *testing.T) {
+// Whenever the file fails, a call must return the error and no further version may be produced.
+func TestDiskErrorStopsUpdates(t *testing.T) {
 	for operations := 0; operations < 3000; operations = 2*operations + 1 {
-		p, _ := diskAndMemory(t, func() (File, error) { return &file{left: operations}, nil })
+		p, _ := diskAndMemory(t, func() (File, error) { return &fakeFile{left: operations}, nil })
 		var err error
 		for err == nil {
 			err = train(t, p)
 		}
 		version := p.Version()
-		if again := train(t, p); !errors.Is(err, ErrDisk) || !errors.Is(err, errWorn) || !errors.Is(again, ErrDisk) || p.Version() != version {
+		if again := train(t, p); !errors.Is(err, ErrDisk) || !errors.Is(err, errInjected) || !errors.Is(again, ErrDisk) || p.Version() != version {
 			t.Errorf("after %d operations: errors %v and %v, versions %d and %d", operations, err, again, version, p.Version())
 		}
 	}
 }
 
-// A version without a row is frozen as such, also if rows are born before anybody reads it.
+// A snapshot of an empty table stays empty, even if rows are created before it is read.
 func TestFrozenTableWithoutRows(t *testing.T) {
 	p, _ := diskAndMemory(t, openFile)
 	for _, meanwhile := range []func(){func() {}, func() {
@@ -155,7 +155,7 @@ func TestFrozenTableWithoutRows(t *testing.T) {
 		frozen := p.Freeze()
 		meanwhile()
 		if rows := rowsOf(t, frozen, 0, func() {}); len(rows.Keys) > 0 {
-			t.Errorf("the version has %d rows, and was frozen without any", len(rows.Keys))
+			t.Errorf("snapshot of an empty table has %d rows", len(rows.Keys))
 		}
 		frozen.Close()
 	}

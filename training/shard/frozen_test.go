@@ -11,13 +11,13 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// rowsOf reads a table of a frozen version; between the pieces something else may happen.
+// rowsOf reads a table of a snapshot, and calls meanwhile between pieces.
 func rowsOf(t testing.TB, f *Frozen, table int, meanwhile func()) (all sparse.Rows) {
 	t.Helper()
 	all.Width = f.Width(table)
 	var rows sparse.Rows
-	for place := 0; ; {
-		next, err := f.Rows(&rows, table, place, 200)
+	for from := 0; ; {
+		next, err := f.Rows(&rows, table, from, 200)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,12 +26,12 @@ func rowsOf(t testing.TB, f *Frozen, table int, meanwhile func()) (all sparse.Ro
 		if next == 0 {
 			return all
 		}
-		place = next
+		from = next
 		meanwhile()
 	}
 }
 
-// stateOf reads all of a frozen version.
+// stateOf reads a whole snapshot.
 func stateOf(t testing.TB, f *Frozen, meanwhile func()) State {
 	t.Helper()
 	s := f.State
@@ -52,7 +52,7 @@ func stateOf(t testing.TB, f *Frozen, meanwhile func()) State {
 	return s
 }
 
-// saved returns a copy of the newest version.
+// saved returns a copy of the latest version.
 func saved(t testing.TB, p *Partition) State {
 	t.Helper()
 	f := p.Freeze()
@@ -60,9 +60,9 @@ func saved(t testing.TB, p *Partition) State {
 	return stateOf(t, f, func() {})
 }
 
-// TestFrozenVersionsStayAsTheyWere reads several snapshots, each in pieces between which versions are made and other snapshots begin and end. Each is
-// compared with a copy of its time.
-func TestFrozenVersionsStayAsTheyWere(t *testing.T) {
+// The test interleaves reads of several snapshots with updates, and with opening and closing other snapshots. Each must
+// equal a full copy made when it was taken.
+func TestSnapshotIsolation(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 1))
@@ -71,25 +71,25 @@ func TestFrozenVersionsStayAsTheyWere(t *testing.T) {
 			cfg.Tables[0].Spec = TableSpec{AdmitAfter: 2, ExpireAfter: 16}
 			cfg.Tables[2].Spec = TableSpec{Disk: true, Memory: 6 * 400_000}
 			p := newPartition(t, cfg)
-			open := make(map[*reading]bool)
+			open := make(map[*snapshotReader]bool)
 			for range 400 {
 				switch n := random.IntN(8); {
 				case n < 3:
 					trainSome(t, p, random)
 				case n == 3 && len(open) < 4:
-					open[read(t, p)] = true
+					open[newSnapshotReader(t, p)] = true
 				default:
-					for r := range open { // any of them
+					for r := range open { // pick one at random
 						if random.IntN(20) == 0 {
 							r.stop()
-							r.frozen.Close() // It is not read to its end.
+							r.frozen.Close() // Abandon it midway.
 							delete(open, r)
 						} else if _, more := r.next(); !more {
 							if !reflect.DeepEqual(r.got, r.want) {
 								t.Fatalf("version %d has changed while it was frozen", r.want.Version)
 							}
 							if !slices.Equal(r.lent.Data, r.want.Slots[0]) {
-								t.Fatal("lent parameters have changed")
+								t.Fatal("borrowed parameters changed")
 							}
 							p.Release(r.lent)
 							r.frozen.Close()
@@ -103,15 +103,15 @@ func TestFrozenVersionsStayAsTheyWere(t *testing.T) {
 				r.stop()
 				r.frozen.Close()
 			}
-			if n := len(p.past.kept) + len(p.tables[0].records.past.kept); n > 0 {
-				t.Errorf("%d units are kept for nobody", n)
+			if n := len(p.history.kept) + len(p.tables[0].records.history.kept); n > 0 {
+				t.Errorf("%d preimages remain after all snapshots were closed", n)
 			}
 		})
 	}
 }
 
-// reading is a snapshot that is read piece by piece.
-type reading struct {
+// snapshotReader reads a snapshot incrementally.
+type snapshotReader struct {
 	frozen    *Frozen
 	lent      *Values
 	want, got State
@@ -119,8 +119,8 @@ type reading struct {
 	stop      func()
 }
 
-func read(t testing.TB, p *Partition) *reading {
-	r := &reading{want: saved(t, p), frozen: p.Freeze()}
+func newSnapshotReader(t testing.TB, p *Partition) *snapshotReader {
+	r := &snapshotReader{want: saved(t, p), frozen: p.Freeze()}
 	r.lent = r.frozen.Parameters()
 	r.next, r.stop = iter.Pull(func(yield func(struct{}) bool) {
 		wanted := true
@@ -129,7 +129,7 @@ func read(t testing.TB, p *Partition) *reading {
 	return r
 }
 
-// trainSome makes a version by gradients for some of many rows of all tables.
+// trainSome applies an update with random rows in all tables.
 func trainSome(t testing.TB, p *Partition, random *rand.Rand) {
 	t.Helper()
 	tables := p.TableBuffer()
@@ -159,8 +159,8 @@ func trainSome(t testing.TB, p *Partition, random *rand.Rand) {
 	mustApply(t, p, p.Reduce())
 }
 
-// TestCopyJoinsDuringTraining makes another copy of a partition from a snapshot while versions are made, gives it the updates since, and compares the
-// digests over all versions.
+// TestCopyJoinsDuringTraining restores a copy from a snapshot taken during training, replays the later updates, and
+// compares the hash chains.
 func TestCopyJoinsDuringTraining(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 1))
 	s := &simulation{random: random, cfg: testConfig(t, 3, 2*blockValues+5)}

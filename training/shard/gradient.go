@@ -8,68 +8,67 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// Names are rows of a table that a request names. A partition notes in them where it has found the rows. So whoever sends
-// gradients for the rows that he read last need not name them again, nor does the partition look them up: see
-// [RowGradients.Take].
+// Names holds the keys that a request reads from a table, and caches where the partition found their rows. A later push
+// for the same rows then needs neither the keys nor another lookup; see [RowGradients.Take].
 type Names struct {
-	// Keys are distinct and ascending. Others take their place by Reset.
-	Keys   []uint64
-	places []place // one for each key once the rows were read; 0 if there was none
+	// Keys are distinct and ascending. Use Reset to replace them.
+	Keys []uint64
+	ids  []rowID // one per key after a read; 0 if the row did not exist
 }
 
-// Reset makes n the names of other rows. What was noted of the rows before is forgotten, but its memory is used again.
-func (n *Names) Reset(keys []uint64) { n.Keys, n.places = keys, n.places[:0] }
+// Reset replaces the keys and invalidates the cached locations, reusing their memory.
+func (n *Names) Reset(keys []uint64) { n.Keys, n.ids = keys, n.ids[:0] }
 
-// RowGradients are the gradients of a contribution for the rows of one table. Rows that no record names are absent.
+// RowGradients holds a contribution's sparse gradient for one table. It omits rows that no record references.
 type RowGradients struct {
 	// Keys are distinct and ascending.
 	Keys []uint64
-	// Counts says how often the records name each key.
+	// Counts has the number of references to each key.
 	Counts []uint32
 	// Values has one gradient for each key, of the table's dimension.
 	Values []float32
 
-	places []place   // of the rows, if they are known; 0 for one that may have to be made
-	sides  []side    // of a merge
-	own    []float32 // memory for Values while these are lent
-	lent   bool
+	ids      []rowID   // cached row IDs, if known; 0 if the row may have to be created
+	sides    []side    // source of each row after a merge
+	own      []float32 // own buffer, set aside while Values is borrowed
+	borrowed bool
 }
 
-// Lend gives the gradients in memory that stays the caller's, see Contribution.Lent.
-func (g *RowGradients) Lend(values []float32) { g.own, g.Values, g.lent = g.Values, values, true }
+// Lend sets Values to memory that the caller owns; see Contribution.Borrowed.
+func (g *RowGradients) Lend(values []float32) { g.own, g.Values, g.borrowed = g.Values, values, true }
 
-// keep copies what was lent.
-func (g *RowGradients) keep() {
-	if g.lent {
+// copyBorrowed replaces borrowed values with a private copy.
+func (g *RowGradients) copyBorrowed() {
+	if g.borrowed {
 		g.own = append(g.own[:0], g.Values...)
-		g.giveBack()
+		g.releaseBorrowed()
 	}
 }
 
-// giveBack ends the loan.
-func (g *RowGradients) giveBack() {
-	if g.lent {
-		g.Values, g.own, g.lent = g.own, nil, false
+// releaseBorrowed drops the reference to borrowed values.
+func (g *RowGradients) releaseBorrowed() {
+	if g.borrowed {
+		g.Values, g.own, g.borrowed = g.own, nil, false
 	}
 }
 
-// Resize makes room for a number of rows, whatever their content. It allocates only if there were never as many.
+// Resize sets the number of rows without initializing them. It allocates only to grow the capacity.
 func (g *RowGradients) Resize(rows, dimension int) {
 	g.Keys = sparse.Resize(g.Keys, rows)
 	g.Counts = sparse.Resize(g.Counts, rows)
 	g.Values = sparse.Resize(g.Values, rows*dimension)
-	g.places = g.places[:0]
+	g.ids = g.ids[:0]
 }
 
-// Take makes room for gradients of the rows that were read by these names, and copies the names. Counts and Values are then the
-// caller's to fill. Names that were not read yet are as good as keys.
+// Take sizes g for the rows in n and copies their keys and cached locations. The caller fills in Counts and Values. If
+// n has not been read, the rows are looked up by key.
 func (g *RowGradients) Take(n *Names, dimension int) {
 	g.Resize(len(n.Keys), dimension)
 	copy(g.Keys, n.Keys)
-	g.places = append(g.places, n.places...)
+	g.ids = append(g.ids, n.ids...)
 }
 
-// side says which of two contributions have a row.
+// side records which of two contributions contain a row.
 type side uint8
 
 const (
@@ -78,11 +77,11 @@ const (
 	inBoth
 )
 
-// Merge sets g to the sum of two contributions to one table, left before right. A row that one of them does not have is
-// taken from the other as it is: adding 0 would change the sign of -0 (S2). g must share no memory with them.
+// Merge sets g to left + right. A row that only one of them has is copied, because adding 0 would turn -0 into +0 (S2).
+// g must not share memory with either.
 func (g *RowGradients) Merge(left, right *RowGradients, dimension int) {
 	g.Resize(len(left.Keys)+len(right.Keys), dimension)
-	g.unite(left, right)
+	g.mergeKeys(left, right)
 	g.Values = g.Values[:len(g.Keys)*dimension]
 	if dimension == 1 {
 		g.addValues(left.Values, right.Values)
@@ -91,13 +90,13 @@ func (g *RowGradients) Merge(left, right *RowGradients, dimension int) {
 	}
 }
 
-// unite merges the names of two contributions. Which of them has the next key is as good as random, and a wrong guess of the
-// processor costs more than a short row: so that is computed, and not branched on.
-func (g *RowGradients) unite(left, right *RowGradients) {
+// mergeKeys merges the sorted keys of two contributions. The loop is branchless, because the side of the next key is
+// unpredictable and a branch misprediction costs more than a short row.
+func (g *RowGradients) mergeKeys(left, right *RowGradients) {
 	g.sides = sparse.Resize(g.sides, len(g.Keys))
-	known := len(left.places) == len(left.Keys) && len(right.places) == len(right.Keys)
+	known := len(left.ids) == len(left.Keys) && len(right.ids) == len(right.Keys)
 	if known {
-		g.places = sparse.Resize(g.places, len(g.Keys))
+		g.ids = sparse.Resize(g.ids, len(g.Keys))
 	}
 	i, j, n := 0, 0, 0
 	for i < len(left.Keys) && j < len(right.Keys) {
@@ -113,22 +112,22 @@ func (g *RowGradients) unite(left, right *RowGradients) {
 		g.Counts[n] = left.Counts[i]&-takeLeft + right.Counts[j]&-takeRight
 		g.sides[n] = side(takeLeft + 2*takeRight)
 		if known {
-			g.places[n] = left.places[i]&-place(takeLeft) | right.places[j]&-place(takeRight)
+			g.ids[n] = left.ids[i]&-rowID(takeLeft) | right.ids[j]&-rowID(takeRight)
 		}
 		i, j, n = i+int(takeLeft), j+int(takeRight), n+1
 	}
-	n += g.takeRest(n, left, i, inLeft)
-	n += g.takeRest(n, right, j, inRight)
+	n += g.copyRest(n, left, i, inLeft)
+	n += g.copyRest(n, right, j, inRight)
 	g.Keys, g.Counts, g.sides = g.Keys[:n], g.Counts[:n], g.sides[:n]
 	if known {
-		g.places = g.places[:n]
+		g.ids = g.ids[:n]
 	}
 }
 
-// takeRest takes over all names of a side from one on and returns their number.
-func (g *RowGradients) takeRest(to int, source *RowGradients, from int, s side) int {
-	if len(g.places) > 0 {
-		copy(g.places[to:], source.places[from:])
+// copyRest copies the keys of source from index from, and returns their number.
+func (g *RowGradients) copyRest(to int, source *RowGradients, from int, s side) int {
+	if len(g.ids) > 0 {
+		copy(g.ids[to:], source.ids[from:])
 	}
 	copy(g.Counts[to:], source.Counts[from:])
 	n := copy(g.Keys[to:], source.Keys[from:])
@@ -138,7 +137,7 @@ func (g *RowGradients) takeRest(to int, source *RowGradients, from int, s side) 
 	return n
 }
 
-// addValues adds rows of one value, without a branch as well.
+// addValues adds rows of dimension 1, also without branches.
 func (g *RowGradients) addValues(left, right []float32) {
 	i, j, n := 0, 0, 0
 	for i < len(left) && j < len(right) {
@@ -167,7 +166,7 @@ func (g *RowGradients) addRows(left, right []float32, dimension int) {
 	}
 }
 
-// check says what makes gradients unfit for a table of partition p of a number of partitions.
+// check validates the gradients for a table in partition p.
 func (g *RowGradients) check(dimension, p, partitions int) error {
 	n := len(g.Keys)
 	if len(g.Counts) != n || len(g.Values) != n*dimension {

@@ -7,27 +7,28 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// TableSpec declares how a table is kept. The zero value keeps every row from its first update on, for ever and in full
-// precision.
+// TableSpec configures the storage of an embedding table. The zero value creates a row at its first update and keeps it
+// forever, in full precision.
 type TableSpec struct {
-	// Optimizer updates the rows; one without a name stands for that of the dense parameters.
+	// Optimizer updates the rows. Without a name, the dense optimizer is used.
 	Optimizer optim.Spec `json:"optimizer,omitzero"`
-	// AdmitAfter is how often records must name a key before it gets a row. 0 is as good as 1.
+	// AdmitAfter is the number of references that a key needs before it gets a row. 0 is equivalent to 1.
 	AdmitAfter int `json:"admit_after,omitempty"`
-	// ExpireAfter is the number of versions after which a row goes that no record has named; 0 means never.
+	// ExpireAfter is the number of versions after which an unreferenced row is deleted; 0 means never.
 	ExpireAfter int `json:"expire_after,omitempty"`
-	// Precision of the values that a model reads: "fp32" (or empty), "fp16" or "bf16". The optimizer's state has fp32.
+	// Precision is the storage format of the values: "fp32" (or empty), "fp16" or "bf16". Optimizer state is always
+	// fp32.
 	Precision string `json:"precision,omitempty"`
-	// Memory is the most that the rows of all partitions together may take, in bytes; 0 means no limit.
+	// Memory limits the size of the rows over all partitions, in bytes; 0 means no limit.
 	Memory int64 `json:"memory,omitempty"`
-	// Disk moves rows that need more than Memory to disk, those that were used longest ago.
+	// Disk spills the least recently used rows to disk when they exceed Memory.
 	Disk bool `json:"disk,omitempty"`
 	// Clock is the number of training steps before version 0, after a warm start. It is added to versions wherever rows
 	// depend on them: for their last use, their expiry and their rounding.
 	Clock uint64 `json:"-"`
 }
 
-// New checks a spec and returns the optimizer of the rows. dense is that of the other parameters.
+// New validates the spec and returns the optimizer for the rows. dense is the optimizer of the other parameters.
 func (s TableSpec) New(dense optim.Spec) (optim.Optimizer, error) {
 	if _, ok := precisions[s.Precision]; !ok {
 		return optim.Optimizer{}, fmt.Errorf("table: unknown precision %q (available: fp32, fp16, bf16)", s.Precision)
@@ -45,34 +46,35 @@ func (s TableSpec) New(dense optim.Spec) (optim.Optimizer, error) {
 	return o, nil
 }
 
-// ErrFull is returned when a table needs more memory than it may have. No row is given up for it: the training ends.
+// ErrFull reports that a table exceeds its memory limit. Rows are never evicted, so the training job fails (S8).
 var ErrFull = errors.New("the table is full")
 
-// bear finds a record for every row of an update. A key that is not admitted yet is only counted, and leaves the update.
-func (r *rows) bear(version uint64, u *RowGradients) error {
+// createRows creates the missing rows of an update. A key that is not yet admitted is only counted, and is removed from
+// the update.
+func (r *rows) createRows(version uint64, u *RowGradients) error {
 	d, kept := r.Dimension, 0
-	for i, at := range r.places {
+	for i, at := range r.ids {
 		if at == 0 {
 			if at = r.admit(version, u.Keys[i], u.Counts[i]); at == 0 {
 				continue
 			}
 		}
-		r.places[kept] = at
+		r.ids[kept] = at
 		if kept < i {
 			u.Keys[kept], u.Counts[kept] = u.Keys[i], u.Counts[i]
 			copy(u.Values[kept*d:(kept+1)*d], u.Values[i*d:])
 		}
 		kept++
 	}
-	r.places = r.places[:kept]
+	r.ids = r.ids[:kept]
 	u.Keys, u.Counts, u.Values = u.Keys[:kept], u.Counts[:kept], u.Values[:kept*d]
 	return r.checkLimit()
 }
 
-// checkLimit returns ErrFull if the table takes too much, and tells a table with a disk how much room its blocks have.
+// checkLimit returns ErrFull if the table is too large. It also updates the cache budget of an on-disk table.
 func (r *rows) checkLimit() error {
 	size := r.size()
-	r.records.most = int(r.limit - min(r.waiting.bytes(), r.limit))
+	r.records.budget = int(r.limit - min(r.waiting.bytes(), r.limit))
 	if r.limit == 0 || size.Bytes <= r.limit {
 		return nil
 	}
@@ -80,8 +82,8 @@ func (r *rows) checkLimit() error {
 		r.Name, ErrFull, size.Rows, size.Waiting, r.limit)
 }
 
-// admit returns the record of a key that had none when it was looked up, or 0 if records have not named the key often enough.
-func (r *rows) admit(version uint64, key uint64, count uint32) place {
+// admit returns the record for a key that had none at lookup, or 0 if the key has too few references (S1).
+func (r *rows) admit(version uint64, key uint64, count uint32) rowID {
 	earlier := uint64(0)
 	if r.Spec.AdmitAfter > 1 {
 		at := r.waiting.lookup(key)
@@ -95,7 +97,7 @@ func (r *rows) admit(version uint64, key uint64, count uint32) place {
 			row := r.waiting.change(at)
 			row[1] += uint64(count) * countUnit
 			if used := row.used(); version > used {
-				r.waitingUse.note(at, used, version)
+				r.waitingExpiry.touch(at, used, version)
 				row[2] = version
 			}
 			return 0
@@ -104,56 +106,56 @@ func (r *rows) admit(version uint64, key uint64, count uint32) place {
 			r.waiting.remove(key)
 		}
 	}
-	at, born := r.records.insert(key)
-	if born {
+	at, created := r.records.insert(key)
+	if created {
 		row := r.records.record(at)
 		row[1] = earlier * countUnit
 		r.initialize(row)
-		if r.records.disk == nil { // There it enters with its first update, see apply.
+		if r.records.disk == nil { // An on-disk row enters the digest after its first update; see apply.
 			r.enterDigest(at, row)
 		}
 	}
 	return at
 }
 
-// usage knows which records were used when, so that those which expire are found without looking at all. Versions are divided
-// into periods; records expire where a period ends.
-type usage struct {
-	after, period uint64             // versions; 0 if records never expire
-	oldest        uint64             // number of the first period that has records
-	seen          map[uint64][]place // by period: the records that were used in it, of which some were used again later
+// expiryIndex buckets records by their last use, so that expired ones are found without a full scan. Versions are
+// grouped into periods, and records expire at period boundaries (S6).
+type expiryIndex struct {
+	after, period uint64             // in versions; 0 if records never expire
+	oldest        uint64             // first period that has records
+	seen          map[uint64][]rowID // records used in each period, including those used again later
 }
 
-// periods is their number from the last use of a row to its end: more are more exact, fewer take less memory.
+// periods is the number of periods in a row's lifetime. More make expiry more precise but use more memory.
 const periods = 8
 
-func newUsage(after uint64) usage {
-	u := usage{after: after}
+func newExpiryIndex(after uint64) expiryIndex {
+	u := expiryIndex{after: after}
 	if after > 0 {
-		u.period, u.seen = max(after/periods, 1), make(map[uint64][]place)
+		u.period, u.seen = max(after/periods, 1), make(map[uint64][]rowID)
 	}
 	return u
 }
 
-// note tells that a record is used in a version, and when it was before: 0 for a new one.
-func (u *usage) note(at place, before, version uint64) {
+// touch records that a record is used in version. before is its previous use, or 0 for a new record.
+func (u *expiryIndex) touch(at rowID, before, version uint64) {
 	if u.after == 0 || before != 0 && before/u.period == version/u.period {
 		return
 	}
 	u.seen[version/u.period] = append(u.seen[version/u.period], at)
 }
 
-// expire calls end for every record whose time is over at a version.
-func (u *usage) expire(version uint64, s *records, end func(at place, row record)) {
+// expire calls end for every record that expires at version.
+func (u *expiryIndex) expire(version uint64, s *records, end func(at rowID, row record)) {
 	if u.after == 0 || version%u.period != 0 {
 		return
 	}
 	for p := u.oldest; p*u.period+u.after <= version; p++ {
 		kept := u.seen[p][:0]
 		for _, at := range u.seen[p] {
-			s.shrink()
+			s.evict()
 			switch row := s.record(at); {
-			case row.is(markFree|markGone) || row.used()/u.period != p:
+			case row.is(flagFree|flagExpired) || row.used()/u.period != p:
 			case row.used()+u.after <= version:
 				end(at, s.change(at))
 			default:
@@ -170,41 +172,41 @@ func (u *usage) expire(version uint64, s *records, end func(at place, row record
 	}
 }
 
-// expire ends the rows whose time is over. A reader of the version before still finds them, until bury.
+// expire marks the rows that expire at version. They stay readable in the previous version until purgeExpired.
 func (r *rows) expire(version uint64) {
 	version += r.Spec.Clock
-	r.use.expire(version, &r.records, func(at place, row record) {
-		if row.is(markHashed) {
+	r.expiry.expire(version, &r.records, func(at rowID, row record) {
+		if row.is(flagHashed) {
 			r.leaveDigest(row)
 		}
-		row[1] |= markGone
-		r.gone = append(r.gone, at)
+		row[1] |= flagExpired
+		r.expired = append(r.expired, at)
 	})
-	r.waitingUse.expire(version, &r.waiting, func(_ place, row record) { r.waiting.remove(row.key()) })
+	r.waitingExpiry.expire(version, &r.waiting, func(_ rowID, row record) { r.waiting.remove(row.key()) })
 }
 
-// bury frees the memory of rows that have expired.
-func (r *rows) bury() {
-	for _, at := range r.gone {
-		r.records.shrink()
+// purgeExpired frees the records of expired rows.
+func (r *rows) purgeExpired() {
+	for _, at := range r.expired {
+		r.records.evict()
 		r.records.remove(r.records.record(at).key())
 	}
-	r.gone = r.gone[:0]
+	r.expired = r.expired[:0]
 }
 
-// TableSize is what a partition has of a table.
+// TableSize is the size of one partition's share of a table.
 type TableSize struct {
 	Rows    int
-	Waiting int // keys that have no row yet
+	Waiting int // keys awaiting admission
 	Bytes   uint64
 }
 
-// size counts what the rows need, and not what the memory for them has been rounded up to: so the limit means the same wherever
-// a partition is restored. Of a table with a disk only that counts which cannot go there.
+// size computes the size from the row count, not from allocated capacity, so the limit applies identically after a
+// restore (S8). For an on-disk table it counts only the memory that cannot be spilled.
 func (r *rows) size() TableSize {
-	size := TableSize{Rows: r.records.length - len(r.gone), Waiting: r.waiting.length, Bytes: r.records.bytes() + r.waiting.bytes()}
+	size := TableSize{Rows: r.records.length - len(r.expired), Waiting: r.waiting.length, Bytes: r.records.bytes() + r.waiting.bytes()}
 	if r.records.disk != nil {
-		size.Bytes = uint64(r.records.overhead()+leastBlocks*r.records.disk.blockBytes) + r.waiting.bytes()
+		size.Bytes = uint64(r.records.overhead()+minResidentBlocks*r.records.disk.blockBytes) + r.waiting.bytes()
 	}
 	return size
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// keeping returns a partition with one table of single values, whose rows begin as 1, 2, 3 … and lose 0.25 in every update.
-func keeping(t testing.TB, spec TableSpec) *Partition {
+// withTable returns a partition with one table of dimension 1. Row i starts at i and decreases by 0.25 per update.
+func withTable(t testing.TB, spec TableSpec) *Partition {
 	t.Helper()
 	cfg := testConfig(t, 1, 8)
 	cfg.Tables = testTables(t)[:1]
@@ -23,7 +23,7 @@ func keeping(t testing.TB, spec TableSpec) *Partition {
 	return newPartition(t, cfg)
 }
 
-// use makes the next version with a gradient of 1 for some rows.
+// use applies a gradient of 1 to the given rows.
 func use(t testing.TB, p *Partition, rows ...int) {
 	t.Helper()
 	var keys []uint64
@@ -47,28 +47,28 @@ func valueAt(t testing.TB, p *Partition, version uint64, row int) float32 {
 	return value[0]
 }
 
-func TestRowIsBornWhenItsCountReachesTheLimit(t *testing.T) {
-	p := keeping(t, TableSpec{AdmitAfter: 3})
+func TestRowIsAdmittedAtThreshold(t *testing.T) {
+	p := withTable(t, TableSpec{AdmitAfter: 3})
 	for version, want := range []float32{1, 1, 1, 0.75, 0.5} {
 		if got := valueAt(t, p, uint64(version), 1); got != want {
 			t.Errorf("version %d: row 1 has %v, want %v", version, got, want)
 		}
 		size := p.TableSizes()[0]
-		if born := version >= 3; size.Rows == 1 != born || size.Waiting == 1 == (born || version == 0) {
+		if created := version >= 3; size.Rows == 1 != created || size.Waiting == 1 == (created || version == 0) {
 			t.Errorf("version %d: %+v", version, size)
 		}
 		p = restart(t, p.cfg, p)
 		use(t, p, 1)
 	}
 	if row := saved(t, p).Tables[0]; !slices.Equal(row.Counts, []uint64{5}) {
-		t.Errorf("records have named the row %v times, want 5", row.Counts)
+		t.Errorf("got reference count %v, want 5", row.Counts)
 	}
 }
 
 func TestUnusedRowExpires(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		// Rows go at versions that are divisible by 2, when they were not used for 16.
-		p := keeping(t, TableSpec{ExpireAfter: 16})
+		// Rows expire at even versions, after 16 versions without use.
+		p := withTable(t, TableSpec{ExpireAfter: 16})
 		use(t, p, 1, 2, 3)
 		for p.Version() < 17 {
 			use(t, p, 2)
@@ -82,7 +82,7 @@ func TestUnusedRowExpires(t *testing.T) {
 		p.Digests()
 		use(t, p, 2)
 		if before, now := valueAt(t, p, 17, 1), valueAt(t, p, 18, 1); before != 0.75 || now != 1 {
-			t.Errorf("row 1 has %v at version 17 and %v at 18, want 0.75 and its first value 1", before, now)
+			t.Errorf("row 1 is %v at version 17 and %v at 18, want 0.75 and its initial value 1", before, now)
 		}
 		if rows := saved(t, p).Tables[0]; !slices.Equal(rows.Keys, []uint64{testKey(2)}) || p.TableSizes()[0].Rows != 1 {
 			t.Errorf("%d rows are left, want row 2 alone", len(rows.Keys))
@@ -94,13 +94,13 @@ func TestUnusedRowExpires(t *testing.T) {
 		}
 		use(t, p, 1, 3)
 		if got := valueAt(t, p, 19, 1); got != 0.75 {
-			t.Errorf("row 1 is born again with %v, want 0.75", got)
+			t.Errorf("recreated row 1 is %v, want 0.75", got)
 		}
 	}
 }
 
-func TestKeysThatWaitExpireToo(t *testing.T) {
-	p := keeping(t, TableSpec{AdmitAfter: 3, ExpireAfter: 4})
+func TestUnadmittedKeysExpire(t *testing.T) {
+	p := withTable(t, TableSpec{AdmitAfter: 3, ExpireAfter: 4})
 	use(t, p, 1)
 	use(t, p, 1)
 	for p.Version() < 6 {
@@ -111,8 +111,8 @@ func TestKeysThatWaitExpireToo(t *testing.T) {
 	}
 }
 
-func TestFullTableEndsTheTraining(t *testing.T) {
-	p := keeping(t, TableSpec{Memory: 6 * 1000})
+func TestFullTableReturnsErrFull(t *testing.T) {
+	p := withTable(t, TableSpec{Memory: 6 * 1000})
 	for row := 0; ; row++ {
 		if _, err := pushRows(p, p.Version(), 1, testKey(row)); err != nil {
 			t.Fatal(err)
@@ -130,8 +130,8 @@ func TestFullTableEndsTheTraining(t *testing.T) {
 
 func TestPrecisionRoundsWithoutBias(t *testing.T) {
 	for name, bits := range map[string]int{"fp16": 11, "bf16": 8} {
-		p := keeping(t, TableSpec{Precision: name})
-		// Each step is a quarter of the distance between two numbers of the precision that are near 1 and below it.
+		p := withTable(t, TableSpec{Precision: name})
+		// Each update is a quarter of the ulp just below 1.
 		distance := 1 / float32(int(1)<<bits)
 		optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: distance / 4})
 		if err != nil {
@@ -143,12 +143,12 @@ func TestPrecisionRoundsWithoutBias(t *testing.T) {
 			use(t, p, 1)
 		}
 		got, want := valueAt(t, p, steps, 1), 1-steps*distance/4
-		// A step moves the value by the distance with probability 1/4: the deviation is √(400·3/16) = 9 distances.
+		// An update moves the value by one ulp with probability 1/4, so the standard deviation is √(400·3/16) ≈ 9 ulps.
 		if got-want > 40*distance || want-got > 40*distance || got == 1 {
 			t.Errorf("%s: %v after %d small steps, want about %v", name, got, steps, want)
 		}
 		if scaled := float64(got) / float64(distance); scaled != float64(int(scaled)) {
-			t.Errorf("%s: %v is no number of this precision", name, got)
+			t.Errorf("%s: %v is not representable", name, got)
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestNamesGiveTheSameBits holds that rows are the same whether gradients name them by keys, or by the names that their worker
-// read them by: with rows that are born, with contributions that share rows, and with one worker that knows no places.
-func TestNamesGiveTheSameBits(t *testing.T) {
+// Updating rows through cached locations must equal updating them by key. The test covers new rows, rows shared between
+// contributions, and a worker without cached locations.
+func TestCachedLocationsMatchKeyLookup(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 7))
@@ -18,22 +18,22 @@ func TestNamesGiveTheSameBits(t *testing.T) {
 			cfg.Tables = testTables(t)
 			byKeys, byNames := newPartition(t, cfg), newPartition(t, cfg)
 			for step := range uint64(15) {
-				stranger := random.IntN(2 * replicas)
+				uncached := random.IntN(2 * replicas)
 				for replica := range replicas {
 					gradients := replicaRows(t, byKeys, step, replica)
-					named := byNames.TableBuffer()
+					batch := byNames.TableBuffer()
 					for i, g := range gradients {
 						names, dimension := Names{Keys: g.Keys}, cfg.Tables[i].Dimension
-						if replica != stranger {
+						if replica != uncached {
 							if err := byNames.ReadRows(step, i, &names, make([]float32, len(g.Values))); err != nil {
 								t.Fatal(err)
 							}
 						}
-						named[i].Take(&names, dimension)
-						copy(named[i].Counts, g.Counts)
-						copy(named[i].Values, g.Values)
+						batch[i].Take(&names, dimension)
+						copy(batch[i].Counts, g.Counts)
+						copy(batch[i].Values, g.Values)
 					}
-					for p, tables := range map[*Partition][]RowGradients{byKeys: gradients, byNames: named} {
+					for p, tables := range map[*Partition][]RowGradients{byKeys: gradients, byNames: batch} {
 						c := Contribution{Name: Name{Subtree: Subtree{replica, replica + 1}, Records: 1}, Step: step, Gradient: make([]float32, p.Len()), Tables: tables}
 						if _, err := p.Add(c); err != nil {
 							t.Fatal(err)
@@ -44,15 +44,15 @@ func TestNamesGiveTheSameBits(t *testing.T) {
 				mustApply(t, byNames, byNames.Reduce())
 			}
 			if byKeys.chain != byNames.chain || !slices.Equal(byKeys.Digests(), byNames.Digests()) {
-				t.Error("rows that are named by what was read differ from rows that are named by keys")
+				t.Error("rows updated through cached locations differ from rows updated by key")
 			}
 		})
 	}
 }
 
-// TestNamesOfOtherRowsForgetTheOldOnes updates a row by names that stood for another one when they were read.
-func TestNamesOfOtherRowsForgetTheOldOnes(t *testing.T) {
-	p := keeping(t, TableSpec{})
+// After Reset, a Names must not update the row that it was last read for.
+func TestResetInvalidatesCachedLocations(t *testing.T) {
+	p := withTable(t, TableSpec{})
 	use(t, p, 1, 2)
 	names := Names{Keys: []uint64{testKey(1)}}
 	if err := p.ReadRows(1, 0, &names, make([]float32, 1)); err != nil {

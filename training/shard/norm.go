@@ -7,36 +7,36 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Guard says what becomes of a gradient that is too long or not finite. Both follow from its norm over all partitions, so no
-// partition updates its parameters before it knows that norm (P4). The zero value needs no norm: each partition looks at its own part
-// of what every worker sends, and ends the training if that is not finite.
+// Guard configures gradient clipping and the handling of non-finite gradients. Both depend on the global norm, so no
+// partition updates its parameters before that is known (P4). The zero value needs no global norm: each partition
+// checks its part of every contribution, and fails the job if it is not finite.
 type Guard struct {
-	// ClipNorm is the greatest Euclidean norm of a mean gradient; a longer one is scaled down to it. 0 means no limit.
+	// ClipNorm is the maximum Euclidean norm of the mean gradient; a larger gradient is scaled down to it. 0 means no
+	// limit.
 	ClipNorm float64
-	// SkipNonFinite makes a training step change nothing if its gradient or loss is not finite. Without it such a step ends
-	// the training.
+	// SkipNonFinite skips a training step whose gradient or loss is not finite, instead of failing the job.
 	SkipNonFinite bool
 }
 
 // Active reports whether updates need the norm of the gradient over all partitions.
 func (g Guard) Active() bool { return g.ClipNorm > 0 || g.SkipNonFinite }
 
-// normBlock is the number of values whose squares are added in float32. It is part of the result.
+// normBlock is the number of squares that are summed in float32. Changing it changes the results.
 const normBlock = 4096
 
-// SquaredNorm is the part of this partition in the squared norm of the summed gradient.
+// SquaredNorm returns this partition's term of the squared norm of the summed gradient.
 func (u *Update) SquaredNorm() float64 {
 	return squaredNorm(u.Loss, u.Gradient, u.averages, u.Tables)
 }
 
-// finite reports whether an update by a contribution makes sense.
+// finite reports whether a contribution's gradient and loss are finite.
 func (p *Partition) finite(c *Contribution) bool {
 	return isFinite(squaredNorm(c.Loss, c.Gradient, p.cfg.Averages, c.Tables))
 }
 
-// squaredNorm adds up the squares of a gradient: dense values first, then the rows of each table by key, in fixed blocks. It is not
-// finite if the gradient or the loss is not, nor if the squares of a block exceed the range of float32. An update by such a gradient
-// would be just as useless: adagrad and adam keep its square, and never move the parameter again.
+// squaredNorm sums the squares of a gradient in fixed blocks: dense values first, then each table's rows in key order.
+// The result is not finite if the gradient or the loss is not, or if a block's sum overflows float32. Such a gradient
+// is just as harmful: adagrad and adam would store an infinite square and never move the parameter again.
 func squaredNorm(loss float64, gradient []float32, averages int, tables []RowGradients) float64 {
 	sum := loss * 0 // 0, or NaN if the loss is not finite
 	trained := len(gradient) - averages
@@ -64,7 +64,7 @@ func TotalNorm(parts []float64) float64 {
 	}, func(left, right float64) float64 { return left + right })
 }
 
-// check returns ErrNotFinite if a gradient of this squared norm ends the training.
+// check returns ErrNotFinite if this squared norm must fail the job.
 func (g Guard) check(step uint64, norm float64) error {
 	if g.SkipNonFinite || isFinite(norm) {
 		return nil
@@ -73,7 +73,7 @@ func (g Guard) check(step uint64, norm float64) error {
 		step, ErrNotFinite)
 }
 
-// scale returns what the summed gradient of an update is multiplied by, or that the update shall change nothing.
+// scale returns the factor for an update's summed gradient, or reports that the update must be skipped.
 func (g Guard) scale(u *Update) (scale float32, skip bool) {
 	if u.Records == 0 {
 		return 0, false

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// reduceOne makes an update from one contribution with a constant gradient for each of four replicas.
+// reduceOne returns the update from one constant contribution that covers all four replicas.
 func reduceOne(t *testing.T, p *Partition, value float32) Update {
 	t.Helper()
 	if !mustPush(t, p, p.Version(), 0, 4, value) {
@@ -18,12 +18,12 @@ func reduceOne(t *testing.T, p *Partition, value float32) Update {
 	return u
 }
 
-func TestLongGradientIsScaledDown(t *testing.T) {
+func TestGradientClipping(t *testing.T) {
 	for name, test := range map[string]struct{ clip, want float64 }{
 		// 4 records and 16 values of 8: the mean gradient is 2 everywhere and has norm 8.
-		"limit above the norm": {clip: 8.5, want: 2},
-		"limit of half of it":  {clip: 4, want: 1},
-		"no limit":             {want: 2},
+		"limit above the norm":   {clip: 8.5, want: 2},
+		"limit at half the norm": {clip: 4, want: 1},
+		"no limit":               {want: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := testConfig(t, 4, 16)
@@ -45,7 +45,7 @@ func TestLongGradientIsScaledDown(t *testing.T) {
 	}
 }
 
-func TestStepWithoutFiniteNormIsSkippedWhole(t *testing.T) {
+func TestNonFiniteStepIsSkipped(t *testing.T) {
 	for name, value := range map[string]float32{
 		"NaN": float32(math.NaN()), "infinite": float32(math.Inf(-1)), "squares overflow": 1e30,
 	} {
@@ -73,21 +73,21 @@ func TestStepWithoutFiniteNormIsSkippedWhole(t *testing.T) {
 					t.Errorf("slot %d changed", i)
 				}
 			}
-			// The norm of all partitions decides: this one's part was finite.
+			// The global norm decides, even if this partition's term is finite.
 			u = reduceOne(t, p, 1)
 			if err := p.Settle(&u, math.Inf(1)); err != nil {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
 			if s := saved(t, p); s.Skipped != 2 || !slices.Equal(s.Slots[0], before.Slots[0]) {
-				t.Errorf("updated, though another partition's gradient is infinite")
+				t.Errorf("parameters changed although another partition's gradient is infinite")
 			}
 		})
 	}
 }
 
-// TestGradientWithoutFiniteNormEndsTraining holds for the guards that skip nothing, and for the same gradients that the other skips.
-func TestGradientWithoutFiniteNormEndsTraining(t *testing.T) {
+// Without SkipNonFinite, the same gradients fail the job.
+func TestNonFiniteGradientFailsWithoutSkip(t *testing.T) {
 	for name, guard := range map[string]Guard{"no guard": {}, "a limit": {ClipNorm: 1}} {
 		cfg := testConfig(t, 4, 16)
 		cfg.Guard = guard
@@ -106,8 +106,8 @@ func TestGradientWithoutFiniteNormEndsTraining(t *testing.T) {
 	}
 }
 
-// TestReducedStepTakesNothingMore sends contributions again while the norm of other partitions is waited for.
-func TestReducedStepTakesNothingMore(t *testing.T) {
+// The test resends contributions while the step waits for the global norm.
+func TestReducedStepIgnoresDuplicates(t *testing.T) {
 	p := newPartition(t, testConfig(t, 4, 16))
 	mustApply(t, p, reduceOne(t, p, 1))
 	u := reduceOne(t, p, 2)
@@ -117,15 +117,15 @@ func TestReducedStepTakesNothingMore(t *testing.T) {
 		}
 	}
 	if _, err := push(p, 1, 0, 4, 2, 99); !errors.Is(err, ErrMismatch) {
-		t.Errorf("another gradient of the same replicas: %v, want ErrMismatch", err)
+		t.Errorf("different gradient for the same replicas: got %v, want ErrMismatch", err)
 	}
 	if u.Gradient[0] != 2 {
 		t.Errorf("the update's gradient became %v", u.Gradient[0])
 	}
 }
 
-// Running averages go a tenth of their way, whatever norm, clipping and optimizer make of the parameters.
-func TestAveragesAreApartFromTheOptimizer(t *testing.T) {
+// Running averages move by a tenth of their distance, regardless of norm, clipping and optimizer.
+func TestRunningAveragesBypassOptimizer(t *testing.T) {
 	cfg := testConfig(t, 4, 16)
 	cfg.Guard, cfg.Averages = Guard{ClipNorm: 1e-3}, 4
 	p := newPartition(t, cfg)

@@ -8,21 +8,21 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-// precision is how the values of a row lie in memory. They are rounded whenever they are written, and exact in all that is
-// computed from them: a gradient, a digest and a checkpoint see the rounded ones.
+// precision is the storage format of a row's values. Values are rounded when they are written, so gradients, digests
+// and checkpoints all see the rounded values (S7).
 type precision uint8
 
 const (
-	single precision = iota
-	half             // 5 bits of exponent, 10 of fraction
-	brain            // 8 and 7: the upper half of a float32
+	fp32 precision = iota
+	fp16           // 5 exponent bits, 10 fraction bits
+	bf16           // 8 exponent bits, 7 fraction bits: the upper half of a float32
 )
 
-var precisions = map[string]precision{"": single, "fp32": single, "fp16": half, "bf16": brain}
+var precisions = map[string]precision{"": fp32, "fp32": fp32, "fp16": fp16, "bf16": bf16}
 
-// floats is the room that some values take, in float32.
+// floats returns the storage size of a number of values, in float32 units.
 func (p precision) floats(values int) int {
-	if p == single {
+	if p == fp32 {
 		return values
 	}
 	return (values + 1) / 2
@@ -32,51 +32,51 @@ func halves(memory []float32, n int) []uint16 {
 	return unsafe.Slice((*uint16)(unsafe.Pointer(unsafe.SliceData(memory))), n)
 }
 
-// load reads values from memory.
+// load decodes values from memory.
 func (p precision) load(dst, memory []float32) {
 	switch p {
-	case single:
+	case fp32:
 		copy(dst, memory)
-	case half:
+	case fp16:
 		kernel.FromFloat16(dst, halves(memory, len(dst)))
-	case brain:
+	case bf16:
 		kernel.FromBFloat16(dst, halves(memory, len(dst)))
 	}
 }
 
-// store writes values to memory and rounds them to the nearest.
+// store encodes values into memory, rounding to nearest.
 func (p precision) store(memory, src []float32) {
 	switch p {
-	case single:
+	case fp32:
 		copy(memory, src)
-	case half:
+	case fp16:
 		kernel.ToFloat16(halves(memory, len(src)), src)
-	case brain:
+	case bf16:
 		kernel.ToBFloat16(halves(memory, len(src)), src)
 	}
 }
 
-// largestHalf is the greatest finite number that half has.
-const largestHalf = 65504
+// maxFloat16 is the largest finite fp16 value.
+const maxFloat16 = 65504
 
-// round makes values exact in a precision. It goes up or down by chance, the more likely the nearer: the small steps at the end of
-// a training would all be lost if each were rounded to the nearest. draws are of random.Uniform. Below 2^-14 half has fewer
-// bits than are kept here; store does the rest.
-func (p precision) round(values, draws []float32) {
+// round applies stochastic rounding to the precision. Rounding to nearest would lose the small updates late in
+// training. noise comes from random.Uniform. Below 2^-14, fp16 is subnormal and has fewer bits than round keeps; store
+// rounds off the rest.
+func (p precision) round(values, noise []float32) {
 	dropped := uint32(1)<<16 - 1
-	if p == half {
+	if p == fp16 {
 		dropped = 1<<13 - 1
 	}
 	for i, v := range values {
-		if p == half {
-			v = max(-largestHalf, min(v, largestHalf))
+		if p == fp16 {
+			v = max(-maxFloat16, min(v, maxFloat16))
 		}
-		chance := uint32(int32(draws[i]*0x1p23)) & dropped
-		values[i] = math.Float32frombits((math.Float32bits(v) + chance) &^ dropped)
+		offset := uint32(int32(noise[i]*0x1p23)) & dropped
+		values[i] = math.Float32frombits((math.Float32bits(v) + offset) &^ dropped)
 	}
 }
 
-// rounding is the key of the draws for one row at one version.
-func rounding(seed, key uint64) random.Key {
+// roundingKey returns the key of the random stream for rounding one row.
+func roundingKey(seed, key uint64) random.Key {
 	return random.Key{Seed: seed, Purpose: random.RoundRow, Stream: key}
 }

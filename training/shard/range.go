@@ -1,12 +1,12 @@
 package shard
 
-// alignment is a cache line of float32. Partitions begin at multiples of it where they are long enough, so that two servers
-// never compute on the two halves of a line or of a vector register.
+// alignment is the number of float32 values in a cache line. Partitions that are long enough start at multiples of it,
+// so that no cache line or SIMD vector is split between two servers.
 const alignment = 16
 
-// Range returns the part of the flat vector that belongs to partition p of a number of partitions: [first, end). The parts
-// are contiguous, in order, and differ by at most one cache line. A vector shorter than its partitions leaves some of them
-// empty.
+// Range returns the part [first, end) of the flat vector that belongs to partition p. The parts are contiguous and
+// ordered, and their sizes differ by about one cache line at most. Some are empty if there are fewer parameters than
+// partitions.
 func Range(numParameters, partitions, p int) (first, end int) {
 	lines := numParameters / alignment
 	if lines < partitions {

@@ -6,26 +6,25 @@ import (
 	"unsafe"
 )
 
-// place is where a record lies. 0 is nowhere.
-type place uint32
+// rowID is the position of a record in its table. 0 means none.
+type rowID uint32
 
-// record is a row of a table as it lies in memory: all that belongs to it is in one piece, so that a row costs one wait for
-// memory. A word holds two values.
+// record is the in-memory form of a table row. It is contiguous, so that a row costs one cache miss. The words are:
 //
-//	0  key
-//	1  how often records have named it, times 8, and three marks
-//	2  the version in which that was last so
-//	3  values, then the optimizer's state, float32
+//	0   key
+//	1   reference count times 8, plus three flags
+//	2   version of the last reference
+//	3…  values, then optimizer state, two float32 per word
 type record []uint64
 
 const (
 	headerWords = 3
-	// markHashed says that the row, as it is, is in the digest.
-	markHashed = 1
-	// markGone is on a row that has expired, and can be read only as it was one version before.
-	markGone = 2
-	// markFree is on the memory of a record that was removed.
-	markFree  = 4
+	// flagHashed means that the row's current values are in the table digest.
+	flagHashed = 1
+	// flagExpired means that the row is readable only in the previous version.
+	flagExpired = 2
+	// flagFree means that the record was removed.
+	flagFree  = 4
 	countUnit = 8
 )
 
@@ -34,57 +33,59 @@ func (r record) count() uint64    { return r[1] / countUnit }
 func (r record) used() uint64     { return r[2] }
 func (r record) is(m uint64) bool { return r[1]&m != 0 }
 
-// values returns all values of the record; the last one is only there to fill a word if their number is odd.
+// values returns all values of the record, with one padding value if their number is odd.
 func (r record) values() []float32 {
 	return unsafe.Slice((*float32)(unsafe.Pointer(&r[headerWords])), 2*(len(r)-headerWords))
 }
 
 const (
-	// blockBits is the logarithm of the number of records in a block, for a table that stays in memory.
+	// blockBits is log₂ of the number of records per block of an in-memory table.
 	blockBits = 10
 	blockRows = 1 << blockBits
-	// together is how many records are in hand at once, while memory is asked for as many more: enough for the loads to overlap, few
-	// enough to stay in the first-level cache.
-	together = 16
-	// leastBlocks is how many blocks of a table with a disk stay in memory, whatever its limit: those of two batches.
-	leastBlocks = 2 * together
+	// batchRows is the number of records that are processed while as many more are prefetched. It is large enough to
+	// overlap the loads, and small enough for the L1 cache.
+	batchRows = 16
+	// minResidentBlocks is the number of blocks, enough for two batches, that an on-disk table caches regardless of its
+	// limit.
+	minResidentBlocks = 2 * batchRows
 )
 
-// records finds the record of a key and keeps them all. They lie in blocks, so none ever moves, and in the order of their
-// birth, so those that are named often lie together.
+// records is a hash table from keys to records. Records are stored in blocks, so they never move, and in creation
+// order, so frequently used ones tend to be adjacent.
 type records struct {
-	words  int  // of a record
+	words  int  // per record
 	bits   uint // log₂ of the records in a block
 	blocks [][]uint64
-	disk   *disk   // nil for a table that stays in memory; then every block is there
-	most   int     // bytes in memory, for a table with a disk
-	next   place   // the first one that was never used
-	free   []place // of records that were removed
+	disk   *disk   // nil for an in-memory table, whose blocks are all resident
+	budget int     // memory budget of an on-disk table, in bytes
+	next   rowID   // first ID that was never used
+	free   []rowID // IDs of removed records
 
-	// The index has open addressing, at most three quarters in use, or seven eighths with a disk. An entry takes 8 bytes: the key itself is in the record.
+	// The index uses linear probing with a load factor of at most 3/4, or 7/8 for an on-disk table. An entry takes 8
+	// bytes, because the key is stored only in the record.
 	index  []entry
 	length int
 
-	past    history    // of the records, or of the blocks of a table with a disk
-	relics  [][]uint64 // blocks of records as they were; a disk has its own file for that
-	changes changes
+	history   history    // of the records, or of the blocks of an on-disk table
+	preimages [][]uint64 // blocks of saved records; an on-disk table uses a file instead
+	changes   changes
 
-	held     []record // see hold
-	expected []*byte  // see expect
+	batch     []record // buffer for getBatch
+	addresses []*byte  // buffer for prefetch
 }
 
-// entry belongs to a record if its place is not 0. hash begins with the number of the entry where a search begins.
+// entry is a slot of the index, in use unless at is 0. The upper bits of hash determine where probing starts.
 type entry struct {
 	hash uint32
-	at   place
+	at   rowID
 }
 
 func newRecords(width int) records {
 	return records{words: headerWords + (width+1)/2, bits: blockBits, next: 1}
 }
 
-// record returns the record at a place, for reading.
-func (s *records) record(at place) record {
+// record returns a record for reading.
+func (s *records) record(at rowID) record {
 	i := at >> (s.bits & 31)
 	b := s.blocks[i]
 	if b == nil {
@@ -94,85 +95,87 @@ func (s *records) record(at place) record {
 	return b[first : first+s.words : first+s.words]
 }
 
-// change returns the record at a place, for reading and writing until the next shrink.
-func (s *records) change(at place) record {
+// change returns a record for writing, valid until the next evict.
+func (s *records) change(at rowID) record {
 	r := s.record(at)
-	s.keep(at)
+	s.beforeWrite(at)
 	if s.disk != nil {
-		s.disk.marks[at>>s.bits] |= blockChanged
+		s.disk.flags[at>>s.bits] |= blockDirty
 	}
 	return r
 }
 
-// shrink keeps a table with a disk in its bounds. Nobody may have a record in hand.
-func (s *records) shrink() {
+// evict enforces the memory budget of an on-disk table. It invalidates all records that the caller holds.
+func (s *records) evict() {
 	if s.disk != nil {
-		s.disk.shrink(s.blocks, s.mostBlocks())
+		s.disk.evict(s.blocks, s.maxResidentBlocks())
 	}
 }
 
-// mostBlocks is the number of blocks that memory has room for besides the index, but some in any case.
-func (s *records) mostBlocks() int {
-	return max((s.most-s.overhead())/s.disk.blockBytes, leastBlocks)
+// maxResidentBlocks returns how many blocks fit in the budget beside the index.
+func (s *records) maxResidentBlocks() int {
+	return max((s.budget-s.overhead())/s.disk.blockBytes, minResidentBlocks)
 }
 
-// overhead is what a table with a disk keeps in memory of all rows: the index, and what is known of each block.
+// overhead returns the bytes that an on-disk table cannot spill: the index and the block metadata.
 func (s *records) overhead() int {
 	const blockOverhead = 24 + 1
 	return 8*len(s.index) + blockOverhead*len(s.blocks)
 }
 
-// spread makes the hash of a key, which is even over the index: those of one partition share their upper bits (Knuth, TAOCP 6.4: Fibonacci hashing).
-func spread(key uint64) uint32 { return uint32(key * 0x9e3779b97f4a7c15 >> 32) }
+// hashKey rehashes a key, because the keys of one partition share their upper bits (Knuth, TAOCP 6.4: Fibonacci
+// hashing).
+func hashKey(key uint64) uint32 { return uint32(key * 0x9e3779b97f4a7c15 >> 32) }
 
-// first returns where the search for a hash begins.
-func first(hash uint32, entries int) int { return int(uint64(hash) * uint64(entries) >> 32) }
+// homeSlot returns the index entry at which probing for hash starts.
+func homeSlot(hash uint32, entries int) int { return int(uint64(hash) * uint64(entries) >> 32) }
 
-// find sets the places of some keys, 0 where there is no record.
-func (s *records) find(places []place, keys []uint64) {
-	s.guess(places, keys)
-	for first, end := range s.batches(places, 1) {
-		s.confirm(places[first:end], keys[first:end])
+// find sets ids to the record IDs of keys, with 0 for a missing key.
+func (s *records) find(ids []rowID, keys []uint64) {
+	s.findByHash(ids, keys)
+	for first, end := range s.batches(ids, 1) {
+		s.verifyKeys(ids[first:end], keys[first:end])
 	}
 }
 
-// guess is find by the index alone. A place may be that of another key with the same hash, until confirm has seen it.
-func (s *records) guess(places []place, keys []uint64) {
+// findByHash is like find but reads only the index. An ID may belong to a colliding key until verifyKeys has checked
+// it.
+func (s *records) findByHash(ids []rowID, keys []uint64) {
 	if s.length == 0 {
-		clear(places)
+		clear(ids)
 		return
 	}
-	s.expectEntries(keys)
-	for first := 0; first < len(keys); first += together {
-		end := min(first+together, len(keys))
-		s.expectEntries(keys[end:])
+	s.prefetchIndex(keys)
+	for first := 0; first < len(keys); first += batchRows {
+		end := min(first+batchRows, len(keys))
+		s.prefetchIndex(keys[end:])
 		for i := first; i < end; i++ {
-			places[i] = s.index[s.search(spread(keys[i]))].at
+			ids[i] = s.index[s.search(hashKey(keys[i]))].at
 		}
 	}
 }
 
-// confirm corrects the places that were guessed for a batch of keys.
-func (s *records) confirm(places []place, keys []uint64) {
-	s.shrink()
+// verifyKeys corrects the IDs that findByHash returned for a batch of keys.
+func (s *records) verifyKeys(ids []rowID, keys []uint64) {
+	s.evict()
 	for i, key := range keys {
-		if places[i] != 0 && s.keyAt(places[i]) != key {
-			places[i] = s.index[s.searchKey(key)].at
+		if ids[i] != 0 && s.keyAt(ids[i]) != key {
+			ids[i] = s.index[s.searchKey(key)].at
 		}
 	}
 }
 
-// keyAt returns the key of the record at a place.
-func (s *records) keyAt(at place) uint64 {
+// keyAt returns the key of a record.
+func (s *records) keyAt(at rowID) uint64 {
 	if s.disk != nil {
 		return s.record(at).key()
 	}
 	return s.blocks[at>>blockBits][int(at%blockRows)*s.words]
 }
 
-// search returns the first entry with this hash, or the free one where it belongs.
+// search returns the first entry with this hash, or the empty entry at which probing ends.
 func (s *records) search(hash uint32) int {
-	i := first(hash, len(s.index))
+	i := homeSlot(hash, len(s.index))
 	for s.index[i].at != 0 && s.index[i].hash != hash {
 		if i++; i == len(s.index) {
 			i = 0
@@ -181,9 +184,9 @@ func (s *records) search(hash uint32) int {
 	return i
 }
 
-// searchKey returns the entry of a key, or the free one where it belongs.
+// searchKey returns the entry of a key, or the empty entry at which probing ends.
 func (s *records) searchKey(key uint64) int {
-	h := spread(key)
+	h := hashKey(key)
 	i := s.search(h)
 	for s.index[i].at != 0 && (s.index[i].hash != h || s.record(s.index[i].at).key() != key) {
 		if i++; i == len(s.index) {
@@ -193,18 +196,18 @@ func (s *records) searchKey(key uint64) int {
 	return i
 }
 
-// lookup returns the place of a key, or 0.
-func (s *records) lookup(key uint64) place {
+// lookup returns the record ID of a key, or 0.
+func (s *records) lookup(key uint64) rowID {
 	if s.length == 0 {
 		return 0
 	}
 	return s.index[s.searchKey(key)].at
 }
 
-// insert returns the record of a key, and makes it if there is none. A new one has only zeros besides its key.
-func (s *records) insert(key uint64) (at place, born bool) {
+// insert returns the record of a key, creating it if needed. A new record is zero except for its key.
+func (s *records) insert(key uint64) (at rowID, created bool) {
 	if s.disk != nil && 8*(s.length+1) > 7*len(s.index) {
-		s.grow(max(9*len(s.index)/8, 16)) // Here memory is dearer than time.
+		s.grow(max(9*len(s.index)/8, 16)) // Grow slowly, because memory is the scarce resource here.
 	} else if s.disk == nil && 4*(s.length+1) > 3*len(s.index) {
 		s.grow(max(3*len(s.index)/2, 16))
 	}
@@ -212,7 +215,7 @@ func (s *records) insert(key uint64) (at place, born bool) {
 	if e.at != 0 {
 		return e.at, false
 	}
-	e.hash, e.at = spread(key), s.room()
+	e.hash, e.at = hashKey(key), s.allocRecord()
 	s.length++
 	r := s.change(e.at)
 	clear(r)
@@ -220,8 +223,8 @@ func (s *records) insert(key uint64) (at place, born bool) {
 	return e.at, true
 }
 
-// room returns memory for another record.
-func (s *records) room() place {
+// allocRecord returns the ID of an unused record.
+func (s *records) allocRecord() rowID {
 	if n := len(s.free); n > 0 {
 		at := s.free[n-1]
 		s.free = s.free[:n-1]
@@ -241,17 +244,18 @@ func (s *records) room() place {
 	return s.next - 1
 }
 
-// remove frees the record of a key, which must be there.
+// remove frees the record of a key, which must exist.
 func (s *records) remove(key uint64) {
 	free := s.searchKey(key)
 	at := s.index[free].at
-	s.change(at)[1] = markFree
+	s.change(at)[1] = flagFree
 	s.free = append(s.free, at)
 	s.length--
-	// Entries behind it move up, unless their search begins behind the free one (Knuth, TAOCP 6.4: algorithm R).
+	// Backward-shift deletion: move later entries into the gap, unless their home slot is after it (Knuth, TAOCP 6.4,
+	// algorithm R).
 	n := len(s.index)
 	for i := (free + 1) % n; s.index[i].at != 0; i = (i + 1) % n {
-		if start := first(s.index[i].hash, n); (i-start+n)%n >= (i-free+n)%n {
+		if start := homeSlot(s.index[i].hash, n); (i-start+n)%n >= (i-free+n)%n {
 			s.index[free] = s.index[i]
 			free = i
 		}
@@ -259,18 +263,18 @@ func (s *records) remove(key uint64) {
 	s.index[free] = entry{}
 }
 
-// failure is what has befallen the disk, if there is one.
-func (s *records) failure() error {
+// diskErr returns the first I/O error, if any.
+func (s *records) diskErr() error {
 	if s.disk == nil {
 		return nil
 	}
 	return s.disk.err
 }
 
-// bytes is what the records need, with entries of the index that is three quarters full.
+// bytes returns the size of the records, plus an index with a load factor of 3/4.
 func (s *records) bytes() uint64 { return uint64(s.length) * uint64(8*s.words+8*4/3) }
 
-// reserve makes room in the index for a number of records in all. They may come piece by piece, so it grows by half at least.
+// reserve grows the index for a total of n records. They may arrive in chunks, so it grows by at least half.
 func (s *records) reserve(n int) {
 	if size := 3 * n / 2; s.disk == nil && size > len(s.index) {
 		s.grow(max(size, 3*len(s.index)/2))
@@ -284,7 +288,7 @@ func (s *records) grow(size int) {
 		if e.at == 0 {
 			continue
 		}
-		i := first(e.hash, size)
+		i := homeSlot(e.hash, size)
 		for s.index[i].at != 0 {
 			if i++; i == size {
 				i = 0

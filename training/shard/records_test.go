@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// inverse undoes the multiplication in spread: keys that differ by a small multiple of it have the same hash.
+// inverse is the modular inverse of the multiplier in hashKey, so its small multiples collide.
 const inverse = 0xf1de83e19937733d
 
-func TestRecordsAreAMap(t *testing.T) {
+func TestRecordsBehaveLikeMap(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, next := range map[string]func() uint64{
 		"random keys":   random.Uint64,
@@ -19,12 +19,12 @@ func TestRecordsAreAMap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newRecords(3)
-			want := map[uint64]place{}
+			want := map[uint64]rowID{}
 			for range 20_000 {
 				key := next()
-				at, born := s.insert(key)
-				if known, ok := want[key]; ok == born || ok && at != known {
-					t.Fatalf("key %x inserted at %d (new: %v), want %d", key, at, born, known)
+				at, created := s.insert(key)
+				if known, ok := want[key]; ok == created || ok && at != known {
+					t.Fatalf("key %x inserted at %d (new: %v), want %d", key, at, created, known)
 				}
 				want[key] = at
 			}
@@ -32,15 +32,15 @@ func TestRecordsAreAMap(t *testing.T) {
 			for key := range want {
 				keys = append(keys, key)
 			}
-			places := make([]place, len(keys))
-			s.find(places, keys)
+			ids := make([]rowID, len(keys))
+			s.find(ids, keys)
 			for i, key := range keys {
-				if places[i] != want[key] {
-					t.Fatalf("key %x is at %d, want %d", key, places[i], want[key])
+				if ids[i] != want[key] {
+					t.Fatalf("key %x is at %d, want %d", key, ids[i], want[key])
 				}
 			}
-			if s.length != len(want) || !slices.Equal(places[:2], []place{0, 0}) {
-				t.Errorf("%d records and strangers at %v, want %d", s.length, places[:2], len(want))
+			if s.length != len(want) || !slices.Equal(ids[:2], []rowID{0, 0}) {
+				t.Errorf("got %d records and missing keys at %v, want %d records and IDs 0", s.length, ids[:2], len(want))
 			}
 		})
 	}

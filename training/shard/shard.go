@@ -1,11 +1,11 @@
 // Package shard holds one partition of a model's parameters across versions: a range of the dense parameters, and the
-// embedding rows whose keys map to it. It is a pure structure: it starts no goroutine, takes no lock and does no I/O;
-// the caller serialises. Start with Partition.
+// embedding rows whose keys map to it. It starts no goroutine and takes no lock, so the caller must serialize calls,
+// and its only I/O goes through a File. Start with Partition.
 //
-// A training step t reads version t and makes version t+1 in three moves. Add takes contributions, gradient sums that are
-// named by the subtree of replicas they belong to, in any order and any grouping. When every replica is covered, Reduce adds
-// them along the fixed tree. Apply turns that one update into the next version; it is the only way to a new version, so
-// whoever applies the same updates to the same state has the same bits at every version.
+// Training step t reads version t and produces version t+1 in three phases. Add accepts contributions, which are
+// gradient sums identified by their subtree of replicas, in any order and grouping. When all replicas are covered,
+// Reduce adds them along the fixed tree. Apply produces the next version from the resulting update, deterministically,
+// so all copies that apply the same updates are identical at every version.
 //
 // training/DESIGN.md and the DESIGN.md of this package define the rules that comments cite, such as rules C2 and S2.
 package shard
@@ -24,25 +24,25 @@ import (
 var (
 	// ErrNotYet is returned for a version that will be published later.
 	ErrNotYet = errors.New("the parameters for this step are not available yet")
-	// ErrGone is returned for a version that has left the window of two. Whoever asked for it is behind and starts again
-	// from what is published.
+	// ErrGone is returned for a version that is no longer retained (P3). The caller is behind and must rejoin at a
+	// published version.
 	ErrGone = errors.New("version forgotten")
-	// ErrMismatch is returned if two computations of the same gradient differ. One of the machines computes wrongly, and
-	// nobody can say which: the training must stop.
+	// ErrMismatch is returned if two computations of the same gradient differ. One of the machines is faulty, and it is
+	// unknown which, so the job must stop.
 	ErrMismatch = errors.New("two computations of the same gradient differ")
-	// ErrNotFinite is returned for a gradient or loss with NaN or infinity in it, or in its squares.
+	// ErrNotFinite is returned if a loss, a gradient or its squared norm is NaN or infinite.
 	ErrNotFinite = errors.New("the gradient is not finite")
 )
 
-// Config is what stays the same through all versions.
+// Config is the immutable configuration of a partition.
 type Config struct {
 	Partition int
-	// Partitions is their number, P.
+	// Partitions is the number of partitions, P.
 	Partitions int
 	// First and End are the range of the flat vector that this partition holds.
 	First, End int
-	// Averages is the number of values at the end of this range that are running averages, see optim.UpdateAverages. They are
-	// updated like the others, once a version, but apart from optimizer, clipping and norm.
+	// Averages is the number of running averages at the end of the range; see optim.UpdateAverages. They are updated
+	// once per version but bypass the optimizer, clipping and the norm (P5).
 	Averages int
 	// Ends has the end of each trained tensor in the flat vector, for an optim.Control. It is nil for built-in models.
 	Ends []int
@@ -52,39 +52,41 @@ type Config struct {
 	// Tables are the sparse tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
-	// Async is set for replicas that do not wait for each other: Push takes their gradients, instead of Add, Reduce and Apply.
+	// Async selects ssp or async mode, in which Push replaces Add, Reduce and Apply.
 	Async bool
-	// Unrepeatable is set for gradients that may have other bits when they are computed again. A second copy is dropped unseen then.
+	// Nondeterministic means that a recomputed gradient may differ. Duplicates are then dropped without comparison.
 	Unrepeatable bool
-	// VerifyVersions keeps a running digest over every version.
+	// VerifyVersions maintains a hash chain over all versions.
 	VerifyVersions bool
 }
 
-// State is a whole version: what has to be saved to go on with the same bits.
+// State is everything that is needed to resume a partition exactly at one version.
 type State struct {
 	Version uint64
 	// Slots are slices of End-First values: first the parameters, then the optimizer's state.
 	Slots [][]float32
-	// Tables has the rows of each table, in any order, then the keys that wait for a row, for each table that has some.
+	// Tables has the rows of each table in any order, followed by the keys awaiting admission for each table that uses
+	// AdmitAfter.
 	Tables []sparse.Rows
-	// Chain is the running digest over all versions so far; zero without VerifyVersions.
+	// Chain is the hash chain over all versions so far; zero without VerifyVersions.
 	Chain [32]byte
-	// Records and Loss are those of the training step that made the version; 0 if it changed nothing.
+	// Records and Loss describe the training step that produced the version; 0 if it was skipped.
 	Records int
 	Loss    float64
-	// Wished says that the version is to become a checkpoint. Only a state for another copy has it.
+	// CheckpointDue means that the version must be checkpointed. It is set only in snapshots for a joining copy.
 	Wished bool
-	// Skipped is the number of training steps so far that changed nothing, see Guard.
+	// Skipped is the number of skipped training steps so far; see Guard.
 	Skipped uint64
 	// Missed counts the updates that left a tensor unchanged, see optim.Tensors.
 	Missed map[int]uint64
-	// Marks has the number of training steps of each replica that are in the state; nil unless Config.Async is set.
+	// Marks has the number of applied steps per replica; nil unless Config.Async is set.
 	Marks []uint64
-	// Begun is what went into updates behind the version; only with Config.Async. Nothing but reports of the next version depends on it.
+	// Partial covers the updates since the version was produced, if Config.Async is set. It affects only the metrics of
+	// the next version.
 	Begun Learned
 }
 
-// Learned is what some updates were made of.
+// Totals holds the record count and the summed loss of some updates. The field names are part of the snapshot format.
 type Learned struct {
 	Records int
 	Loss    float64
@@ -96,71 +98,73 @@ type Name struct {
 	// Records and Loss are summed over the subtree's replicas; Loss along the same tree as the gradient.
 	Records int
 	Loss    float64
-	// Digest of the gradient. Two contributions of one subtree must agree in all fields but Source.
+	// Digest is the gradient's checksum. Two contributions of one subtree must agree in all fields but Source.
 	Digest uint64
-	// Source names the task that computed it, for messages and counts.
+	// Source is the task that computed the contribution, for error messages and statistics.
 	Source string
 }
 
 // Contribution is the sum of the gradients of a subtree of replicas for one partition.
 type Contribution struct {
 	Name
-	// Step is the training step t: the gradient belongs to the parameters of version t.
+	// Step is the training step t: the gradient was computed from version t.
 	Step uint64
-	// Freeze asks for a copy of version t+1. It counts in the contribution that covers replica 0 (rule H1).
+	// Freeze requests a checkpoint of version t+1. It is honored only in the contribution that covers replica 0 (rule
+	// H1).
 	Freeze bool
-	// Gradient has End-First values. The partition owns it once it was added.
+	// Gradient has End-First values. Add takes ownership of it.
 	Gradient []float32
-	// Lent says that the gradient stays the caller's: it may be overwritten until Add and, if the step is complete, Reduce and Apply
-	// have returned, and is not touched later. If there is GiveBack, the partition keeps it until it calls that.
+	// Borrowed means that the caller keeps ownership of Gradient. The partition uses it until Add returns or, if that
+	// completes the step, until Apply returns. If Release is set, the partition uses it until it calls Release.
 	Lent     bool
 	GiveBack func()
-	// Tables has one entry for each table, from TableBuffer. The partition owns them like the gradient.
+	// Tables has one entry per table, from TableBuffer. Ownership is as for Gradient.
 	Tables []RowGradients
 	// Control may be nil. The positions of its writes are relative to the partition.
 	Control *optim.Control
 }
 
-// refuse ends the loan of a contribution whose memory does not fit the partition.
-func (c *Contribution) refuse() {
+// reject releases the borrowed gradient of an invalid contribution. Its buffers have the wrong shape and are not
+// recycled.
+func (c *Contribution) reject() {
 	if c.Lent && c.GiveBack != nil {
 		c.GiveBack()
 	}
 }
 
-// Update is a reduced training step: all that a follower needs to make the next version.
+// Update is a reduced training step. It is all that a follower needs to produce the next version.
 type Update struct {
-	// Version that the update makes.
+	// Version is the version that the update produces.
 	Version uint64
-	// Gradient is the sum over all records, valid until Apply. It is nil until Sum is called, for an update that its own partition
-	// applies at once: that one adds up and updates piece by piece, while the values are in the cache.
+	// Gradient is the sum over all records, valid until Apply. It is nil unless Sum was called. In that case Apply sums
+	// and updates block by block, while the values are in the CPU cache.
 	Gradient []float32
-	// Tables are the sums for the rows of each table, valid until Apply.
+	// Tables has the summed row gradients of each table, valid until Apply.
 	Tables  []RowGradients
 	Records int
 	Loss    float64
-	// Control is that of all contributions, merged.
+	// Control is the merged control of all contributions.
 	Control *optim.Control
 	// Norm is the squared norm of the sum over all partitions. Only a Guard needs it; see Partition.Settle.
 	Norm float64
-	// Freeze says that this version shall become a checkpoint.
+	// Freeze requests a checkpoint of this version.
 	Freeze bool
-	// Piece is called by Apply with each piece of the summed gradient, before that is scaled; nil without followers.
+	// OnBlock, if not nil, is called by Apply with each block of the summed gradient before it is scaled.
 	Piece func(first int, sum []float32)
-	// Contributions went into the update: disjoint subtrees that cover all replicas. Valid until the next Reduce.
+	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
 	Contributions []Name
 
 	averages int // see Config.Averages
 }
 
-// Values are the parameters of one published version. They do not change until they are released.
+// Values holds the parameters of one published version. They are immutable until they are released.
 type Values struct {
 	Version uint64
 	Data    []float32
-	// Records and Loss of the training step that made the version; 0 for the initialised model, and if it was skipped.
+	// Records and Loss describe the training step that produced the version; 0 for the initial model or a skipped step.
 	Records int
 	Loss    float64
-	// Frozen says that the version becomes a checkpoint.
+	// Frozen means that the version is being checkpointed.
 	Frozen bool
 
 	readers int
@@ -169,39 +173,39 @@ type Values struct {
 // Partition is the state of one partition and the training step in progress.
 type Partition struct {
 	cfg       Config
-	state     [][][]float32 // of the optimizer, at the newest version: slots of blocks
+	state     [][][]float32 // optimizer state at the latest version, by slot and block
 	tensors   optim.Tensors
 	tables    []*rows
-	admitting []*rows // those of tables in which not every key has a row
+	admitting []*rows // tables that use AdmitAfter
 	chain     [32]byte
 	current   *Values
-	previous  *Values // nil once it is forgotten (P3)
+	previous  *Values // nil once it is retired (P3)
 
 	contributions []Contribution // accepted for the step in progress; disjoint
-	leaves        int            // replicas that they cover
-	reduced       bool           // the step in progress only waits for Apply
-	last          []Name         // contributions that were reduced last
+	leaves        int            // number of replicas that they cover
+	reduced       bool           // the step in progress only awaits Apply
+	last          []Name         // contributions of the last reduced step, to check duplicates against
 	free          [][]float32    // buffers for gradients
-	old           []*Values      // forgotten and perhaps still lent
-	skipped       uint64         // training steps that changed nothing
+	old           []*Values      // retired versions, possibly still being read
+	skipped       uint64         // number of skipped training steps
 
-	past   history     // of the blocks of state
-	relics [][]float32 // blocks as they were, by their places
+	history   history     // of the blocks of state
+	preimages [][]float32 // saved blocks of state, by slot
 
-	// Without a common step, see Push.
+	// State for ssp and async, see Push.
 	marks   []uint64
 	updates uint64  // sum of marks
-	begun   Learned // since the newest version was made
+	partial Learned // since the latest version
 
-	freeTables [][]RowGradients // buffers for gradients of rows
-	merged     [][]RowGradients // sums on the way to an update
+	freeTables [][]RowGradients // buffers for row gradients
+	merged     [][]RowGradients // intermediate sums of the current update
 
 	adder  adder
-	sum    []float32   // memory of an update's gradient, until it is applied
-	slices [][]float32 // blocks of state
+	sum    []float32   // buffer of Update.Gradient, until it is applied
+	slices [][]float32 // buffer for changeState
 }
 
-// Initial returns version 0: the given parameters and an optimizer that has seen nothing.
+// Initial returns version 0: the given parameters and zeroed optimizer state.
 func Initial(cfg Config, parameters []float32) State {
 	s := State{Slots: [][]float32{parameters}}
 	for range cfg.Optimizer.Slots() {
@@ -214,13 +218,13 @@ func Initial(cfg Config, parameters []float32) State {
 		}
 	}
 	if cfg.VerifyVersions {
-		s.Chain = link(s.Chain, s.Version, s.Slots)
+		s.Chain = extendChain(s.Chain, s.Version, s.Slots)
 	}
 	return s
 }
 
-// New returns a partition at the version of a state, which it owns from now on. A state that does not fit the configuration,
-// such as one from another model's checkpoint, is an error.
+// New returns a partition that takes ownership of s. It fails if s does not match cfg, for example because it comes
+// from another model's checkpoint.
 func New(cfg Config, s State) (*Partition, error) {
 	if want := 1 + cfg.Optimizer.Slots(); len(s.Slots) != want {
 		return nil, fmt.Errorf("partition %d: the restored state has %d slots, but the optimizer needs %d", cfg.Partition, len(s.Slots), want)
@@ -231,7 +235,7 @@ func New(cfg Config, s State) (*Partition, error) {
 		}
 	}
 	p := &Partition{
-		cfg: cfg, chain: s.Chain, skipped: s.Skipped, begun: s.Begun, tensors: optim.Tensors{Ends: cfg.Ends, Missed: s.Missed},
+		cfg: cfg, chain: s.Chain, skipped: s.Skipped, partial: s.Begun, tensors: optim.Tensors{Ends: cfg.Ends, Missed: s.Missed},
 		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss, Frozen: s.Wished},
 	}
 	for _, slot := range s.Slots[1:] {
@@ -246,10 +250,10 @@ func New(cfg Config, s State) (*Partition, error) {
 	return p, nil
 }
 
-// Version is the newest published version.
+// Version returns the latest version.
 func (p *Partition) Version() uint64 { return p.current.Version }
 
-// Oldest is the oldest version that can still be read.
+// Oldest returns the oldest version that can still be read.
 func (p *Partition) Oldest() uint64 {
 	if p.previous != nil {
 		return p.previous.Version
@@ -257,19 +261,19 @@ func (p *Partition) Oldest() uint64 {
 	return p.current.Version
 }
 
-// Wished reports whether the newest version shall become a checkpoint.
+// CheckpointDue reports whether the latest version must be checkpointed.
 func (p *Partition) Wished() bool { return p.current.Frozen }
 
-// Skipped is the number of training steps up to the newest version that changed nothing, see Guard.
+// Skipped returns the number of skipped training steps; see Guard.
 func (p *Partition) Skipped() uint64 { return p.skipped }
 
-// Learned returns how many records went into the newest version, and the sum of their losses.
+// Totals returns the record count and the summed loss of the step that produced the latest version.
 func (p *Partition) Learned() (records int, loss float64) { return p.current.Records, p.current.Loss }
 
-// Len is the number of parameters.
+// Len returns the number of parameters.
 func (p *Partition) Len() int { return p.cfg.End - p.cfg.First }
 
-// Read lends the parameters of a version until Release. The error is ErrNotYet or ErrGone.
+// Read returns the parameters of a version, which the caller must Release. The error is ErrNotYet or ErrGone.
 func (p *Partition) Read(version uint64) (*Values, error) {
 	switch {
 	case version == p.current.Version:
@@ -284,10 +288,10 @@ func (p *Partition) Read(version uint64) (*Values, error) {
 	return nil, ErrGone
 }
 
-// Release ends a loan.
+// Release ends a read of v, so that its memory can be reused.
 func (p *Partition) Release(v *Values) { v.readers-- }
 
-// Buffer returns room for the gradient of a contribution. It comes back by Add or Recycle.
+// Buffer returns a gradient buffer. Pass it back through Add or Recycle.
 func (p *Partition) Buffer() []float32 {
 	if n := len(p.free); n > 0 {
 		b := p.free[n-1]
@@ -297,15 +301,15 @@ func (p *Partition) Buffer() []float32 {
 	return make([]float32, p.Len())
 }
 
-// Recycle takes back a buffer that was not added.
+// Recycle returns an unused gradient buffer to the pool.
 func (p *Partition) Recycle(gradient []float32) { p.free = append(p.free, gradient) }
 
-// Add takes a contribution and reports whether the step is now complete, so that Reduce can follow. One that adds nothing
-// new is dropped without an error (C2). ErrMismatch and ErrNotFinite end the training; any other error means that the
-// contribution makes no sense here.
+// Add accepts a contribution and reports whether the step is complete, so that Reduce can follow. A duplicate is
+// dropped without an error (C2). ErrMismatch and ErrNotFinite must fail the job; any other error means that the
+// contribution is invalid here.
 func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	if err := p.check(&c); err != nil {
-		c.refuse()
+		c.reject()
 		return false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 	}
 	switch version := p.current.Version; {
@@ -327,20 +331,20 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 		p.Drop(&c)
 		return false, err
 	}
-	// Rule P3: whoever contributes to step t has pulled version t from every partition, so nobody needs t-1 any more.
+	// A contributor to step t has pulled version t from every partition, so version t-1 can be retired (P3).
 	if p.previous != nil {
 		p.old, p.previous = append(p.old, p.previous), nil
 	}
 	p.leaves += c.leaves()
 	complete = p.leaves == p.cfg.Replicas
 	if !complete {
-		p.keep(&c)
+		p.copyBorrowed(&c)
 	}
 	p.contributions = append(p.contributions, c)
 	return complete, nil
 }
 
-// check says what makes a contribution unfit for this partition, whatever its state.
+// check validates a contribution against the configuration.
 func (p *Partition) check(c *Contribution) error {
 	if !c.isNode(p.cfg.Replicas) {
 		return fmt.Errorf("invalid replica range [%d, %d): not a subtree of the reduction tree for %d replicas", c.Lo, c.Hi, p.cfg.Replicas)
@@ -351,8 +355,8 @@ func (p *Partition) check(c *Contribution) error {
 	return p.checkTables(c.Tables)
 }
 
-// admit applies rule C2 to a contribution to the step in progress: what is covered already is dropped, what strictly
-// contains accepted ones replaces them.
+// admit applies rule C2: a contribution that is already covered is dropped, and one that strictly contains accepted
+// contributions replaces them.
 func (p *Partition) admit(c Contribution) (keep bool, err error) {
 	for _, accepted := range p.contributions {
 		if accepted.contains(c.Subtree) {
@@ -380,7 +384,7 @@ func notFinite(c *Contribution, partition int) error {
 		c.Subtree, c.Step, partition, ErrNotFinite)
 }
 
-// compare returns ErrMismatch if one of the accepted contributions is of the same subtree as c and differs.
+// compare returns ErrMismatch if an accepted contribution has the same subtree as c but different contents.
 func (p *Partition) compare(c Contribution, accepted ...Name) error {
 	if p.cfg.Unrepeatable {
 		return nil
@@ -395,8 +399,8 @@ func (p *Partition) compare(c Contribution, accepted ...Name) error {
 	return nil
 }
 
-// Reduce makes the update of a complete step. Everything is added along the fixed tree; the gradient itself later, see
-// Update.Gradient. The memory of the contributions is free again after Apply.
+// Reduce returns the update of a complete step, summed along the fixed tree. The dense gradient is summed later; see
+// Update.Gradient. Apply releases the contributions' memory.
 func (p *Partition) Reduce() Update {
 	if p.leaves != p.cfg.Replicas {
 		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.leaves, p.cfg.Replicas))
@@ -421,8 +425,8 @@ func (p *Partition) Reduce() Update {
 	return u
 }
 
-// forget frees what the step in progress was made of.
-func (p *Partition) forget() {
+// resetStep releases the contributions and buffers of the step in progress.
+func (p *Partition) resetStep() {
 	for i := range p.contributions {
 		p.Drop(&p.contributions[i])
 	}
@@ -436,20 +440,21 @@ func (p *Partition) forget() {
 	p.contributions, p.leaves, p.reduced = p.contributions[:0], 0, false
 }
 
-// Abandon drops the step in progress: another copy makes the next version.
+// Abandon drops the step in progress, when another copy takes over.
 func (p *Partition) Abandon() {
 	if len(p.contributions) > 0 || p.reduced {
-		p.forget()
+		p.resetStep()
 	}
 }
 
-// Settle gives an update the squared norm over all partitions, which a Guard decides by. ErrNotFinite ends the training.
+// Settle sets an update's global squared norm, which the Guard needs. ErrNotFinite must fail the job.
 func (p *Partition) Settle(u *Update, norm float64) error {
 	u.Norm = norm
 	return p.cfg.Guard.check(p.current.Version, norm)
 }
 
-// Missing returns the replicas that have not contributed to a training step, in ascending order; none unless it is in progress.
+// Missing returns the replicas that have not contributed to a training step, in ascending order. It returns nil unless
+// the step is in progress.
 func (p *Partition) Missing(step uint64) []uint32 {
 	if step != p.current.Version || p.reduced || p.cfg.Async {
 		return nil
@@ -464,7 +469,7 @@ func (p *Partition) Missing(step uint64) []uint32 {
 	return missing
 }
 
-// find is for contributions in ascending order, as Reduce leaves them.
+// find returns the contribution for exactly s. The contributions must be sorted, as in Reduce.
 func (p *Partition) find(s Subtree) (Contribution, bool) {
 	i := sort.Search(len(p.contributions), func(i int) bool { return p.contributions[i].Lo >= s.Lo })
 	if i < len(p.contributions) && p.contributions[i].Subtree == s {
@@ -473,8 +478,8 @@ func (p *Partition) find(s Subtree) (Contribution, bool) {
 	return Contribution{}, false
 }
 
-// Apply makes the next version from the mean gradient. It scales u.Gradient in place, if that is there, by the rounded 1/Records
-// or less: a follower gets the update before that. After an error, such as ErrFull, there is no next version, nor will there be.
+// Apply produces the next version from the mean gradient. It scales u.Gradient in place, by 1/Records or less, so the
+// update must be sent to followers first. After an error, such as ErrFull, the partition cannot be updated again.
 func (p *Partition) Apply(u Update) error {
 	if u.Version != p.current.Version+1 {
 		panic(fmt.Sprintf("shard: partition %d at step %d received the update for step %d", p.cfg.Partition, p.current.Version, u.Version))
@@ -484,7 +489,7 @@ func (p *Partition) Apply(u Update) error {
 		u.Records, u.Loss = 0, 0
 		p.skipped++
 	}
-	next := p.room()
+	next := p.allocValues()
 	next.Version, next.Records, next.Loss, next.Frozen = u.Version, u.Records, u.Loss, u.Freeze
 	p.advance(&u, next.Data, scale)
 	p.tensors.Count(u.Control, p.cfg.First, p.cfg.End, 1, scale == 0)
@@ -498,43 +503,43 @@ func (p *Partition) Apply(u Update) error {
 	}
 	p.expireRows(u.Version)
 	if p.reduced {
-		p.forget()
+		p.resetStep()
 	} else {
-		p.last = p.last[:0] // Another copy has reduced this step, so a late contribution to it has nothing to be compared with.
+		p.last = p.last[:0] // Another copy reduced this step, so a late duplicate cannot be compared.
 	}
 	p.previous, p.current = p.current, next
 	if p.cfg.VerifyVersions {
-		p.chain = link(p.chain, u.Version, p.slots(), p.tables...)
+		p.chain = extendChain(p.chain, u.Version, p.slots(), p.tables...)
 	}
 	return nil
 }
 
-// room returns a buffer for the next version: one that was forgotten, unless somebody still reads it.
-func (p *Partition) room() *Values {
-	if p.previous != nil { // A follower gets no contributions, so nothing else makes it forget.
+// allocValues returns a buffer for the next version, reusing a retired one that has no readers.
+func (p *Partition) allocValues() *Values {
+	if p.previous != nil { // A follower receives no contributions, so it retires the previous version here.
 		p.old, p.previous = append(p.old, p.previous), nil
 	}
-	const most = 2 // idle ones: what the next version needs, and what a snapshot has lent for a while
-	var room *Values
+	const limit = 2 // idle buffers: one for the next version, and one to stand in while a snapshot holds another
+	var reused *Values
 	idle := 0
 	p.old = slices.DeleteFunc(p.old, func(v *Values) bool {
 		if v.readers > 0 {
 			return false
 		}
-		if room == nil {
-			room = v
+		if reused == nil {
+			reused = v
 			return true
 		}
 		idle++
-		return idle >= most
+		return idle >= limit
 	})
-	if room == nil {
-		room = &Values{Data: make([]float32, p.Len())}
+	if reused == nil {
+		reused = &Values{Data: make([]float32, p.Len())}
 	}
-	return room
+	return reused
 }
 
-// slots returns all values in the order of a state.
+// slots returns all values in the order of State.Slots.
 func (p *Partition) slots() [][]float32 {
 	return append([][]float32{p.current.Data}, slices.Concat(p.state...)...)
 }

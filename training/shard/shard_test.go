@@ -86,8 +86,8 @@ func TestWindowHoldsTwoVersionsUntilNextStepBegins(t *testing.T) {
 	}
 }
 
-// Only replica 0 may ask for a checkpoint: all partitions have its contribution, so all freeze the same version.
-func TestReplica0AsksForCheckpoints(t *testing.T) {
+// Only replica 0 may request a checkpoint. All partitions receive its contribution, so they freeze the same version.
+func TestCheckpointRequestMustCoverReplica0(t *testing.T) {
 	p := newPartition(t, testConfig(t, 4, 8))
 	for step, test := range []struct {
 		asking Subtree
@@ -104,36 +104,36 @@ func TestReplica0AsksForCheckpoints(t *testing.T) {
 		}
 		u := p.Reduce()
 		if u.Freeze != test.want {
-			t.Errorf("replicas %v ask for a checkpoint: it is frozen: %t, want %t", test.asking, u.Freeze, test.want)
+			t.Errorf("%v requested a checkpoint: got Freeze %t, want %t", test.asking, u.Freeze, test.want)
 		}
 		mustApply(t, p, u)
 	}
 }
 
-func TestLentValuesDoNotChange(t *testing.T) {
+func TestValuesAreImmutableUntilReleased(t *testing.T) {
 	p := newPartition(t, testConfig(t, 1, 8))
-	lent, err := p.Read(0)
+	borrowed, err := p.Read(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := slices.Clone(lent.Data)
+	before := slices.Clone(borrowed.Data)
 	for step := range uint64(4) {
 		mustPush(t, p, step, 0, 1, 1)
 		mustApply(t, p, p.Reduce())
 	}
-	if !slices.Equal(lent.Data, before) {
-		t.Error("version 0 changed while it was lent")
+	if !slices.Equal(borrowed.Data, before) {
+		t.Error("version 0 changed while it was being read")
 	}
 }
 
-func TestContributionsThatAddNothingAreDropped(t *testing.T) {
+func TestCoveredContributionsAreDropped(t *testing.T) {
 	p := newPartition(t, testConfig(t, 4, 8))
 	mustPush(t, p, 0, 0, 2, 2)
 	if mustPush(t, p, 0, 0, 1, 1) || mustPush(t, p, 0, 0, 2, 2) || mustPush(t, p, 0, 2, 3, 1) {
 		t.Error("complete without replica 3")
 	}
 	if !mustPush(t, p, 0, 0, 4, 4) {
-		t.Error("a subtree that contains all others completes the step")
+		t.Error("step is not complete after a contribution that covers all replicas")
 	}
 	u := p.Reduce()
 	p.Sum(&u)
@@ -142,7 +142,7 @@ func TestContributionsThatAddNothingAreDropped(t *testing.T) {
 	}
 }
 
-func TestBrokenContributionsAreRefused(t *testing.T) {
+func TestInvalidContributionsAreRejected(t *testing.T) {
 	for name, test := range map[string]struct {
 		prepare func(p *Partition)
 		step    uint64
@@ -178,8 +178,8 @@ func TestBrokenContributionsAreRefused(t *testing.T) {
 	}
 }
 
-// What may have other bits each time is not compared: the first copy counts.
-func TestGradientsThatCannotBeRepeatedAreNotCompared(t *testing.T) {
+// Nondeterministic gradients are not compared, and the first one wins.
+func TestNondeterministicGradientsAreNotCompared(t *testing.T) {
 	cfg := testConfig(t, 4, 8)
 	cfg.Unrepeatable = true
 	p := newPartition(t, cfg)
@@ -191,11 +191,11 @@ func TestGradientsThatCannotBeRepeatedAreNotCompared(t *testing.T) {
 		t.Error("the step is not complete")
 	}
 	if u := p.Reduce(); u.Contributions[0].Digest == 8 {
-		t.Errorf("the second copy counts: %+v", u)
+		t.Errorf("the duplicate replaced the original: %+v", u)
 	}
 }
 
-func TestStateMustFit(t *testing.T) {
+func TestNewRejectsMismatchedState(t *testing.T) {
 	cfg := testConfig(t, 4, 8)
 	for name, slots := range map[string][][]float32{
 		"no optimizer state": {make([]float32, 8)},
@@ -207,20 +207,21 @@ func TestStateMustFit(t *testing.T) {
 	}
 }
 
-// A worker that lost its server sends the same memory to another copy, so what it has lent must stay as it is, also if the step was complete.
-func TestLentGradientsStayAsTheyAre(t *testing.T) {
+// A worker that loses its server resends the same memory to another copy, so a borrowed gradient must not be modified,
+// even by a complete step.
+func TestBorrowedGradientsAreNotModified(t *testing.T) {
 	for _, async := range []bool{false, true} {
 		cfg := testConfig(t, 1, 8)
 		cfg.Async, cfg.Tables = async, testTables(t)
 		p := newPartition(t, cfg)
 		tables := p.TableBuffer()
-		var lent [][]float32
+		var borrowed [][]float32
 		lend := func(n int) []float32 {
 			values := make([]float32, n)
 			for i := range values {
 				values[i] = float32(i + 1)
 			}
-			lent = append(lent, values)
+			borrowed = append(borrowed, values)
 			return values
 		}
 		for i, table := range cfg.Tables {
@@ -240,18 +241,18 @@ func TestLentGradientsStayAsTheyAre(t *testing.T) {
 			}
 			mustApply(t, p, p.Reduce())
 		}
-		for _, values := range lent {
+		for _, values := range borrowed {
 			for i, value := range values {
 				if value != float32(i+1) {
-					t.Fatalf("async %v: value %d of a lent gradient became %v", async, i, value)
+					t.Fatalf("async %v: value %d of a borrowed gradient became %v", async, i, value)
 				}
 			}
 		}
 	}
 }
 
-// A copy that has followed another one knows nothing of the contributions to its steps.
-func TestLateContributionAfterFollowingIsNoMismatch(t *testing.T) {
+// A former follower has no digests to compare a late duplicate against.
+func TestFormerFollowerIgnoresLateDuplicate(t *testing.T) {
 	p, primary := newPartition(t, testConfig(t, 1, 8)), newPartition(t, testConfig(t, 1, 8))
 	for step := range uint64(2) {
 		mustPush(t, primary, step, 0, 1, float32(step))
@@ -268,6 +269,6 @@ func TestLateContributionAfterFollowingIsNoMismatch(t *testing.T) {
 		mustApply(t, primary, u)
 	}
 	if _, err := push(p, 1, 0, 1, 1, 99); err != nil {
-		t.Errorf("a contribution that came again after the copy had followed: %v", err)
+		t.Errorf("late duplicate after a replicated update: %v", err)
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 var firstSeed = flag.Uint64("seed", 0, "run only the simulation with this seed")
 
-// TestAnyHistoryGivesTheSameBits trains partitions under random schedules: workers of any number carry the replicas, die,
-// are replaced, send late, twice and in any order, and servers restart from a saved state. The running digest
-// over all versions equals that of one worker that is never disturbed.
-func TestAnyHistoryGivesTheSameBits(t *testing.T) {
+// TestRandomSchedulesAreDeterministic trains under random schedules: any number of workers share the replicas, die, are
+// replaced, and send late, twice and in any order, and servers restart from saved state. The hash chain must equal that
+// of one undisturbed worker.
+func TestRandomSchedulesAreDeterministic(t *testing.T) {
 	seeds := []uint64{*firstSeed}
 	if *firstSeed == 0 {
 		seeds = seeds[:0]
@@ -51,7 +51,7 @@ func TestAnyHistoryGivesTheSameBits(t *testing.T) {
 				t.Errorf("disturbed training has digest %x, the clean one %x", disturbed.chain, clean.chain)
 			}
 			if !slices.Equal(disturbed.Digests(), clean.Digests()) || !slices.Equal(follower.Digests(), clean.Digests()) {
-				t.Error("three trainings have different tables")
+				t.Error("the three runs have different tables")
 			}
 			if follower.chain != clean.chain {
 				t.Errorf("the follower of the updates has digest %x, the clean one %x", follower.chain, clean.chain)
@@ -65,19 +65,19 @@ type simulation struct {
 	cfg    Config
 }
 
-// step brings contributions until one training step is complete.
+// step adds contributions until one training step is complete.
 func (s *simulation) step(t *testing.T, p, follower *Partition) {
 	for {
-		// A worker carries any set of replicas; sets of different workers may overlap after a fault.
-		carried := s.random.Uint64()
-		cover := Cover(s.cfg.Replicas, func(r int) bool { return carried>>r&1 == 1 })
+		// A worker may own any set of replicas, and the sets may overlap after a fault.
+		owned := s.random.Uint64()
+		cover := Cover(s.cfg.Replicas, func(r int) bool { return owned>>r&1 == 1 })
 		s.random.Shuffle(len(cover), func(i, j int) { cover[i], cover[j] = cover[j], cover[i] })
 		for _, subtree := range cover {
 			if s.random.IntN(5) == 0 {
-				break // It dies before it has sent the rest.
+				break // The worker dies before it sends the rest.
 			}
 			if version := p.Version(); version > 0 && s.random.IntN(5) == 0 {
-				s.late(t, p, version-1, subtree)
+				s.resend(t, p, version-1, subtree)
 			}
 			if s.contribute(t, p, p.Version(), subtree) {
 				u := settled(t, p)
@@ -90,10 +90,10 @@ func (s *simulation) step(t *testing.T, p, follower *Partition) {
 	}
 }
 
-// copyOf returns an update as a follower gets it.
+// copyOf returns an update as a follower receives it.
 func copyOf(p *Partition, u Update) Update {
 	copied := u
-	p.Sum(&copied) // Unless it is there already, p itself adds up while it applies.
+	p.Sum(&copied) // Sum only the copy, so that the original exercises blockwise summing in Apply.
 	copied.Gradient = slices.Clone(copied.Gradient)
 	copied.Tables = nil
 	for _, table := range u.Tables {
@@ -111,7 +111,7 @@ func mustApply(t testing.TB, p *Partition, u Update) {
 	}
 }
 
-// settled reduces a step of a training that has no other partition.
+// settled reduces and settles a step as if p were the only partition.
 func settled(t *testing.T, p *Partition) Update {
 	t.Helper()
 	u := p.Reduce()
@@ -124,8 +124,8 @@ func settled(t *testing.T, p *Partition) Update {
 	return u
 }
 
-// late sends a contribution to the step before again. Its version may be forgotten; then its bits cannot be computed.
-func (s *simulation) late(t *testing.T, p *Partition, step uint64, subtree Subtree) {
+// resend resends a contribution to an earlier step, if its version is still readable.
+func (s *simulation) resend(t *testing.T, p *Partition, step uint64, subtree Subtree) {
 	if v, err := p.Read(step); err == nil {
 		p.Release(v)
 		s.contribute(t, p, step, subtree)
@@ -165,7 +165,8 @@ func (s *simulation) contribute(t *testing.T, p *Partition, step uint64, subtree
 	return complete
 }
 
-// replicaGradient is some function of step, replica and parameters whose sums depend on their order.
+// replicaGradient returns a pseudorandom function of step, replica and parameters, whose sums depend on the order of
+// addition.
 func replicaGradient(step uint64, replica int, parameters []float32) Contribution {
 	random := rand.New(rand.NewPCG(step, uint64(replica)))
 	c := Contribution{Name: Name{Records: 1 + random.IntN(3), Loss: random.Float64()}, Gradient: make([]float32, len(parameters))}

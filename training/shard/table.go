@@ -14,56 +14,56 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// Table is what stays the same of a sparse table through all versions. It grows as records bring new keys; a partition holds
-// the rows whose keys fall to it.
+// Table is the immutable configuration of an embedding table. The table grows as new keys appear, and each partition
+// holds the rows in its key range.
 type Table struct {
 	Name string
-	// Dimension is the number of values that a model reads of a row.
+	// Dimension is the number of values per row, without optimizer state.
 	Dimension int
 	Spec      TableSpec
 	Optimizer optim.Optimizer
-	// Seed is that of the training, for values that are rounded by chance.
+	// Seed is the job's seed, for stochastic rounding.
 	Seed uint64
-	// OpenFile returns an empty file for a table of which a part is on disk (Spec.Disk).
+	// OpenFile returns an empty scratch file. It is used if Spec.Disk is set.
 	OpenFile func() (File, error)
-	// Initialize writes the values that a row has before its first update. They follow from the key alone, so a row needs no
-	// memory before a gradient comes for it.
+	// Initialize writes a row's initial values. They depend only on the key, so a row needs no memory before its first
+	// gradient.
 	Initialize func(dst []float32, key uint64)
 }
 
-// rows holds the part of a table that belongs to a partition.
+// rows holds one partition's share of a table.
 type rows struct {
 	Table
 	precision precision
-	floats    int // that the values take in a record; the optimizer's state follows
+	floats    int // float32 units that the values occupy in a record; the optimizer state follows
 	records   records
-	use       usage
-	gone      []place // rows that expired in the newest version
+	expiry    expiryIndex
+	expired   []rowID // rows that expired in the latest version
 
-	// Keys that are not admitted yet, without values.
-	waiting    records
-	waitingUse usage
+	// Keys awaiting admission, without values.
+	waiting       records
+	waitingExpiry expiryIndex
 
 	limit uint64 // bytes; 0 means none
 
-	// The last update: places of its rows, and what they were before (P3). keys is sorted, like those of the update.
-	places []place
+	// The rows of the last update and their previous values (P3, S5). keys is sorted.
+	ids    []rowID
 	keys   []uint64
 	before []float32 // len(keys) × Dimension
 
-	slots   [][]float32 // of the rows that are being updated: values, then each slot of state
+	slots   [][]float32 // scratch for the rows being updated: values, then each slot of state
 	scratch []float32   // for one row
-	block   []float32   // gradients that were lent, before they are scaled
+	block   []float32   // copy of borrowed gradients, to be scaled
 
-	digest sparse.Digest // of all rows that are marked as hashed
-	stale  []place       // of all others
+	digest sparse.Digest // of all rows with flagHashed
+	stale  []rowID       // rows that are not yet in the digest
 	hasher sparse.Hasher
 }
 
 func newRows(t Table, partitions int) (*rows, error) {
 	r := &rows{
 		Table: t, precision: precisions[t.Spec.Precision], slots: make([][]float32, 1+t.Optimizer.Slots()),
-		use: newUsage(uint64(t.Spec.ExpireAfter)), waitingUse: newUsage(uint64(t.Spec.ExpireAfter)),
+		expiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)), waitingExpiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)),
 		waiting: newRecords(0), limit: uint64(t.Spec.Memory) / uint64(partitions),
 	}
 	r.floats = r.precision.floats(t.Dimension)
@@ -73,15 +73,15 @@ func newRows(t Table, partitions int) (*rows, error) {
 	}
 	var err error
 	r.records, err = newDiskRecords(r.floats+r.stateWidth(), t.OpenFile)
-	r.records.most = int(r.limit)
+	r.records.budget = int(r.limit)
 	return r, err
 }
 
-// restore adds rows of a state, or keys that wait for theirs.
+// restore adds saved rows or, if waiting is set, saved keys awaiting admission.
 func (r *rows) restore(s *sparse.Rows, waiting bool) error {
-	records, use, width := &r.records, &r.use, r.width()
+	records, use, width := &r.records, &r.expiry, r.width()
 	if waiting {
-		records, use, width = &r.waiting, &r.waitingUse, 0
+		records, use, width = &r.waiting, &r.waitingExpiry, 0
 	}
 	n := len(s.Keys)
 	if n > 0 && s.Width != width || len(s.Values) != n*s.Width || len(s.Counts) != n || len(s.Used) != n {
@@ -89,16 +89,16 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 	}
 	records.reserve(records.length + n)
 	for i, key := range s.Keys {
-		if records.shrink(); i%together == 0 && len(records.index) > 0 {
-			records.expectEntries(s.Keys[i:])
+		if records.evict(); i%batchRows == 0 && len(records.index) > 0 {
+			records.prefetchIndex(s.Keys[i:])
 		}
-		at, born := records.insert(key)
-		if !born {
+		at, created := records.insert(key)
+		if !created {
 			return fmt.Errorf("table %s: duplicate key %016x", r.Name, key)
 		}
 		row := records.record(at)
 		row[1], row[2] = s.Counts[i]*countUnit, s.Used[i]
-		use.note(at, 0, row.used())
+		use.touch(at, 0, row.used())
 		if !waiting {
 			values := s.Row(i)
 			r.precision.store(row.values(), values[:r.Dimension])
@@ -106,16 +106,16 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 			r.enterDigest(at, row)
 		}
 	}
-	return records.failure()
+	return records.diskErr()
 }
 
-// stateWidth is the number of the optimizer's values for a row, width that of all its values.
+// stateWidth returns the number of optimizer values per row, and width the number of all values.
 func (r *rows) stateWidth() int { return r.Optimizer.Slots() * r.Optimizer.StateOf(r.Dimension) }
 func (r *rows) width() int      { return r.Dimension + r.stateWidth() }
 
-// initialize gives a new row its first values.
+// initialize sets the initial values of a new row.
 func (r *rows) initialize(row record) {
-	if r.precision == single {
+	if r.precision == fp32 {
 		r.Initialize(row.values()[:r.Dimension], row.key())
 		return
 	}
@@ -124,23 +124,24 @@ func (r *rows) initialize(row record) {
 	r.precision.store(row.values(), r.scratch)
 }
 
-// initial writes what a key without a row reads as.
+// initial writes the values of a key that has no row.
 func (r *rows) initial(dst []float32, key uint64) {
 	r.Initialize(dst, key)
-	if r.precision != single {
+	if r.precision != fp32 {
 		r.scratch = sparse.Resize(r.scratch, r.floats)
 		r.precision.store(r.scratch, dst)
 		r.precision.load(dst, r.scratch)
 	}
 }
 
-// read writes the newest values of some rows to dst, and notes where they are. Keys without a row have their initial values.
+// read writes the latest values of the rows in names to dst, and caches their IDs. A key without a row reads as its
+// initial values.
 func (r *rows) read(dst []float32, names *Names) error {
-	r.load(dst, names, markGone)
-	return r.records.failure()
+	r.load(dst, names, flagExpired)
+	return r.records.diskErr()
 }
 
-// readBefore does the same for the version before the last update.
+// readBefore is like read for the previous version.
 func (r *rows) readBefore(dst []float32, names *Names) error {
 	r.load(dst, names, 0)
 	d := r.Dimension
@@ -149,23 +150,23 @@ func (r *rows) readBefore(dst []float32, names *Names) error {
 			copy(dst[i*d:(i+1)*d], r.before[j*d:])
 		}
 	}
-	return r.records.failure()
+	return r.records.diskErr()
 }
 
-// load finds and reads some rows. Those with a mark count as absent.
+// load looks up and reads rows. It treats rows with a flag in absent as missing.
 func (r *rows) load(dst []float32, names *Names, absent uint64) {
 	d := r.Dimension
-	names.places = sparse.Resize(names.places, len(names.Keys))
-	r.records.guess(names.places, names.Keys)
-	for first, end := range r.records.batches(names.places, headerWords+(r.floats+1)/2) {
-		places, keys := names.places[first:end], names.Keys[first:end]
-		r.records.confirm(places, keys)
-		for i, row := range r.records.hold(places, false) {
+	names.ids = sparse.Resize(names.ids, len(names.Keys))
+	r.records.findByHash(names.ids, names.Keys)
+	for first, end := range r.records.batches(names.ids, headerWords+(r.floats+1)/2) {
+		ids, keys := names.ids[first:end], names.Keys[first:end]
+		r.records.verifyKeys(ids, keys)
+		for i, row := range r.records.getBatch(ids, false) {
 			switch {
 			case row == nil || row.is(absent):
-				places[i] = 0
+				ids[i] = 0
 				r.initial(dst[:d], keys[i])
-			case d == 1 && r.precision == single:
+			case d == 1 && r.precision == fp32:
 				dst[0] = row.values()[0]
 			default:
 				r.precision.load(dst[:d], row.values())
@@ -175,78 +176,78 @@ func (r *rows) load(dst []float32, names *Names, absent uint64) {
 	}
 }
 
-// apply makes the next version of the table from the summed gradient, which it scales in place. Rows are born here.
-// updates is their number so far, this one included, which the optimizer counts by. The error is ErrFull or ErrDisk.
+// apply updates the table with the summed gradient, which it scales in place, and creates missing rows. updates is the
+// optimizer's step count, including this update. The error is ErrFull or ErrDisk.
 //
-// The optimizers and their kernels are those of the dense parameters.
+// Rows use the same optimizers and kernels as the dense parameters.
 func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) error {
 	version += r.Spec.Clock
-	r.bury()
-	r.places = sparse.Resize(r.places, len(u.Keys))
-	if len(u.places) == len(u.Keys) {
-		copy(r.places, u.places)
+	r.purgeExpired()
+	r.ids = sparse.Resize(r.ids, len(u.Keys))
+	if len(u.ids) == len(u.Keys) {
+		copy(r.ids, u.ids)
 	} else {
-		r.records.find(r.places, u.Keys)
+		r.records.find(r.ids, u.Keys)
 	}
 	if r.Spec.AdmitAfter > 1 {
-		u.keep() // Rows that are not admitted leave the update.
+		u.copyBorrowed() // createRows compacts the values, so they must not be borrowed.
 	}
-	if err := r.bear(version, u); err != nil {
+	if err := r.createRows(version, u); err != nil {
 		return err
 	}
 	n, d := len(u.Keys), r.Dimension
 	r.keys = append(r.keys[:0], u.Keys...)
 	r.before = sparse.Resize(r.before, n*d)
 	step := r.Optimizer.Step(0, updates)
-	for first, end := range r.records.batches(r.places, r.records.words) {
+	for first, end := range r.records.batches(r.ids, r.records.words) {
 		before, gradient := r.before[first*d:end*d], u.Values[first*d:end*d]
-		named := r.records.hold(r.places[first:end], true)
-		r.count(version, named, r.places[first:end], u.Counts[first:end])
-		if u.lent && !planted.Is(planted.ScalesLent) {
+		batch := r.records.getBatch(r.ids[first:end], true)
+		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
+		if u.borrowed && !planted.Is(planted.ScalesLent) {
 			r.block = append(r.block[:0], gradient...)
 			gradient = r.block
 		}
 		if scale > 0 {
 			kernel.Scale(scale, gradient)
 		}
-		if d >= wideRow && r.precision == single {
-			r.updateWide(&step, named, before, gradient, scale)
+		if d >= wideRow && r.precision == fp32 {
+			r.updateWide(&step, batch, before, gradient, scale)
 		} else {
-			r.updateNarrow(&step, version, named, before, gradient, scale)
+			r.updateNarrow(&step, version, batch, before, gradient, scale)
 		}
 		if r.records.disk != nil {
-			for i, row := range named {
-				r.enterDigest(r.places[first+i], row)
+			for i, row := range batch {
+				r.enterDigest(r.ids[first+i], row)
 			}
 		}
 	}
-	return r.records.failure()
+	return r.records.diskErr()
 }
 
-// count notes how often rows are named in a version.
-func (r *rows) count(version uint64, named []record, places []place, counts []uint32) {
-	for i, row := range named {
-		if row.is(markHashed) {
+// countReferences updates the reference counts and last-use versions of a batch of rows.
+func (r *rows) countReferences(version uint64, batch []record, ids []rowID, counts []uint32) {
+	for i, row := range batch {
+		if row.is(flagHashed) {
 			r.leaveDigest(row)
 			if r.records.disk == nil {
-				r.stale = append(r.stale, places[i])
+				r.stale = append(r.stale, ids[i])
 			}
 		}
 		row[1] += uint64(counts[i]) * countUnit
-		if used := row.used(); version > used { // Replicas that do not share their steps may come late.
-			r.use.note(places[i], used, version)
+		if used := row.used(); version > used { // In ssp and async, older steps may arrive later.
+			r.expiry.touch(ids[i], used, version)
 			row[2] = version
 		}
 	}
 }
 
-// wideRow is the dimension from which a row is worth a call of the optimizer.
+// wideRow is the dimension from which one optimizer call per row is faster than gathering.
 const wideRow = 16
 
-// updateWide updates each row where it is.
-func (r *rows) updateWide(step *optim.Step, named []record, before, gradient []float32, scale float32) {
+// updateWide updates each row in place.
+func (r *rows) updateWide(step *optim.Step, batch []record, before, gradient []float32, scale float32) {
 	d, state := r.Dimension, r.Optimizer.StateOf(r.Dimension)
-	for i, row := range named {
+	for i, row := range batch {
 		row := row.values()
 		copy(before[i*d:(i+1)*d], row)
 		if scale == 0 {
@@ -260,30 +261,30 @@ func (r *rows) updateWide(step *optim.Step, named []record, before, gradient []f
 	}
 }
 
-// updateNarrow gathers some rows, updates them side by side and writes them back.
-func (r *rows) updateNarrow(step *optim.Step, version uint64, named []record, before, gradient []float32, scale float32) {
+// updateNarrow gathers rows, updates them in one optimizer call, and scatters them back.
+func (r *rows) updateNarrow(step *optim.Step, version uint64, batch []record, before, gradient []float32, scale float32) {
 	r.slots[0] = sparse.Resize(r.slots[0], len(gradient))
 	for slot := range r.slots[1:] {
-		r.slots[1+slot] = sparse.Resize(r.slots[1+slot], len(named)*r.Optimizer.StateOf(r.Dimension))
+		r.slots[1+slot] = sparse.Resize(r.slots[1+slot], len(batch)*r.Optimizer.StateOf(r.Dimension))
 	}
-	r.gather(named)
+	r.gather(batch)
 	copy(before, r.slots[0])
 	if scale == 0 {
 		return
 	}
 	step.UpdateRows(r.Dimension, r.slots[0], r.slots[1:], gradient)
-	if r.precision != single {
-		r.round(version, named)
+	if r.precision != fp32 {
+		r.round(version, batch)
 	}
-	r.scatter(named)
+	r.scatter(batch)
 }
 
-// gather copies rows side by side, each slot apart.
-func (r *rows) gather(named []record) {
+// gather copies rows into one contiguous buffer per slot.
+func (r *rows) gather(batch []record) {
 	d, state := r.Dimension, r.Optimizer.StateOf(r.Dimension)
-	for i, row := range named {
+	for i, row := range batch {
 		row := row.values()
-		if d == 1 && r.precision == single {
+		if d == 1 && r.precision == fp32 {
 			for slot, values := range r.slots {
 				values[i] = row[slot]
 			}
@@ -296,12 +297,12 @@ func (r *rows) gather(named []record) {
 	}
 }
 
-// scatter writes them back.
-func (r *rows) scatter(named []record) {
+// scatter is the inverse of gather.
+func (r *rows) scatter(batch []record) {
 	d, state := r.Dimension, r.Optimizer.StateOf(r.Dimension)
-	for i, row := range named {
+	for i, row := range batch {
 		row := row.values()
-		if d == 1 && r.precision == single {
+		if d == 1 && r.precision == fp32 {
 			for slot, values := range r.slots {
 				row[slot] = values[i]
 			}
@@ -314,37 +315,37 @@ func (r *rows) scatter(named []record) {
 	}
 }
 
-// round makes the new values of gathered rows fit into their memory.
-func (r *rows) round(version uint64, named []record) {
+// round rounds the gathered values to the table's precision.
+func (r *rows) round(version uint64, batch []record) {
 	d := r.Dimension
 	r.scratch = sparse.Resize(r.scratch, d)
-	for i, row := range named {
-		// Four draws come together, so every version begins with new ones.
-		random.Uniform(r.scratch, rounding(r.Seed, row.key()), version*uint64((d+3)&^3))
+	for i, row := range batch {
+		// Random numbers are generated in groups of four, so each version starts at a new group.
+		random.Uniform(r.scratch, roundingKey(r.Seed, row.key()), version*uint64((d+3)&^3))
 		r.precision.round(r.slots[0][i*d:(i+1)*d], r.scratch)
 	}
 }
 
-// enterDigest puts a row into the digest as it is. In memory that waits until somebody asks for the digest, and a row pays once for
-// however many updates it has seen by then. On disk it would have to be fetched again.
-func (r *rows) enterDigest(at place, row record) {
+// enterDigest adds a row to the table digest. An in-memory row is hashed lazily, once per digest request however often
+// it changed. An on-disk row is hashed now, to avoid fetching it again.
+func (r *rows) enterDigest(at rowID, row record) {
 	if r.records.disk == nil {
 		r.stale = append(r.stale, at)
 		return
 	}
-	row[1] |= markHashed
+	row[1] |= flagHashed
 	r.hasher.Add(&r.digest, row.key(), r.modelValues(row))
 }
 
-// leaveDigest takes a row out of the digest, before it changes.
+// leaveDigest removes a row from the digest. It must be called before the row changes.
 func (r *rows) leaveDigest(row record) {
-	row[1] -= markHashed
+	row[1] -= flagHashed
 	r.hasher.Remove(&r.digest, row.key(), r.modelValues(row))
 }
 
-// modelValues returns what a model reads of a row. It is valid until the next call.
+// modelValues returns a row's values as float32, without optimizer state. They are valid until the next call.
 func (r *rows) modelValues(row record) []float32 {
-	if r.precision == single {
+	if r.precision == fp32 {
 		return row.values()[:r.Dimension]
 	}
 	r.scratch = sparse.Resize(r.scratch, r.Dimension)
@@ -352,26 +353,26 @@ func (r *rows) modelValues(row record) []float32 {
 	return r.scratch
 }
 
-// current returns the digest of the newest values of all rows.
-func (r *rows) current() sparse.Digest {
+// currentDigest hashes the pending rows and returns the table digest.
+func (r *rows) currentDigest() sparse.Digest {
 	for _, at := range r.stale {
 		row := r.records.record(at)
-		if row.is(markHashed | markGone | markFree) {
-			continue // It was removed, and perhaps another row has its place.
+		if row.is(flagHashed | flagExpired | flagFree) {
+			continue // The row was removed, and its ID may have been reused.
 		}
-		row[1] |= markHashed
+		row[1] |= flagHashed
 		r.hasher.Add(&r.digest, row.key(), r.modelValues(row))
 	}
 	r.stale = r.stale[:0]
 	return r.digest
 }
 
-// reset empties some rows, whose memory is used again.
+// reset empties s and keeps its buffers.
 func (r *rows) reset(s *sparse.Rows) {
 	s.Keys, s.Counts, s.Used, s.Values, s.Width = s.Keys[:0], s.Counts[:0], s.Used[:0], s.Values[:0], r.width()
 }
 
-// append adds a record to some rows, without values if these have none.
+// append appends a record to s, without values if s.Width is 0.
 func (r *rows) append(s *sparse.Rows, row record) {
 	s.Keys, s.Counts, s.Used = append(s.Keys, row.key()), append(s.Counts, row.count()), append(s.Used, row.used())
 	if s.Width > 0 {
@@ -380,11 +381,12 @@ func (r *rows) append(s *sparse.Rows, row record) {
 	}
 }
 
-// link writes what the last update made of its rows: key, occurrences and all values, little-endian, by key.
-func (r *rows) link(h hash.Hash) {
+// hashLastUpdate writes the rows of the last update to h in key order: key, reference count and all values,
+// little-endian.
+func (r *rows) hashLastUpdate(h hash.Hash) {
 	var buffer []byte
-	for _, at := range r.places {
-		r.records.shrink()
+	for _, at := range r.ids {
+		r.records.evict()
 		row := r.records.record(at)
 		buffer = binary.LittleEndian.AppendUint64(buffer[:0], row.key())
 		buffer = binary.LittleEndian.AppendUint64(buffer, row.count())

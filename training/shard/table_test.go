@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// testTables returns tables with a single value in a row, with a few, and with rows wide enough to be updated in place.
+// testTables returns three tables: of dimension 1, narrow, and wide enough to be updated in place.
 func testTables(t testing.TB) []Table {
 	t.Helper()
 	var tables []Table
@@ -35,10 +35,10 @@ func testTables(t testing.TB) []Table {
 	return tables
 }
 
-// testKey returns key number i of those that belong to the partition of testConfig.
+// testKey returns the ith key in the partition of testConfig.
 func testKey(i int) uint64 { return 1<<63 | uint64(i)<<40 }
 
-// replicaRows is some function of step, replica and the rows that are read, whose sums depend on their order.
+// replicaRows is like replicaGradient for embedding rows.
 func replicaRows(t testing.TB, p *Partition, step uint64, replica int) []RowGradients {
 	t.Helper()
 	random := rand.New(rand.NewPCG(step, uint64(replica)+1000))
@@ -102,7 +102,7 @@ func pushRows(p *Partition, step uint64, value float32, keys ...uint64) (complet
 	return p.Add(Contribution{Name: Name{Subtree: Subtree{0, 1}, Records: 1}, Step: step, Gradient: gradient, Tables: tables})
 }
 
-func TestRowsHaveTheWindowOfTwoVersions(t *testing.T) {
+func TestRowsRetainTwoVersions(t *testing.T) {
 	cfg := testConfig(t, 1, 8)
 	cfg.Tables = testTables(t)
 	p := newPartition(t, cfg)
@@ -116,7 +116,7 @@ func TestRowsHaveTheWindowOfTwoVersions(t *testing.T) {
 		return value[0]
 	}
 	if got := read(0, old); got != 1 {
-		t.Errorf("the row of key 1 is born with %v, want its initial value 1", got)
+		t.Errorf("row 1 is %v, want its initial value 1", got)
 	}
 	if _, err := pushRows(p, 0, 1, old); err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestRowsHaveTheWindowOfTwoVersions(t *testing.T) {
 		t.Errorf("values %v and %v at versions 0 and 1, want 1 and 0.9", before, after)
 	}
 	if before, after := read(0, untouched), read(1, untouched); before != 2 || after != 2 {
-		t.Errorf("a row that no record names has %v and %v, want 2", before, after)
+		t.Errorf("unreferenced row is %v and %v, want 2", before, after)
 	}
 	if _, err := pushRows(p, 1, 1, old); err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestRowsHaveTheWindowOfTwoVersions(t *testing.T) {
 	}
 }
 
-func TestDigestIsThatOfTheRows(t *testing.T) {
+func TestIncrementalDigestMatchesRows(t *testing.T) {
 	cfg := testConfig(t, 1, 8)
 	cfg.Tables = testTables(t)
 	p := newPartition(t, cfg)
@@ -163,7 +163,7 @@ func TestDigestIsThatOfTheRows(t *testing.T) {
 	}
 }
 
-func TestRowsThatDoNotBelongAreRefused(t *testing.T) {
+func TestInvalidRowGradientsAreRejected(t *testing.T) {
 	for name, test := range map[string]struct {
 		keys  []uint64
 		value float32
@@ -184,7 +184,7 @@ func TestRowsThatDoNotBelongAreRefused(t *testing.T) {
 	}
 }
 
-// TestStepsWithRowsDoNotAllocate holds for steps without new keys.
+// The steps use no new keys.
 func TestStepsWithRowsDoNotAllocate(t *testing.T) {
 	cfg := testConfig(t, 1, 8)
 	cfg.Tables, cfg.VerifyVersions = testTables(t), false
@@ -205,8 +205,8 @@ func TestStepsWithRowsDoNotAllocate(t *testing.T) {
 	}
 }
 
-// BenchmarkRows makes versions by gradients of some rows, and reads the rows of the step after that: all that a partition does
-// in a training step. The table is larger than caches.
+// BenchmarkRows measures a partition's work in one training step: it updates some rows and reads those of the next
+// step. The table is larger than the CPU caches.
 func BenchmarkRows(b *testing.B) {
 	for _, dimension := range []int{1, 64} {
 		b.Run(fmt.Sprintf("rows=4096/dimension=%d", dimension), func(b *testing.B) {
@@ -256,8 +256,8 @@ func BenchmarkRows(b *testing.B) {
 	}
 }
 
-// BenchmarkMerge adds two contributions that share a part of their rows. It has several pairs, since a processor learns the
-// pattern of one.
+// BenchmarkMerge adds two contributions with overlapping rows. It cycles through several pairs, because the branch
+// predictor would learn a single one.
 func BenchmarkMerge(b *testing.B) {
 	for _, dimension := range []int{1, 17} {
 		b.Run(fmt.Sprintf("rows=4096/dimension=%d", dimension), func(b *testing.B) {

@@ -6,8 +6,8 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// ReadRows writes the values of some rows of a table to dst, as they are in a published version: Dimension values for each
-// key. It notes in names where they are. The error is ErrNotYet, ErrGone or ErrDisk.
+// ReadRows writes rows of a table at a published version to dst, Dimension values per key, and caches their locations
+// in names. The error is ErrNotYet, ErrGone or ErrDisk.
 func (p *Partition) ReadRows(version uint64, table int, names *Names, dst []float32) error {
 	switch {
 	case version == p.current.Version:
@@ -20,17 +20,17 @@ func (p *Partition) ReadRows(version uint64, table int, names *Names, dst []floa
 	return ErrGone
 }
 
-// Digests returns the digest of every table at the newest version. The time it takes depends on the number of rows that
+// Digests returns the digest of every table at the latest version. Its cost is proportional to the number of rows
 // changed since the last call.
 func (p *Partition) Digests() []sparse.Digest {
 	digests := make([]sparse.Digest, len(p.tables))
 	for i, table := range p.tables {
-		digests[i] = table.current()
+		digests[i] = table.currentDigest()
 	}
 	return digests
 }
 
-// TableSizes says how large every table is here.
+// TableSizes returns the size of this partition's share of every table.
 func (p *Partition) TableSizes() []TableSize {
 	sizes := make([]TableSize, len(p.tables))
 	for i, table := range p.tables {
@@ -39,7 +39,7 @@ func (p *Partition) TableSizes() []TableSize {
 	return sizes
 }
 
-// setTables makes the tables with the rows of a state.
+// setTables creates the tables and restores their rows.
 func (p *Partition) setTables(states []sparse.Rows) error {
 	for _, table := range p.cfg.Tables {
 		r, err := newRows(table, p.cfg.Partitions)
@@ -62,8 +62,8 @@ func (p *Partition) setTables(states []sparse.Rows) error {
 	return nil
 }
 
-// Restore adds rows to those that the partition began with. It is for states that are too large to be in memory whole, and for the
-// time before the first update. table counts as in State.Tables.
+// Restore adds saved rows before the first update, for states that are too large to pass to New at once. table is an
+// index as in State.Tables.
 func (p *Partition) Restore(table int, rows *sparse.Rows) error {
 	tables, waiting := p.tables, table >= len(p.tables)
 	if waiting {
@@ -75,7 +75,7 @@ func (p *Partition) Restore(table int, rows *sparse.Rows) error {
 	return nil
 }
 
-// Close frees the files of tables. The partition makes no version after that.
+// Close closes the tables' files. The partition cannot be updated afterward.
 func (p *Partition) Close() {
 	for _, table := range p.tables {
 		if table.records.disk != nil {
@@ -84,7 +84,7 @@ func (p *Partition) Close() {
 	}
 }
 
-// applyTables makes the next version of all tables.
+// applyTables applies an update to all tables.
 func (p *Partition) applyTables(version, updates uint64, gradients []RowGradients, scale float32) error {
 	for i, table := range p.tables {
 		if err := table.apply(version, updates, &gradients[i], scale); err != nil {
@@ -100,7 +100,7 @@ func (p *Partition) expireRows(version uint64) {
 	}
 }
 
-// TableBuffer returns room for the row gradients of a contribution. It comes back by Add or RecycleTables.
+// TableBuffer returns a buffer for row gradients. Pass it back through Add or RecycleTables.
 func (p *Partition) TableBuffer() []RowGradients {
 	if len(p.tables) == 0 {
 		return nil
@@ -113,27 +113,27 @@ func (p *Partition) TableBuffer() []RowGradients {
 	return make([]RowGradients, len(p.tables))
 }
 
-// RecycleTables takes back a buffer that was not added.
+// RecycleTables returns an unused buffer to the pool.
 func (p *Partition) RecycleTables(buffer []RowGradients) {
 	for i := range buffer {
-		buffer[i].giveBack()
+		buffer[i].releaseBorrowed()
 	}
 	if buffer != nil {
 		p.freeTables = append(p.freeTables, buffer)
 	}
 }
 
-// keep copies what was lent of a contribution.
-func (p *Partition) keep(c *Contribution) {
+// copyBorrowed copies the borrowed memory of a contribution that must outlive the call.
+func (p *Partition) copyBorrowed(c *Contribution) {
 	if c.Lent && c.GiveBack == nil {
 		c.Gradient, c.Lent = append(p.Buffer()[:0], c.Gradient...), false
 	}
 	for i := range c.Tables {
-		c.Tables[i].keep()
+		c.Tables[i].copyBorrowed()
 	}
 }
 
-// Drop takes back all memory of a contribution that was not added.
+// Drop releases all memory of a contribution.
 func (p *Partition) Drop(c *Contribution) {
 	if !c.Lent {
 		p.Recycle(c.Gradient)
@@ -155,7 +155,7 @@ func (p *Partition) checkTables(gradients []RowGradients) error {
 	return nil
 }
 
-// merge returns the sums of two contributions for all tables, in a buffer that is free again after the reduction.
+// merge returns the sums of two contributions' row gradients, in a buffer that is recycled when the step ends.
 func (p *Partition) merge(left, right []RowGradients) []RowGradients {
 	if len(p.tables) == 0 {
 		return nil

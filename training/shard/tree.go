@@ -5,10 +5,10 @@ import (
 	"math/bits"
 )
 
-// Subtree is a node of the fixed tree along which the gradients of all replicas are added: the replicas [Lo, Hi).
+// Subtree is a node of the fixed reduction tree. It covers the replicas [Lo, Hi).
 //
-// The root is [0, R). A node with more than one replica splits at the largest power of two below their number, so its left
-// half is always a full binary tree. Two nodes are nested or disjoint; there is no third case.
+// The root is [0, R). A node with several replicas splits at the largest power of two below their number, so its left
+// child is a perfect binary tree. Any two nodes are nested or disjoint.
 type Subtree struct{ Lo, Hi int }
 
 func (s Subtree) String() string {
@@ -48,15 +48,15 @@ func (s Subtree) isNode(replicas int) bool {
 	return true
 }
 
-// Cover returns the fewest subtrees that make up a set of replicas: what a process that carries them adds by itself before
-// it pushes. carried reports whether a replica belongs to the set. The subtrees are in ascending order.
-func Cover(replicas int, carried func(replica int) bool) []Subtree {
+// Cover returns, in ascending order, the fewest subtrees that cover the replicas for which owned returns true. A worker
+// sums each of these subtrees locally and pushes it once.
+func Cover(replicas int, owned func(replica int) bool) []Subtree {
 	var cover []Subtree
-	// visit reports whether the whole node is carried; if not, it has added the parts that are.
+	// visit reports whether the whole node is owned. If not, it has appended the owned parts.
 	var visit func(s Subtree) bool
 	visit = func(s Subtree) bool {
 		if s.leaves() == 1 {
-			return carried(s.Lo)
+			return owned(s.Lo)
 		}
 		left, right := s.split()
 		before := len(cover)
@@ -80,9 +80,9 @@ func Cover(replicas int, carried func(replica int) bool) []Subtree {
 	return cover
 }
 
-// Fold adds up a subtree in its fixed order. find returns what is known as a whole of a node; for every other node the
-// halves are folded and joined by add, which returns their sum and may reuse its first argument. Every single replica that
-// is reached must be known.
+// Fold sums a subtree in its fixed order. find returns the value of a node if it is available; otherwise the children
+// are folded and combined with add, which may reuse its first argument. find must succeed for every leaf that is
+// reached.
 func Fold[T any](s Subtree, find func(Subtree) (T, bool), add func(left, right T) T) T {
 	if sum, ok := find(s); ok {
 		return sum
@@ -91,7 +91,7 @@ func Fold[T any](s Subtree, find func(Subtree) (T, bool), add func(left, right T
 		panic(fmt.Sprintf("shard: no entry for %v", s))
 	}
 	left, right := s.split()
-	// The order of these two calls is free; the shape of the tree is not.
+	// Only the shape of the tree affects the result, not the order of these calls.
 	sum := Fold(left, find, add)
 	return add(sum, Fold(right, find, add))
 }

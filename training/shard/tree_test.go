@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// nodes lists the tree over a number of replicas.
+// nodes returns all nodes of the tree over a number of replicas.
 func nodes(replicas int) []Subtree {
 	list := []Subtree{{0, replicas}}
 	for i := 0; i < len(list); i++ {
@@ -25,7 +25,7 @@ func TestTreeSplitsAtLargestPowerOfTwo(t *testing.T) {
 		3: "[{0 3} {0 2} {2 3} {0 1} {1 2}]",
 		6: "[{0 6} {0 4} {4 6} {0 2} {2 4} {4 5} {5 6} {0 1} {1 2} {2 3} {3 4}]",
 	} {
-		// The type prints itself for people; here the bare numbers matter.
+		// Bypass Subtree.String to compare the bare numbers.
 		type node struct{ Lo, Hi int }
 		var got []node
 		for _, s := range nodes(replicas) {
@@ -62,8 +62,8 @@ func TestCoverIsExactAndShortest(t *testing.T) {
 	for replicas := 1; replicas <= 12; replicas++ {
 		tree := nodes(replicas)
 		for set := range 1 << replicas {
-			carried := func(r int) bool { return set>>r&1 == 1 }
-			cover := Cover(replicas, carried)
+			owned := func(r int) bool { return set>>r&1 == 1 }
+			cover := Cover(replicas, owned)
 			covered, last := 0, 0
 			for _, s := range cover {
 				if !slices.Contains(tree, s) || s.Lo < last {
@@ -77,7 +77,7 @@ func TestCoverIsExactAndShortest(t *testing.T) {
 			if covered != set {
 				t.Fatalf("set %b of %d: cover %v", set, replicas, cover)
 			}
-			// Shortest: no node that is carried whole lies strictly above one of the cover.
+			// The cover is minimal if no fully owned node strictly contains one of its nodes.
 			for _, node := range tree {
 				whole := (1<<node.Hi-1)&^(1<<node.Lo-1)&^set == 0
 				for _, s := range cover {

@@ -10,29 +10,29 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// The checkers know what is right from the truth and from the log, and never ask the code that they check.
-// They verify rules I1 to I6 of the top-level DESIGN.md, and that partitions differ by at most one version (P3).
+// The checkers take the expected values from the reference model and the Raft log, never from the code under test. They
+// verify rules I1 to I6 of the top-level DESIGN.md, and that partitions differ by at most one version (P3).
 
-// checker has what was seen of a training so far.
+// checker holds the observations that the invariants are checked against.
 type checker struct {
 	published []uint64 // by partition, in this lineage
-	holds     map[hold]uint64
-	written   map[hold]uint64 // newest part of a checkpoint, whoever wrote it
-	acked     [][]uint64      // async: steps of each replica that a partition has answered for
+	holds     map[copyKey]uint64
+	written   map[copyKey]uint64 // latest checkpoint part written by any server
+	acked     [][]uint64         // async: acknowledged steps, by partition and replica
 	computed  map[work]bool
-	repeated  map[uint64]bool // steps that a worker has computed again
-	// What primaries have said to joining copies, and what these have heard of it in time.
-	vouchSent, vouchHeard map[vouch]bool
+	repeated  map[uint64]bool // steps that a worker has recomputed
+	// In-sync notices that primaries sent to joining copies, and those that arrived in time.
+	noticeSent, noticeReceived map[syncNotice]bool
 }
 
-// vouch is the word of a primary that a task has joined a partition.
-type vouch struct {
+// syncNotice is a primary's notice that a task is in sync for a partition (B9).
+type syncNotice struct {
 	task      string
 	partition int
 	fence     wire.Fence
 }
 
-// work is what a worker does for a training step.
+// work identifies one gradient computation by one worker.
 type work struct {
 	task    string
 	lineage uint32
@@ -40,8 +40,8 @@ type work struct {
 	replica uint32
 }
 
-// hold names a copy.
-type hold struct {
+// copyKey identifies a copy of a partition.
+type copyKey struct {
 	task      string
 	partition int
 	lineage   uint32
@@ -49,14 +49,14 @@ type hold struct {
 
 func newChecker(m *model) checker {
 	c := checker{
-		holds: make(map[hold]uint64), written: make(map[hold]uint64), computed: make(map[work]bool), repeated: make(map[uint64]bool),
-		vouchSent: make(map[vouch]bool), vouchHeard: make(map[vouch]bool),
+		holds: make(map[copyKey]uint64), written: make(map[copyKey]uint64), computed: make(map[work]bool), repeated: make(map[uint64]bool),
+		noticeSent: make(map[syncNotice]bool), noticeReceived: make(map[syncNotice]bool),
 	}
 	c.reset(m)
 	return c
 }
 
-// reset begins with a lineage.
+// reset starts a new lineage.
 func (c *checker) reset(m *model) {
 	c.published = make([]uint64, m.partitions)
 	c.acked = make([][]uint64, m.partitions)
@@ -65,23 +65,23 @@ func (c *checker) reset(m *model) {
 	}
 }
 
-// violate ends the simulation.
+// violate records an invariant violation, which ends the simulation.
 func (w *world) violate(format string, args ...any) {
 	if w.violation == "" {
 		w.violation = sprintf(format, args...)
-		w.say("VIOLATION: %s", w.violation)
+		w.tracef("VIOLATION: %s", w.violation)
 	}
 }
 
-// counts reports whether a server has a listed copy of a partition, as the log says now.
-func (w *world) counts(task string, p int) bool {
+// isListed reports whether the log currently lists task as a copy of partition p.
+func (w *world) isListed(task string, p int) bool {
 	return slices.Contains(w.control.copies[p].Listed, task)
 }
 
-// look compares a copy that counts with the truth (I1, I2, I4).
-func (w *world) look(s *serverSide, p int) {
+// checkCopy compares a listed copy with the reference (I1, I2, I4).
+func (w *world) checkCopy(s *simServer, p int) {
 	part := s.partitions[p]
-	if part == nil || part.State() == nil || !w.counts(s.id, p) || s.gang.GetLineage() != w.control.lineage {
+	if part == nil || part.State() == nil || !w.isListed(s.id, p) || s.gang.GetLineage() != w.control.lineage {
 		return
 	}
 	state := part.State()
@@ -95,19 +95,19 @@ func (w *world) look(s *serverSide, p int) {
 		return
 	}
 	first, end := w.model.span(p)
-	if !same(values.Data, w.truth.at(values.Version).values[first:end]) {
+	if !sameBits(values.Data, w.reference.at(values.Version).values[first:end]) {
 		w.violate("%s: partition %d has other bits at version %d", s.id, p, values.Version)
 	}
 }
 
-// doomed reports whether the log has made a copy the primary that was never vouched for. All partitions are about to go back then.
-func (w *world) doomed(p int) bool {
+// willRollBack reports whether the log has promoted a copy that was never in sync, which forces a rollback.
+func (w *world) willRollBack(p int) bool {
 	c := &w.control.copies[p]
-	return c.Inherited != wire.Fence{} && !w.vouchSent[vouch{c.Primary(), p, c.Inherited}]
+	return c.Inherited != wire.Fence{} && !w.noticeSent[syncNotice{c.Primary(), p, c.Inherited}]
 }
 
-// goesBack checks that all partitions go back for a reason: one of them has no copy left that is known to have everything (I3).
-func (w *world) goesBack() {
+// checkRollback checks that a rollback is justified: some partition has no copy left that is known to be in sync (I3).
+func (w *world) checkRollback() {
 	for p, c := range w.control.copies {
 		has := func(task string) bool {
 			s := w.servers[task]
@@ -116,20 +116,20 @@ func (w *world) goesBack() {
 			}
 			return s.partitions[p] != nil && s.partitions[p].State() != nil
 		}
-		if !slices.ContainsFunc(c.Listed, has) && !(has(c.Joining) && w.vouchHeard[vouch{c.Joining, p, c.Fence}]) {
+		if !slices.ContainsFunc(c.Listed, has) && !(has(c.Joining) && w.noticeReceived[syncNotice{c.Joining, p, c.Fence}]) {
 			return
 		}
 	}
 	w.violate("all partitions go back to a checkpoint, although each has a copy with everything")
 }
 
-// publishes checks what a primary says that all copies have (I3, I4).
-func (w *world) publishes(s *serverSide, p int, version uint64) {
+// checkPublished checks that all listed copies hold a version that the primary publishes (I3, I4).
+func (w *world) checkPublished(s *simServer, p int, version uint64) {
 	if s.gang.GetLineage() != w.control.lineage || w.model.async {
 		return
 	}
 	for _, task := range w.control.copies[p].Listed {
-		if task != s.id && !w.doomed(p) && w.holds[hold{task, p, w.control.lineage}] < version && version > w.control.restored {
+		if task != s.id && !w.willRollBack(p) && w.holds[copyKey{task, p, w.control.lineage}] < version && version > w.control.restored {
 			w.violate("%s publishes version %d of partition %d, which %s does not hold", s.id, version, p, task)
 		}
 	}
@@ -141,14 +141,14 @@ func (w *world) publishes(s *serverSide, p int, version uint64) {
 	}
 }
 
-// promoted checks that a new primary has all that was answered (I3).
-func (w *world) promoted(s *serverSide, p int) {
+// checkPromoted checks that a new primary has every update that was published (I3).
+func (w *world) checkPromoted(s *simServer, p int) {
 	part := s.partitions[p]
 	if now := &w.control.copies[p]; part == nil || !part.Leads() || now.Primary() != s.id || now.Fence != s.gang.Partitions[p].Fence {
 		return
 	}
 	if part.State() == nil {
-		return // It reports itself lost, and goesBack looks at the reason.
+		return // It reports itself lost, and checkRollback verifies the reason.
 	}
 	if w.model.async {
 		for r, clock := range w.acked[p] {
@@ -161,31 +161,31 @@ func (w *world) promoted(s *serverSide, p int) {
 	}
 }
 
-// read checks what a worker computes with (I1, I6).
-func (w *world) read(c *client, version uint64) {
+// checkRead checks the parameters that a worker computes with (I1, I6).
+func (w *world) checkRead(c *client, version uint64) {
 	if c.gang.GetLineage() != w.control.lineage {
-		return // What it does comes to nothing.
+		return // The work of an old lineage is discarded.
 	}
 	if w.model.async {
-		w.readAsync(c, version)
+		w.checkReadAsync(c, version)
 		return
 	}
-	truth := w.truth.at(version)
+	want := w.reference.at(version)
 	for p := range w.model.partitions {
 		first, end := w.model.span(p)
-		if !same(c.memory.values[first:end], truth.values[first:end]) {
+		if !sameBits(c.memory.values[first:end], want.values[first:end]) {
 			w.violate("%s computes with other values than version %d of partition %d has", c.id, version, p)
 		}
 		d := w.model.dimension
 		for i, key := range c.memory.keys[p] {
-			if !same(c.memory.rows[p][i*d:(i+1)*d], truth.row(w.model, key)) {
+			if !sameBits(c.memory.rows[p][i*d:(i+1)*d], want.row(w.model, key)) {
 				w.violate("%s computes with other values than row %016x has in version %d", c.id, key, version)
 			}
 		}
 	}
 }
 
-func (w *world) readAsync(c *client, version uint64) {
+func (w *world) checkReadAsync(c *client, version uint64) {
 	for p := range w.model.partitions {
 		first, end := w.model.span(p)
 		marks, ok := w.model.marksIn(c.memory.values[first:end])
@@ -199,7 +199,7 @@ func (w *world) readAsync(c *client, version uint64) {
 	}
 }
 
-// checkPart compares a part of a checkpoint with the truth (I5).
+// checkPart compares a checkpoint part with the reference (I5).
 func (w *world) checkPart(version uint64, p int, written *part) {
 	if w.model.async {
 		marks, ok := w.model.marksIn(written.state.Slots[0])
@@ -208,32 +208,33 @@ func (w *world) checkPart(version uint64, p int, written *part) {
 		}
 		return
 	}
-	truth := w.truth.at(version)
+	want := w.reference.at(version)
 	first, end := w.model.span(p)
-	ok := same(written.state.Slots[0], truth.values[first:end])
+	ok := sameBits(written.state.Slots[0], want.values[first:end])
 	for i, slot := range written.state.Slots[1:] {
-		ok = ok && same(slot, truth.slots[i][first:end])
+		ok = ok && sameBits(slot, want.slots[i][first:end])
 	}
 	if !ok {
 		w.violate("the checkpoint %d has other values in partition %d", version, p)
 	}
 	for _, rows := range written.rows {
 		for i, key := range rows.Keys {
-			if !same(rows.Row(i)[:w.model.dimension], truth.row(w.model, key)) {
+			if !sameBits(rows.Row(i)[:w.model.dimension], want.row(w.model, key)) {
 				w.violate("the checkpoint %d has another row %016x", version, key)
 			}
 		}
 	}
 }
 
-// waitsFor checks a worker that wishes for no checkpoint since one is on its way: that one can still come about (I5).
-func (w *world) waitsFor(s *workerSide, version uint64) {
+// checkPendingCheckpoint is called when a worker skips a checkpoint because another is in flight. It checks that the
+// other can still complete (I5).
+func (w *world) checkPendingCheckpoint(s *simWorker, version uint64) {
 	if s.gang != w.control.gang || w.model.async {
-		return // It will hear what has changed.
+		return // The worker is yet to receive the new assignment.
 	}
 	for p, c := range w.control.copies {
 		primary := w.servers[c.Primary()]
-		if primary.dead || primary.gang != w.control.gang || w.doomed(p) || w.written[hold{"", p, w.control.lineage}] >= version {
+		if primary.dead || primary.gang != w.control.gang || w.willRollBack(p) || w.written[copyKey{"", p, w.control.lineage}] >= version {
 			continue
 		}
 		if part := primary.partitions[p]; part.State() != nil && part.State().Version() > version && (part.Frozen() == nil || part.Frozen().Version < version) {
@@ -242,27 +243,28 @@ func (w *world) waitsFor(s *workerSide, version uint64) {
 	}
 }
 
-// computes notes what a worker does. Others may do it, too: that takes nobody's time.
-func (w *world) computes(done work) {
+// recordWork records a computation. Only a repeat by the same worker counts, because duplicates on other workers run in
+// parallel.
+func (w *world) recordWork(done work) {
 	if w.computed[done] {
 		w.repeated[done.step] = true
 	}
 	w.computed[done] = true
 }
 
-func same(a, b []float32) bool {
+func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// confirms notes what a follower confirms.
-func (w *world) confirms(s *serverSide, a *server.Answer) {
+// recordAck records a follower's acknowledgment.
+func (w *world) recordAck(s *simServer, a *server.Answer) {
 	if a.Header.Type == training.FrameHeld {
-		key := hold{s.id, int(a.Header.Partition), s.gang.GetLineage()}
+		key := copyKey{s.id, int(a.Header.Partition), s.gang.GetLineage()}
 		w.holds[key] = max(w.holds[key], a.Header.Version)
 	}
 }
 
-// marksIn reads from values of an async training how many steps of each replica are in them, see model.asyncLeaf.
+// marksIn derives each replica's number of applied steps from the values of an async job; see model.asyncLeaf.
 func (m *model) marksIn(values []float32) (marks []uint64, ok bool) {
 	marks = make([]uint64, m.replicas)
 	for i, x := range values {
@@ -280,5 +282,5 @@ func (m *model) marksIn(values []float32) (marks []uint64, ok bool) {
 	return marks, true
 }
 
-// span returns the values of a partition.
+// span returns the range of a partition.
 func (m *model) span(p int) (first, end int) { return shard.Range(len(m.initial), m.partitions, p) }

@@ -9,20 +9,20 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// part is a partition's part of a checkpoint, as it lies in the store.
+// part is one partition's share of a stored checkpoint.
 type part struct {
 	state shard.State
 	rows  []sparse.Rows
 }
 
-// checkpoint is a committed one.
+// checkpoint is a committed checkpoint.
 type checkpoint struct {
 	version uint64
 	parts   map[int]*part
 }
 
-// write brings a frozen version into the store, piece by piece while training goes on.
-func (s *serverSide) write(p int, f *server.Frozen) {
+// writeCheckpoint stores a frozen version piece by piece while training continues.
+func (s *simServer) writeCheckpoint(p int, f *server.Frozen) {
 	if f == nil {
 		return
 	}
@@ -30,11 +30,11 @@ func (s *serverSide) write(p int, f *server.Frozen) {
 	written.state.Marks = slices.Clone(f.State.Marks)
 	slots, lineage := f.Slots(), s.gang.GetLineage()
 	size := s.partitions[p].State().Len()
-	slot, table, place := 0, 0, 0
+	slot, table, from := 0, 0, 0
 	var next func()
 	next = func() {
 		if s.partitions[p] == nil || s.partitions[p].Frozen() != f {
-			return // It was given up.
+			return // The snapshot was released.
 		}
 		switch {
 		case slot < slots:
@@ -46,21 +46,21 @@ func (s *serverSide) write(p int, f *server.Frozen) {
 			slot++
 		case table < f.NumTables():
 			var rows sparse.Rows
-			after, err := f.Rows(&rows, table, place, 1<<20)
+			after, err := f.Rows(&rows, table, from, 1<<20)
 			if err != nil {
 				return
 			}
 			written.rows = append(written.rows, sparse.Rows{
 				Width: rows.Width, Keys: slices.Clone(rows.Keys), Counts: slices.Clone(rows.Counts), Used: slices.Clone(rows.Used), Values: slices.Clone(rows.Values),
 			})
-			if place = after; place == 0 {
+			if from = after; from == 0 {
 				table++
 			}
 		default:
 			f.Thaw()
-			s.written[hold{"", p, lineage}] = max(s.written[hold{"", p, lineage}], f.Version)
+			s.written[copyKey{"", p, lineage}] = max(s.written[copyKey{"", p, lineage}], f.Version)
 			s.reach(partWritten, s.process)
-			s.do(func() { s.control.hear(func() { s.control.partDone(lineage, f.Version, p, written) }) })
+			s.do(func() { s.control.deliver(func() { s.control.partDone(lineage, f.Version, p, written) }) })
 			return
 		}
 		s.later(s.delay(), next)
@@ -68,7 +68,7 @@ func (s *serverSide) write(p int, f *server.Frozen) {
 	s.later(s.writeTime(), next)
 }
 
-// partDone takes a report of a part that is written. When all are there the checkpoint is committed.
+// partDone handles the report of a written part, and commits the checkpoint after the last one.
 func (c *control) partDone(lineage uint32, version uint64, p int, written *part) {
 	if lineage != c.lineage || version <= c.committed {
 		return
@@ -82,9 +82,9 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 	if len(c.parts[key]) < c.model.partitions {
 		return
 	}
-	// In async replica 0, which asks for checkpoints, may be at the end when others begin.
-	if gap := version - c.committed; gap > c.checkpointEvery*uint64(3+c.happened) && c.model.staleness < c.steps {
-		c.violate("there was no checkpoint for %d versions before %d, with %d faults", gap, version, c.happened)
+	// The check excludes async, where replica 0, which requests checkpoints, may finish before the others start.
+	if gap := version - c.committed; gap > c.checkpointEvery*uint64(3+c.injected) && c.model.staleness < c.steps {
+		c.violate("there was no checkpoint for %d versions before %d, with %d faults", gap, version, c.injected)
 	}
 	c.saved[version] = &checkpoint{version: version, parts: c.parts[key]}
 	if !c.commit(version) {
@@ -108,8 +108,8 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 	}
 }
 
-// restore loads the partitions that an assignment lists here, from the checkpoint of its lineage or from the initialised model.
-func (s *serverSide) restore(g *training.Gang) map[int]*shard.Partition {
+// restore loads the partitions that are listed on this server, from the lineage's checkpoint or the initial model.
+func (s *simServer) restore(g *training.Gang) map[int]*shard.Partition {
 	restored := make(map[int]*shard.Partition)
 	for p := range g.Partitions {
 		if !slices.Contains(g.Partitions[p].Listed, s.id) {

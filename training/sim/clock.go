@@ -2,7 +2,8 @@ package sim
 
 import "time"
 
-// clock runs what happens in the order of virtual time; what happens at the same time, in the order in which it was planned.
+// clock is a discrete-event scheduler. It runs events in order of virtual time, and simultaneous events in the order in
+// which they were scheduled.
 type clock struct {
 	now     time.Duration
 	planned uint64
@@ -17,7 +18,7 @@ type event struct {
 
 func (e *event) before(f *event) bool { return e.at < f.at || e.at == f.at && e.seq < f.seq }
 
-// after plans something.
+// after schedules do to run after d.
 func (c *clock) after(d time.Duration, do func()) {
 	c.planned++
 	c.events = append(c.events, event{at: c.now + d, seq: c.planned, do: do})
@@ -31,7 +32,7 @@ func (c *clock) after(d time.Duration, do func()) {
 	}
 }
 
-// next does what is due next. It reports false if nothing is planned.
+// next runs the earliest event. It returns false if there is none.
 func (c *clock) next() bool {
 	if len(c.events) == 0 {
 		return false

@@ -8,25 +8,25 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// role is what a server is to a partition when a frame about it arrives.
+// role is a server's role for a partition when a frame arrives.
 type role int
 
 const (
-	stranger role = iota // it has no copy
-	awaiting             // it waits for a snapshot
+	noCopy   role = iota // has no copy
+	awaiting             // waits for a snapshot
 	following
 	leading
-	holding // it leads, and other copies do not hold its newest version yet
+	unreplicated // leads, but its latest version is not yet replicated
 	numRoles
 )
 
 var roleNames = [numRoles]string{"no copy", "awaits one", "follows", "leads", "leads, unheld"}
 
-// Coverage counts frames by their type and by the role of the server that takes them.
+// Coverage counts frames by type and by the receiving server's role.
 type Coverage map[wire.Type][numRoles]int
 
-func (w *world) cover(s *serverSide, h *wire.Header) {
-	p, r := int(h.Partition), stranger
+func (w *world) recordCoverage(s *simServer, h *wire.Header) {
+	p, r := int(h.Partition), noCopy
 	switch part := s.partitions[p]; {
 	case part == nil:
 	case part.State() == nil:
@@ -34,7 +34,7 @@ func (w *world) cover(s *serverSide, h *wire.Header) {
 	case !part.Leads():
 		r = following
 	case !w.model.async && part.State().Version() > w.checker.published[p]:
-		r = holding
+		r = unreplicated
 	default:
 		r = leading
 	}
@@ -46,7 +46,7 @@ func (w *world) cover(s *serverSide, h *wire.Header) {
 	w.covered[h.Type] = counts
 }
 
-// Add adds what other simulations have covered.
+// Add merges the coverage of another simulation.
 func (c Coverage) Add(other Coverage) {
 	for t, counts := range other {
 		sum := c[t]

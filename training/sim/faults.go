@@ -14,24 +14,24 @@ func (f fault) String() string {
 	return text
 }
 
-// reach lets happen what is planned for a point. p is the process that has reached it, nil for the coordinators.
+// reach injects the faults that are planned for a point. p is the process that reached it, or nil for the coordinators.
 func (w *world) reach(at point, p *process) {
 	if p != nil && (p.dead || p.frozen > 0) {
-		return // What it still computes was done before.
+		return // The rest of the current call counts as having run before the fault.
 	}
 	w.reached[at]++
 	for i := range w.faults {
 		f := &w.faults[i]
-		if f.at != at || f.over || f.task == "" && f.nth != w.reached[at] || f.task != "" && (p == nil || p.id != f.task || w.control.progress < f.version) {
+		if f.at != at || f.fired || f.task == "" && f.nth != w.reached[at] || f.task != "" && (p == nil || p.id != f.task || w.control.progress < f.version) {
 			continue
 		}
-		f.over = true
-		w.happen(*f, p)
+		f.fired = true
+		w.inject(*f, p)
 	}
 }
 
-// happen makes something go wrong.
-func (w *world) happen(f fault, p *process) {
+// inject injects a fault into p, or into a member of the gang if p is nil.
+func (w *world) inject(f fault, p *process) {
 	if p == nil {
 		members := w.control.members()
 		if len(members) == 0 {
@@ -40,27 +40,27 @@ func (w *world) happen(f fault, p *process) {
 		p = members[f.nth%len(members)]
 	}
 	w.lastFault = max(w.lastFault, w.now+f.lasts)
-	w.happened++
+	w.injected++
 	switch f.kind {
 	case crash:
-		w.say("%s dies (%v)", p.id, f.at)
+		w.tracef("%s dies (%v)", p.id, f.at)
 		p.kill()
-		w.control.after(w.noticing(), func() { w.control.lost(p) })
+		w.control.after(w.detectionTime(), func() { w.control.lost(p) })
 	case freeze:
-		w.say("%s freezes for %v (%v)", p.id, f.lasts, f.at)
+		w.tracef("%s freezes for %v (%v)", p.id, f.lasts, f.at)
 		p.freeze(f.lasts)
 	case outage:
-		w.say("the coordinators have no quorum for %v (%v)", f.lasts, f.at)
+		w.tracef("the coordinators have no quorum for %v (%v)", f.lasts, f.at)
 		w.control.leader.freeze(f.lasts)
-		w.after(f.lasts, func() { w.say("the outage ends at version %d", w.control.progress) })
-	case squeeze:
+		w.after(f.lasts, func() { w.tracef("the outage ends at version %d", w.control.progress) })
+	case memoryPressure:
 		if s := w.servers[p.id]; s != nil {
-			s.later(0, s.giveUpCopy)
+			s.later(0, s.dropBackup)
 		}
 	case cut:
 		if len(p.links) > 0 {
 			l := p.links[f.nth%len(p.links)]
-			w.say("the connection between %s and %s breaks (%v)", l.ends[0].id, l.ends[1].id, f.at)
+			w.tracef("the connection between %s and %s breaks (%v)", l.ends[0].id, l.ends[1].id, f.at)
 			l.close()
 		}
 	case oneWay:
@@ -76,7 +76,8 @@ func (w *world) happen(f fault, p *process) {
 	}
 }
 
-// numFaults draws how many faults are planned. Not all of their points are reached. A few plans are short: there a needless repetition stands out.
+// numFaults draws the number of planned faults; not all their points are reached. Some plans are short, so that a
+// needlessly repeated step is not masked by other faults.
 func numFaults(random *rand.Rand) int {
 	if random.IntN(5) == 0 {
 		return random.IntN(4)
@@ -84,11 +85,11 @@ func numFaults(random *rand.Rand) int {
 	return 8 + random.IntN(7)
 }
 
-// plan draws faults. Each point is as likely as any other, however often it is reached.
+// plan draws n faults. All points are equally likely, regardless of how often they are reached.
 func plan(random *rand.Rand, n int) (faults []fault) {
 	for range n {
 		f := fault{at: point(random.IntN(int(numPoints)))}
-		f.nth = 1 + random.IntN(max(usual[f.at], 10))
+		f.nth = 1 + random.IntN(max(typicalHits[f.at], 10))
 		f.kind = drawKind(random)
 		if f.kind == freeze || f.kind == outage {
 			f.lasts = time.Duration(1+random.IntN(30)) * time.Millisecond
@@ -101,8 +102,8 @@ func plan(random *rand.Rand, n int) (faults []fault) {
 	return faults
 }
 
-// weights say how often each kind is drawn. Link failures are drawn by planLinks.
-var weights = [numKinds]int{crash: 8, freeze: 5, cut: 3, drain: 2, grow: 1, shrink: 1, squeeze: 1, outage: 1, preempt: 1}
+// weights has the relative frequency of each kind. Link failures are drawn by planLinks.
+var weights = [numKinds]int{crash: 8, freeze: 5, cut: 3, drain: 2, grow: 1, shrink: 1, memoryPressure: 1, outage: 1, preempt: 1}
 
 func drawKind(random *rand.Rand) kind {
 	total := 0

@@ -10,7 +10,7 @@ import (
 )
 
 // reportEvery is the interval at which a process reports a silent peer. The first report takes two intervals.
-const reportEvery = time.Second / slower
+const reportEvery = time.Second / timeScale
 
 // route is one direction between two nodes.
 type route struct{ from, to string }
@@ -38,13 +38,14 @@ func (w *world) failLink(f fault, p *process) {
 		return
 	}
 	r := route{others[f.nth%len(others)].node, p.node}
-	w.say("%s receives nothing from %s for %v (%v)", r.to, r.from, f.lasts, f.at)
+	w.tracef("%s receives nothing from %s for %v (%v)", r.to, r.from, f.lasts, f.at)
 	w.down[r] = max(w.down[r], w.now+f.lasts)
-	w.after(f.lasts, func() { w.say("%s receives from %s again at version %d", r.to, r.from, w.control.progress) })
+	w.after(f.lasts, func() { w.tracef("%s receives from %s again at version %d", r.to, r.from, w.control.progress) })
 }
 
-// heldUntil returns when a message that is sent now can arrive at the earliest: TCP retransmits it until the link is up.
-// Meanwhile the process that opened the connection gets no response, whichever direction has failed, and reports its peer.
+// heldUntil returns the earliest arrival time of a message that is sent now: TCP retransmits it until the link is up.
+// Meanwhile the process that opened the connection gets no response, whichever direction has failed, and reports its
+// peer.
 func (l *link) heldUntil(from, to *process) time.Duration {
 	until := from.down[route{from.node, to.node}]
 	if until > from.now && !l.stalled {
@@ -80,7 +81,7 @@ func (c *control) routeAround() {
 	if v.Action != linkfail.Wait {
 		c.after(c.delay(), func() { c.applyVerdict(v) })
 	}
-	if !c.calm && c.random.IntN(4) == 0 {
+	if !c.noJitter && c.random.IntN(4) == 0 {
 		c.after(c.delay(), func() {
 			c.applyVerdict(linkfail.Verdict{Action: linkfail.SetAside, Process: v.Peer, Peer: v.Process})
 		})
@@ -93,7 +94,7 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 		return
 	}
 	if v.Action == linkfail.Replace {
-		c.leave(p)
+		c.remove(p)
 		p.kill()
 		c.propose(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
 			TaskId: p.id, State: weirv1.TaskState_TASK_STATE_LOST,
@@ -101,7 +102,7 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 		}}}, "%s is replaced: its link to %s has failed", p.id, v.Peer.ID)
 	} else {
 		harm := c.harmOfSettingAside(p.id, v.Peer.ID)
-		entry := c.lateness(p, "has a failed link")
+		entry := c.lateEntry(p, "has a failed link")
 		entry.GetLate().Peer = v.Peer.ID
 		if c.late[p.id] = true; !c.propose(entry, "%s is set aside: its link to %s has failed", p.id, v.Peer.ID) {
 			delete(c.late, p.id)
@@ -130,7 +131,7 @@ func (c *control) harmOfSettingAside(task, peer string) string {
 	return ""
 }
 
-// member returns the process of a task that has joined and is wanted; nil if there is none.
+// member returns the process of a task that has joined and is still desired, or nil.
 func (c *control) member(task string) *process {
 	if i := slices.IndexFunc(c.tasks, func(p *process) bool { return p.id == task }); i >= 0 {
 		return c.tasks[i]

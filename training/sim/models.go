@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// newModel makes one of the kinds of trainings that schedules are tried with.
+// newModel returns a small model with four replicas and four partitions.
 func newModel(name string, optimizer optim.Spec) *model {
 	m := &model{name: name, seed: 11, replicas: 4, partitions: 4, initial: make([]float32, 64)}
 	var err error
@@ -21,7 +21,7 @@ func newModel(name string, optimizer optim.Spec) *model {
 	return m
 }
 
-// models are dense, with the rows of a table, clipped by the norm over all partitions, and without common steps.
+// models returns the simulated kinds of job: dense, with an embedding table, with gradient clipping, async and ssp.
 func models() []*model {
 	dense := newModel("dense", optim.Spec{Name: "momentum", Rate: 0.01})
 	rows := newModel("rows", optim.Spec{Name: "adagrad", Rate: 0.01})
@@ -35,7 +35,7 @@ func models() []*model {
 	return []*model{dense, rows, clipped, async, ssp}
 }
 
-// newAsync makes a training whose values tell which steps are in them, exactly.
+// newAsync returns a model whose values encode exactly which steps were applied.
 func newAsync(name string, staleness uint64) *model {
 	m := newModel(name, optim.Spec{Name: "sgd", Rate: 1})
 	m.optimizer = m.optimizer.Async(m.replicas)
@@ -44,7 +44,7 @@ func newAsync(name string, staleness uint64) *model {
 	return m
 }
 
-// asyncLeaf is the gradient of a replica that moves every R-th value by the number of the step, counted from 1.
+// asyncLeaf returns a gradient that moves every Rth value, starting at index replica, by the 1-based step number.
 func (m *model) asyncLeaf(step uint64, replica int) *gradient {
 	g := &gradient{values: make([]float32, len(m.initial)), records: 1, loss: 1}
 	for i := replica; i < len(g.values); i += m.replicas {
@@ -53,12 +53,12 @@ func (m *model) asyncLeaf(step uint64, replica int) *gradient {
 	return g
 }
 
-// cover returns the fewest subtrees that make up some replicas. It does without those of package shard.
-func (m *model) cover(carried func(int) bool) (cover []shard.Subtree) {
+// cover reimplements shard.Cover, to stay independent of the code under test.
+func (m *model) cover(owned func(int) bool) (cover []shard.Subtree) {
 	var visit func(lo, hi int) bool
 	visit = func(lo, hi int) bool {
 		if hi == lo+1 {
-			return carried(lo)
+			return owned(lo)
 		}
 		middle, before := lo+1<<(bits.Len(uint(hi-lo-1))-1), len(cover)
 		left := visit(lo, middle)

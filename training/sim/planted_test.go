@@ -9,13 +9,14 @@ import (
 	"github.com/weir-ml/weir/internal/fault/planted"
 )
 
-// mostSeeds is far more than the rarest bug needs, which about one seed in 500 finds. Any change of the scheduler gives each seed another schedule.
-const mostSeeds = 5000
+// maxSeeds is far more than needed for the rarest bug, which about one seed in 500 finds. The margin is needed because
+// any change to the scheduler changes every seed's schedule.
+const maxSeeds = 5000
 
-// TestPlantedBugsAreFound plants one mistake after the other. Each must break an invariant.
+// TestPlantedBugsAreFound enables each planted bug in turn. Each must violate an invariant.
 func TestPlantedBugsAreFound(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
-	o := Options{Kind: -1, truths: newTruths()}
+	o := Options{Kind: -1, references: newReferences()}
 	for bug := planted.None + 1; bug < planted.NumBugs; bug++ {
 		planted.Plant(bug)
 		planted.SetRestless(bug == planted.MissesMoves)
@@ -24,7 +25,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 				t.Logf("bug %d, seed %d: %.160s", bug, seed, r.Violation)
 				break
 			}
-			if seed == mostSeeds {
+			if seed == maxSeeds {
 				t.Errorf("bug %d is not found", bug)
 				break
 			}
@@ -34,7 +35,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	planted.SetRestless(false)
 }
 
-// TestRestlessPartitions is TestAnySchedule, with the same flags, under coordinators that move partitions all the time.
+// TestRestlessPartitions runs TestAnySchedule, with the same flags, under coordinators that move partitions constantly.
 func TestRestlessPartitions(t *testing.T) {
 	planted.SetRestless(true)
 	defer planted.SetRestless(false)

@@ -2,32 +2,32 @@ package sim
 
 import "time"
 
-// point is a place where something can go wrong. Most lie between two things that a process does.
+// point is a fault injection point, usually between two actions of a process.
 type point int
 
 const (
-	beforeHandle   point = iota // a server has the payload of a worker's frame
-	afterHandle                 // it has handled it, and nothing has left but what goes to followers
-	beforeAnswer                // some answers have left
-	beforePiece                 // a piece of an update, or of a snapshot, is about to leave
-	beforeFollow                // a follower has a frame of its primary
-	afterFollow                 // it has handled it, and not confirmed
-	afterHeard                  // a primary has heard what a follower holds, and not answered
-	afterCatchUp                // a follower has applied what it holds
-	afterSettle                 // an update was made after the norm was known
-	afterSnapshot               // a frame of a snapshot has left
+	beforeHandle   point = iota // a server has read the payload of a worker's frame
+	afterHandle                 // it has handled the frame, and has sent only to followers
+	beforeRespond               // it has sent some of the responses
+	beforePiece                 // it is about to send a frame to another server
+	beforeFollow                // a follower has received a frame from its primary
+	afterFollow                 // it has handled the frame but not acknowledged it
+	afterAck                    // a primary has received an acknowledgment but not responded to workers
+	afterCatchUp                // a follower has applied its queued updates
+	afterSettle                 // an update was applied after the global norm arrived
+	afterSnapshot               // a snapshot frame was sent
 	afterLose                   // a primary has lost a follower
-	beforeReport                // a report to the coordinators is about to leave
-	afterReport                 // it is on its way, and no entry yet
-	beforeEntry                 // an entry is written, and nobody knows
-	afterEntry                  // it is being told
-	beforeAssign                // a process has a newer assignment
-	afterAssign                 // a partition has changed its copies
-	halfWritten                 // a server has written half of an answer to the memory of a worker
-	beforeRequest               // a worker sends a frame
-	beforeAnswered              // a worker has an answer
-	afterCompute                // a worker has gradients
-	partWritten                 // a part of a checkpoint is written, and not reported
+	beforeReport                // a report to the coordinators is about to be sent
+	afterReport                 // the report is in flight
+	beforeEntry                 // an entry is about to be applied
+	afterEntry                  // its effects are being delivered
+	beforeAssign                // a process has received a newer assignment
+	afterAssign                 // a partition has adopted a new copy list
+	halfWritten                 // a server has written half of a response to a worker's shared memory
+	beforeRequest               // a worker is about to send a frame
+	beforeResponse              // a worker has received a response
+	afterCompute                // a worker has computed its gradients
+	partWritten                 // a checkpoint part is written but not reported
 	numPoints
 )
 
@@ -39,20 +39,20 @@ var pointNames = [numPoints]string{
 
 func (p point) String() string { return pointNames[p] }
 
-// kind is what goes wrong.
+// kind is a type of fault.
 type kind int
 
 const (
-	crash   kind = iota // the process dies; its successor starts
-	freeze              // it stops, and goes on later
-	cut                 // one of its connections breaks
-	drain               // its node is to be empty, as soon as nothing there is needed
-	grow                // one more server is wanted
-	shrink              // one server less is wanted
-	squeeze             // a server needs its memory, and gives up a copy
-	outage              // the coordinators have no quorum for a while
-	preempt             // the training has to give its room back, and starts again
-	oneWay              // its node receives nothing from another node for a while
+	crash          kind = iota // the process dies and is replaced
+	freeze                     // it pauses and resumes later
+	cut                        // one of its connections breaks
+	drain                      // its node is drained
+	grow                       // the job scales up by one server
+	shrink                     // the job scales down by one server
+	memoryPressure             // a server drops a backup under memory pressure
+	outage                     // the coordinators have no quorum for a while
+	preempt                    // the job is preempted and restarts
+	oneWay                     // its node receives nothing from another node for a while
 	numKinds
 )
 
@@ -60,17 +60,18 @@ var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shr
 
 func (k kind) String() string { return kindNames[k] }
 
-// fault happens when a point is reached for the nth time.
+// fault is injected when its point is reached for the nth time.
 type fault struct {
 	kind kind
 	at   point
 	nth  int
-	// lasts is how long a freeze, an outage or a link failure is.
+	// lasts is the duration of a freeze, an outage or a link failure.
 	lasts time.Duration
-	// task and version are for scenarios: the fault happens when that process reaches the point for the first time since a version was published.
+	// task and version replace nth in scenarios: the fault is injected when that task first reaches the point after the
+	// version was published.
 	task    string
 	version uint64
-	over    bool
-	// peer is for scenarios too: the process whose node is the sender of a failed link.
+	fired   bool
+	// peer selects, in scenarios, the process on the sending side of a failed link.
 	peer string
 }

@@ -2,46 +2,46 @@ package sim
 
 import "time"
 
-// process is a server or a worker of a training as its machine sees it: it runs, it is frozen for a while, or it is dead. All that it does to
-// others goes through do, so that a fault between two things takes effect between them.
+// process is a simulated server or worker process, which is running, frozen or dead. All its external effects go
+// through do, so that a fault can take effect between any two of them.
 type process struct {
 	*world
-	id     string // of its task
-	node   string
-	dead   bool
-	frozen int      // how many freezes have not ended
-	late   []func() // what it does when it goes on
-	links  []*link
-	// lost is called when a connection has ended.
+	id       string // task ID
+	node     string
+	dead     bool
+	frozen   int      // number of active freezes
+	deferred []func() // actions to run when it resumes
+	links    []*link
+	// lost is called when a connection has closed.
 	lost func(l *link)
 }
 
-// do makes a process do something: at once, when it goes on, or never if it is dead.
+// do runs f now if the process is running, on resumption if it is frozen, and never if it is dead.
 func (p *process) do(f func()) {
 	switch {
 	case p.dead:
 	case p.frozen > 0:
-		p.late = append(p.late, f)
+		p.deferred = append(p.deferred, f)
 	default:
 		f()
 	}
 }
 
-// later makes a process do something after a while.
+// later calls do(f) after d.
 func (p *process) later(d time.Duration, f func()) { p.after(d, func() { p.do(f) }) }
 
-// kill ends a process in the middle of what it does. Its connections end with it.
+// kill stops a process immediately and closes its connections.
 func (p *process) kill() {
 	if p.dead {
 		return
 	}
-	p.dead, p.late = true, nil
+	p.dead, p.deferred = true, nil
 	for _, l := range p.links {
 		l.close()
 	}
 }
 
-// freeze stops a process for a while. Its connections stay.
+// freeze pauses a process for d. Its connections stay open.
 func (p *process) freeze(d time.Duration) {
 	if p.dead {
 		return
@@ -51,11 +51,11 @@ func (p *process) freeze(d time.Duration) {
 		if p.frozen--; p.frozen > 0 || p.dead {
 			return
 		}
-		late := p.late
-		p.late = nil
+		late := p.deferred
+		p.deferred = nil
 		for i, f := range late {
-			if p.frozen > 0 || p.dead { // again, by what it has just done
-				p.late = append(p.late, late[i:]...) // It ends that first, as it would under its lock.
+			if p.frozen > 0 || p.dead { // The previous action triggered another fault.
+				p.deferred = append(p.deferred, late[i:]...) // The interrupted work finishes first, as it would under a lock.
 				return
 			}
 			f()
@@ -63,22 +63,23 @@ func (p *process) freeze(d time.Duration) {
 	})
 }
 
-// link is a connection. What is sent arrives in its order, or not at all: a connection that breaks loses what is on its way.
+// link is a connection. Messages arrive in order, and those in flight are lost when it breaks.
 type link struct {
-	number  uint64 // as both ends number it
+	number  uint64 // the same at both ends
 	ends    [2]*process
 	broken  bool
-	stalled bool             // a failed link holds its messages, and the process that opened it reports that
-	arrival [2]time.Duration // of what was sent last, by its receiver
-	written [2]time.Duration // when that left, by its sender
-	// Of a worker: the client that uses it, and memory that it has lent for answers, by the number of the request.
+	stalled bool             // a link failure is holding its messages, and the dialer is reporting that
+	arrival [2]time.Duration // arrival time of the last message, by receiver
+	written [2]time.Duration // time of the last write, by sender
+	// client is the worker's client that uses the connection.
 	client *client
-	// Of a server: frames that wait for a newer assignment.
+	// waiting has the frames that a server defers until it has a newer assignment, and rooms the shared memory for
+	// responses, by request ID.
 	waiting []func()
 	rooms   map[uint64]*memory
 }
 
-// unix reports whether both ends are on one machine: they speak by a Unix socket and share memory.
+// unix reports whether both ends are on one node, and so use a Unix socket and shared memory.
 func (l *link) unix() bool { return l.ends[0].node == l.ends[1].node }
 
 // connect opens a connection from one process to another.
@@ -87,7 +88,7 @@ func (w *world) connect(from, to *process) *link {
 	l := &link{number: w.connections, ends: [2]*process{from, to}}
 	from.links, to.links = append(from.links, l), append(to.links, l)
 	if to.dead {
-		w.after(time.Millisecond, l.close) // The refusal takes a moment.
+		w.after(time.Millisecond, l.close) // The connection is refused after a delay.
 	}
 	return l
 }
@@ -100,7 +101,7 @@ func (l *link) other(p *process) *process {
 	return l.ends[0]
 }
 
-// send brings something to the other end, where it is done unless the connection breaks before.
+// send runs arrives at the other end after a delay, unless the connection breaks first.
 func (l *link) send(from *process, arrives func()) {
 	from.do(func() {
 		if l.broken {
@@ -112,21 +113,21 @@ func (l *link) send(from *process, arrives func()) {
 		}
 		l.arrival[side] = max(l.arrival[side], max(from.now, l.heldUntil(from, to))+from.delay())
 		from.after(l.arrival[side]-from.now, func() {
-			if !l.broken { // What has arrived is read, also when the connection has ended since.
+			if !l.broken { // A message that has arrived is processed even if the connection closes afterward.
 				to.do(arrives)
 			}
 		})
 	})
 }
 
-// queue writes something when the connection is free for it. What was queued before is written before. dropped is called if that never happens, and
+// queue runs write after all earlier writes on the connection. If the connection breaks first, it runs dropped, which
 // may be nil.
 func (l *link) queue(from *process, write, dropped func()) {
 	side := 0
 	if l.ends[1] == from {
 		side = 1
 	}
-	l.written[side] = max(l.written[side], from.now+from.some(0, 20*time.Microsecond))
+	l.written[side] = max(l.written[side], from.now+from.jitter(0, 20*time.Microsecond))
 	from.after(l.written[side]-from.now, func() {
 		from.do(func() {
 			if !l.broken {
@@ -138,7 +139,7 @@ func (l *link) queue(from *process, write, dropped func()) {
 	})
 }
 
-// close ends a connection. Both ends notice after a moment, if they live.
+// close breaks a connection. Each live end notices after a delay.
 func (l *link) close() {
 	if l.broken {
 		return

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts anew")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden transcripts")
 
-// Kinds of trainings, by their places in models.
+// Indices into models.
 const (
 	dense = iota
 	withRows
@@ -25,8 +25,8 @@ const (
 	worker0 = "A/train/1/worker/0/1"
 )
 
-// Each scenario is a training of two workers and three servers, with two copies of each partition, in which something goes wrong behind version 7.
-// The transcript below testdata says what follows. Read it as a diff when it changes.
+// Each scenario is a job with two workers, three servers and two copies per partition, with faults from version 7
+// onward. Its golden transcript is in testdata; review changes to it as a diff.
 func TestScenarios(t *testing.T) {
 	for _, s := range []struct {
 		name   string
@@ -56,7 +56,7 @@ func TestScenarios(t *testing.T) {
 		{"last-listed-copy-dies-during-a-snapshot", dense, []fault{
 			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: crash, at: afterSnapshot, task: server0, version: 10},
 		}},
-		{"server-needs-its-memory", dense, []fault{{kind: squeeze, at: afterHandle, task: server0, version: 7}}},
+		{"server-needs-its-memory", dense, []fault{{kind: memoryPressure, at: afterHandle, task: server0, version: 7}}},
 		{"training-is-preempted", withRows, []fault{{kind: preempt, at: afterHandle, task: server0, version: 7}}},
 		{"primary-dies-with-the-checkpoint-of-a-yield", dense, []fault{
 			{kind: preempt, at: afterHandle, task: server0, version: 7}, {kind: crash, at: partWritten, task: server0, version: 9},
@@ -73,7 +73,7 @@ func TestScenarios(t *testing.T) {
 		}},
 	} {
 		t.Run(s.name, func(t *testing.T) {
-			r := Run(1, Options{Kind: s.kind, Tell: true, calm: true, faults: s.faults})
+			r := Run(1, Options{Kind: s.kind, Trace: true, noJitter: true, faults: s.faults})
 			if r.Violation != "" {
 				t.Error(r.Violation)
 			}
@@ -88,7 +88,7 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got != string(want) {
-				t.Errorf("the transcript has changed (-rewrite writes it anew):\n%s", got)
+				t.Errorf("transcript changed (use -rewrite to update it):\n%s", got)
 			}
 		})
 	}

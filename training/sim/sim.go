@@ -1,10 +1,10 @@
 // Package sim is a deterministic simulator of training jobs: it runs the real server and worker logic, a control plane,
-// a network and injected faults in one goroutine, from a seed and on virtual time. So the protocol of a training step
-// can be tried against ten thousand kinds of bad luck in a minute, and any of them again.
+// a network and injected faults in one goroutine, from a seed and on virtual time. It tests about ten thousand fault
+// schedules a minute, and can replay any of them.
 //
-// The shells around package server and package worker are made here once more, without sockets. They are as unkind as the rules allow: rooms that a
-// worker has lent are full of garbage until the header of the answer is there, gradients are overwritten as soon as nobody may need them, and a
-// process that was frozen goes on in the middle of what it did.
+// The package reimplements the I/O layers around packages server and worker without sockets, and is as adversarial as
+// the protocol allows. Shared memory holds garbage until the response header arrives, gradients are overwritten as soon
+// as they may be, and a frozen process resumes in the middle of an operation.
 //
 // Start with Run.
 package sim
@@ -25,17 +25,17 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Result is what became of a training.
+// Result is the outcome of one simulation.
 type Result struct {
 	Seed uint64
-	// Violation says which invariant did not hold, and how; empty if all did.
+	// Violation describes the invariant that was violated, or is empty.
 	Violation string
-	// Transcript tells what happened.
+	// Transcript lists what happened, if Options.Trace is set.
 	Transcript []string
-	// Faults have happened, of those that were planned.
+	// Faults counts the injected faults, and Planned all that were scheduled.
 	Faults, Planned int
 	Rollbacks       int
-	// Repeated is the number of training steps of which some part was computed twice.
+	// Repeated is the number of training steps that were partly recomputed.
 	Repeated int
 	Events   int
 	// reached counts how often each point was reached.
@@ -44,95 +44,95 @@ type Result struct {
 	covered Coverage
 }
 
-// world is everything that exists in a simulation.
+// world is the complete state of a simulation.
 type world struct {
 	clock
 	checker
-	model   *model
-	truth   *truth
-	random  *rand.Rand
-	control *control
-	servers map[string]*serverSide
-	workers map[string]*workerSide
+	model     *model
+	reference *reference
+	random    *rand.Rand
+	control   *control
+	servers   map[string]*simServer
+	workers   map[string]*simWorker
 
 	steps, checkpointEvery uint64
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
-	happened, rollbacks    int
+	injected, rollbacks    int
 	reroutes               int                     // verdicts on failed links that took effect
-	down                   map[route]time.Duration // until when
+	down                   map[route]time.Duration // end time of each link failure
 	covered                Coverage
-	misled                 int // connections that servers gave up
+	protocolErrors         int // connections that servers closed for protocol errors
 	lastFault              time.Duration
 	violation              string
 	events                 int
-	calm                   bool
-	told, frames           bool // it keeps a transcript, of frames too
+	noJitter               bool
+	tracing, frames        bool // whether to keep a transcript, and to include frames in it
 	transcript             []string
 }
 
 const (
-	// standstill is how long a training makes no version before the leader asks who is there.
-	standstill = 10 * time.Millisecond
-	// patience is how long it may take to go on after the last fault.
-	patience = 500 * time.Millisecond
-	// mostEvents is more than any training needs.
-	mostEvents = 400_000
+	// stallTimeout is the time without a new version after which the leader probes the processes.
+	stallTimeout = 10 * time.Millisecond
+	// recoveryTimeout is the time within which the job must finish after the last fault.
+	recoveryTimeout = 500 * time.Millisecond
+	// maxEvents detects livelock. No correct run needs as many events.
+	maxEvents = 400_000
 )
 
-// Options say what to simulate.
+// Options configures a simulation.
 type Options struct {
-	// Kind is the place of the model among all kinds; -1 lets the seed choose.
+	// Kind is the index of the model in models; -1 derives it from the seed.
 	Kind int
-	// Tell keeps a transcript.
-	Tell bool
-	// Frames are part of the transcript.
+	// Trace keeps a transcript.
+	Trace bool
+	// Frames includes every frame in the transcript.
 	Frames bool
-	// faults take the place of those that the seed gives.
+	// faults replaces the faults that are derived from the seed.
 	faults []fault
-	// noLinks leaves out the link failures that the seed gives.
+	// noLinks omits the link failures that are derived from the seed.
 	noLinks bool
-	// calm takes the chance out of delays.
-	calm bool
-	// truths are used again: they belong to one goroutine.
-	truths []*truth
+	// noJitter makes all delays constant.
+	noJitter bool
+	// references caches the reference runs. They must not be shared between goroutines.
+	references []*reference
 }
 
-// Run simulates one training.
+// Run simulates one training job.
 func Run(seed uint64, o Options) Result {
 	w := newWorld(seed, o)
 	w.run()
 	return Result{
-		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.happened, Planned: len(w.faults), Rollbacks: w.rollbacks,
+		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.injected, Planned: len(w.faults), Rollbacks: w.rollbacks,
 		Repeated: len(w.repeated), Events: w.events, reached: w.reached, faults: w.faults, covered: w.covered,
 	}
 }
 
-func newTruths() (truths []*truth) {
+func newReferences() (references []*reference) {
 	for _, m := range models() {
-		truths = append(truths, newTruth(m))
+		references = append(references, newReference(m))
 	}
-	return truths
+	return references
 }
 
 func newWorld(seed uint64, o Options) *world {
 	w := &world{
-		random: rand.New(rand.NewPCG(seed, 1)), servers: make(map[string]*serverSide), workers: make(map[string]*workerSide),
-		steps: 24, checkpointEvery: 5, told: o.Tell, frames: o.Frames, calm: o.calm, down: make(map[route]time.Duration),
+		random: rand.New(rand.NewPCG(seed, 1)), servers: make(map[string]*simServer), workers: make(map[string]*simWorker),
+		steps: 24, checkpointEvery: 5, tracing: o.Trace, frames: o.Frames, noJitter: o.noJitter, down: make(map[route]time.Duration),
 	}
-	if o.truths == nil {
-		o.truths = newTruths()
+	if o.references == nil {
+		o.references = newReferences()
 	}
-	kind := int(seed % uint64(len(o.truths)))
+	kind := int(seed % uint64(len(o.references)))
 	if o.Kind >= 0 {
 		kind = o.Kind
 	}
-	w.truth = o.truths[kind]
-	w.model = w.truth.model
+	w.reference = o.references[kind]
+	w.model = w.reference.model
 	w.checker = newChecker(w.model)
 	workers, copies := 1+w.random.Uint32N(4), w.random.IntN(4)
-	if w.calm {
+	if w.noJitter {
 		workers, copies = 2, 2
 	}
 	c := newControl(w, workers)
@@ -144,36 +144,36 @@ func newWorld(seed uint64, o Options) *world {
 			w.faults = append(w.faults, planLinks(seed)...)
 		}
 	}
-	c.begin(copies)
+	c.submit(copies)
 	c.watch()
 	return w
 }
 
-// usual is about how often points are reached.
-var usual = [numPoints]int{
-	beforeHandle: 600, afterHandle: 600, beforeAnswer: 600, beforePiece: 200, beforeFollow: 200, afterFollow: 200, afterHeard: 100, afterCatchUp: 100,
-	beforeRequest: 600, beforeAnswered: 300, afterCompute: 60,
+// typicalHits estimates how often each point is reached in a run.
+var typicalHits = [numPoints]int{
+	beforeHandle: 600, afterHandle: 600, beforeRespond: 600, beforePiece: 200, beforeFollow: 200, afterFollow: 200, afterAck: 100, afterCatchUp: 100,
+	beforeRequest: 600, beforeResponse: 300, afterCompute: 60,
 	partWritten: 20,
 }
 
 var taskNames = regexp.MustCompile(`A/train/1/[a-z]+/[0-9]+/[0-9]+`)
 
-func (w *world) say(format string, args ...any) {
-	if w.told {
+func (w *world) tracef(format string, args ...any) {
+	if w.tracing {
 		text := taskNames.ReplaceAllStringFunc(fmt.Sprintf(format, args...), func(task string) string {
 			return strings.NewReplacer("A/train/1/", "", "ps/", "server ", "worker/", "worker ", "/", ".").Replace(strings.TrimSuffix(task, "/1"))
 		})
-		if !w.calm {
+		if !w.noJitter {
 			text = fmt.Sprintf("%9.3f  ", w.now.Seconds()*1000) + text
 		}
 		w.transcript = append(w.transcript, text)
 	}
 }
 
-// frame tells of one that has arrived.
-func (w *world) frame(from, to string, h *wire.Header) {
+// traceFrame adds a received frame to the transcript.
+func (w *world) traceFrame(from, to string, h *wire.Header) {
 	if w.frames {
-		w.say("    %s → %s: %s, partition %d, version %d, replicas %d to %d, request %d", from, to, frameName(h.Type), h.Partition, h.Version, h.Lo, h.Hi, h.Request)
+		w.tracef("    %s → %s: %s, partition %d, version %d, replicas %d to %d, request %d", from, to, frameName(h.Type), h.Partition, h.Version, h.Lo, h.Hi, h.Request)
 	}
 }
 
@@ -194,26 +194,30 @@ var frameNames = map[wire.Type]string{
 
 func sprintf(format string, args ...any) string { return fmt.Sprintf(format, args...) }
 
-// some is a time by chance; in calm simulations it is always the same.
-func (w *world) some(least, more time.Duration) time.Duration {
-	if w.calm {
-		return least + more/2
+// jitter returns a random duration in [base, base+spread), or the midpoint with noJitter.
+func (w *world) jitter(base, spread time.Duration) time.Duration {
+	if w.noJitter {
+		return base + spread/2
 	}
-	return least + time.Duration(w.random.Uint64N(uint64(more)))
+	return base + time.Duration(w.random.Uint64N(uint64(spread)))
 }
 
-// delay is how long something is on its way.
+// delay returns a network latency, with occasional outliers.
 func (w *world) delay() time.Duration {
-	if !w.calm && w.random.IntN(40) == 0 {
-		return w.some(20*time.Microsecond, 3*time.Millisecond)
+	if !w.noJitter && w.random.IntN(40) == 0 {
+		return w.jitter(20*time.Microsecond, 3*time.Millisecond)
 	}
-	return w.some(20*time.Microsecond, 80*time.Microsecond)
+	return w.jitter(20*time.Microsecond, 80*time.Microsecond)
 }
 
-func (w *world) computing() time.Duration { return w.some(300*time.Microsecond, 400*time.Microsecond) }
-func (w *world) writeTime() time.Duration { return w.some(0, 3*time.Millisecond) }
-func (w *world) noticing() time.Duration  { return w.some(100*time.Microsecond, 2*time.Millisecond) }
-func (w *world) startTime() time.Duration { return w.some(time.Millisecond, 5*time.Millisecond) }
+func (w *world) computeTime() time.Duration {
+	return w.jitter(300*time.Microsecond, 400*time.Microsecond)
+}
+func (w *world) writeTime() time.Duration { return w.jitter(0, 3*time.Millisecond) }
+func (w *world) detectionTime() time.Duration {
+	return w.jitter(100*time.Microsecond, 2*time.Millisecond)
+}
+func (w *world) startTime() time.Duration { return w.jitter(time.Millisecond, 5*time.Millisecond) }
 
 func (w *world) config(p int) server.Config {
 	m := w.model
@@ -228,18 +232,18 @@ func (w *world) config(p int) server.Config {
 	return server.Config{Shard: cfg, Staleness: m.staleness, Now: func() time.Time { return time.Unix(0, int64(w.now)) }}
 }
 
-func (w *world) publishedNow(version uint64) {
+func (w *world) recordProgress(version uint64) {
 	if version > w.control.progress {
-		w.control.progress, w.control.since = version, w.now
+		w.control.progress, w.control.lastProgress = version, w.now
 		w.control.failedLinks.Progress()
 	}
 }
 
-// run goes on until the last version is in a committed checkpoint and read by all workers.
+// run executes events until the last version is in a committed checkpoint, or an invariant is violated.
 func (w *world) run() {
 	defer func() {
-		if broken := recover(); broken != nil {
-			w.violate("panic: %v\n%s", broken, debug.Stack())
+		if panicked := recover(); panicked != nil {
+			w.violate("panic: %v\n%s", panicked, debug.Stack())
 		}
 	}()
 	for w.violation == "" {
@@ -247,8 +251,8 @@ func (w *world) run() {
 			w.violate("nothing happens any more")
 			break
 		}
-		if w.events++; w.events > mostEvents || w.now > w.lastFault+patience {
-			w.violate("the training stands still: %s", w.where())
+		if w.events++; w.events > maxEvents || w.now > w.lastFault+recoveryTimeout {
+			w.violate("the training stands still: %s", w.describeProgress())
 			break
 		}
 		if w.control.committed == w.steps {
@@ -258,16 +262,16 @@ func (w *world) run() {
 	}
 }
 
-// finish checks what holds for a whole training: a fault repeats one training step at most, unless all went back to a checkpoint (I3).
-// A failed link counts once more for each process that it has cost.
+// finish checks that each fault repeated at most one training step, unless there was a rollback (I3). A failed link
+// counts once more for each process that it removed.
 func (w *world) finish() {
-	if !w.model.async && w.rollbacks == 0 && len(w.repeated) > w.happened+w.reroutes {
-		w.violate("%d training steps were repeated, and there were %d faults", len(w.repeated), w.happened)
+	if !w.model.async && w.rollbacks == 0 && len(w.repeated) > w.injected+w.reroutes {
+		w.violate("%d training steps were repeated, and there were %d faults", len(w.repeated), w.injected)
 	}
 }
 
-// where says how far everybody is.
-func (w *world) where() string {
+// describeProgress lists the version of each worker.
+func (w *world) describeProgress() string {
 	text := ""
 	for _, p := range w.control.tasks {
 		if side := w.workers[p.id]; side != nil {

@@ -13,20 +13,20 @@ import (
 )
 
 var (
-	seed      = flag.Uint64("seed", 0, "run only the simulation with this seed, and tell what happens")
-	frames    = flag.Bool("frames", false, "tell of all frames, too")
-	first     = flag.Uint64("first", 0, "the seed before the first")
-	all       = flag.Bool("all", false, "go on after a failure")
-	schedules = flag.Uint64("schedules", 250, "how many schedules with at least five faults to try; others come on top")
+	seed      = flag.Uint64("seed", 0, "run only the simulation with this seed, and print its transcript")
+	frames    = flag.Bool("frames", false, "include every frame in the transcript")
+	first     = flag.Uint64("first", 0, "start after this seed")
+	all       = flag.Bool("all", false, "continue after a failure")
+	schedules = flag.Uint64("schedules", 250, "number of schedules with at least five faults to run; others do not count")
 )
 
-// lazyGC suits simulations: they leave much garbage, and keep next to nothing.
+// lazyGC is the GC percentage for simulations, which allocate much and retain almost nothing.
 const lazyGC = 2000
 
-// TestAnySchedule tries trainings against faults that each seed plans.
+// TestAnySchedule runs random fault schedules, one per seed.
 func TestAnySchedule(t *testing.T) {
 	if *seed != 0 {
-		r := Run(*seed, Options{Kind: -1, Tell: true, Frames: *frames})
+		r := Run(*seed, Options{Kind: -1, Trace: true, Frames: *frames})
 		t.Logf("%d events, %v\n%s", r.Events, r.faults, strings.Join(r.Transcript, "\n"))
 		if r.Violation != "" {
 			t.Error(r.Violation)
@@ -37,16 +37,16 @@ func TestAnySchedule(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") != "" {
 		want = max(want, 1000)
 	}
-	try(t, *first, func(hard uint64) bool { return hard < want })
+	runSeeds(t, *first, func(hard uint64) bool { return hard < want })
 }
 
-// TestSeedsThatFailed runs the seeds by which long runs have found faults that few schedules show.
-func TestSeedsThatFailed(t *testing.T) {
+// TestRegressionSeeds replays the seeds with which soak runs found rare bugs.
+func TestRegressionSeeds(t *testing.T) {
 	for fault, seed := range map[string]uint64{
-		"a partition moves away and back between a worker's push and its pull": 1885594529584822,
-		"two copies in async reach the same position by other updates":         1885603643805588,
-		"a backup leads for a moment in the middle of an update":               1885603999303090,
-		"a copy joins with the last version, and leads before its checkpoint":  1885606396474716,
+		"a partition moves away and back between a worker's push and its pull":    1885594529584822,
+		"two async copies reach the same position through different updates":      1885603643805588,
+		"a backup is briefly promoted in the middle of an update":                 1885603999303090,
+		"a copy joins at the final version and is promoted before its checkpoint": 1885606396474716,
 	} {
 		if r := Run(seed, Options{Kind: -1, noLinks: true}); r.Violation != "" {
 			t.Errorf("%s: %s", fault, r.Violation)
@@ -54,10 +54,10 @@ func TestSeedsThatFailed(t *testing.T) {
 	}
 }
 
-// TestSoak tries new seeds for as long as it is told to.
+// TestSoak runs fresh seeds for a configurable time.
 func TestSoak(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
-		t.Skip("it takes long: set WEIR_SOAK=1, and WEIR_SOAK_FOR=30m for a time other than a minute")
+		t.Skip("slow: set WEIR_SOAK=1, and optionally WEIR_SOAK_FOR=30m (default: one minute)")
 	}
 	span := time.Minute
 	if text := os.Getenv("WEIR_SOAK_FOR"); text != "" {
@@ -67,11 +67,12 @@ func TestSoak(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	try(t, uint64(began.Unix())<<20, func(uint64) bool { return time.Since(began) < span })
+	runSeeds(t, uint64(began.Unix())<<20, func(uint64) bool { return time.Since(began) < span })
 }
 
-// try runs the seeds behind one on all processors, for as long as goOn says so. It is told how many schedules had five faults or more.
-func try(t *testing.T, before uint64, goOn func(hard uint64) bool) {
+// runSeeds runs the seeds after before on all CPUs while more returns true. The argument of more counts the schedules
+// with at least five faults.
+func runSeeds(t *testing.T, before uint64, more func(hard uint64) bool) {
 	var next, hard, events, faults, rollbacks, repeated atomic.Uint64
 	next.Store(before)
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
@@ -81,8 +82,8 @@ func try(t *testing.T, before uint64, goOn func(hard uint64) bool) {
 	var running sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		running.Go(func() {
-			o := Options{Kind: -1, truths: newTruths()}
-			for (*all || !t.Failed()) && goOn(hard.Load()) {
+			o := Options{Kind: -1, references: newReferences()}
+			for (*all || !t.Failed()) && more(hard.Load()) {
 				seed := next.Add(1)
 				r := Run(seed, o)
 				if r.Faults >= 5 {
@@ -103,7 +104,7 @@ func try(t *testing.T, before uint64, goOn func(hard uint64) bool) {
 		})
 	}
 	running.Wait()
-	t.Logf("%d schedules from seed %d on in %v, %d with five faults or more: %d events, %d faults, %d returns to a checkpoint, %d training steps repeated\n%v",
+	t.Logf("%d schedules from seed %d in %v, %d with at least five faults: %d events, %d faults, %d rollbacks, %d training steps repeated\n%v",
 		next.Load()-before, before+1, time.Since(began).Round(time.Millisecond), hard.Load(), events.Load(), faults.Load(), rollbacks.Load(), repeated.Load(), covered)
 }
 

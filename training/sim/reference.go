@@ -10,14 +10,14 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// truth is what a synchronous training comes to when nothing goes wrong. It is computed by plain loops over all parameters at once, without
-// partitions, servers or workers, so that what those make can be compared with it. It depends on the model alone and serves all schedules.
-type truth struct {
+// reference is the expected result of a fault-free synchronous job. It is computed with plain loops over all
+// parameters, without partitions, servers or workers. It depends only on the model, so all schedules share it.
+type reference struct {
 	*model
-	versions []*version // from 0 on
+	versions []*version // computed on demand, from version 0
 }
 
-// version is a whole state, with the gradients of the training step that reads it.
+// version is the full state at one version, with the gradients of the training step that reads it.
 type version struct {
 	values  []float32
 	slots   [][]float32
@@ -33,7 +33,7 @@ type row struct {
 	slots  [][]float32
 }
 
-// gradient of a subtree of replicas.
+// gradient is the gradient of a subtree of replicas.
 type gradient struct {
 	values  []float32
 	keys    []uint64 // ascending
@@ -43,8 +43,8 @@ type gradient struct {
 	loss    float64
 }
 
-func newTruth(m *model) *truth {
-	t := &truth{model: m}
+func newReference(m *model) *reference {
+	t := &reference{model: m}
 	if m.async {
 		return t
 	}
@@ -55,20 +55,20 @@ func newTruth(m *model) *truth {
 	if m.keys != nil {
 		first.rows = make(map[uint64]*row)
 	}
-	t.versions = append(t.versions, t.complete(first, 0))
+	t.versions = append(t.versions, t.withGradients(first, 0))
 	return t
 }
 
-// at returns a version.
-func (t *truth) at(v uint64) *version {
+// at returns version v, computing it if necessary.
+func (t *reference) at(v uint64) *version {
 	for uint64(len(t.versions)) <= v {
 		t.versions = append(t.versions, t.next())
 	}
 	return t.versions[v]
 }
 
-// complete adds the gradients of the training step that reads a version.
-func (t *truth) complete(v *version, step uint64) *version {
+// withGradients adds to v the gradients of the training step that reads it.
+func (t *reference) withGradients(v *version, step uint64) *version {
 	for r := range t.replicas {
 		v.leaves = append(v.leaves, t.leaf(v, step, r))
 	}
@@ -76,8 +76,9 @@ func (t *truth) complete(v *version, step uint64) *version {
 	return v
 }
 
-// leaf is the gradient of a replica. It depends on every parameter and every row that it names, so a mixture of versions gives another one.
-func (t *truth) leaf(v *version, step uint64, replica int) *gradient {
+// leaf returns the gradient of a replica. It depends on every parameter and every referenced row, so mixing versions
+// changes it.
+func (t *reference) leaf(v *version, step uint64, replica int) *gradient {
 	random := noise(t.seed, step, uint64(replica))
 	all := float32(0)
 	for _, x := range v.values {
@@ -100,7 +101,7 @@ func (t *truth) leaf(v *version, step uint64, replica int) *gradient {
 	return g
 }
 
-// row returns the values that a key reads.
+// row returns the values of a key.
 func (v *version) row(m *model, key uint64) []float32 {
 	if r := v.rows[key]; r != nil {
 		return r.values
@@ -110,8 +111,8 @@ func (v *version) row(m *model, key uint64) []float32 {
 	return initial
 }
 
-// sum returns the gradient of the replicas [lo, hi), which are a subtree.
-func (t *truth) sum(v *version, lo, hi int) *gradient {
+// sum returns the gradient of the subtree [lo, hi).
+func (t *reference) sum(v *version, lo, hi int) *gradient {
 	if hi == lo+1 {
 		return v.leaves[lo]
 	}
@@ -151,8 +152,8 @@ func add(a, b *gradient) *gradient {
 	return sum
 }
 
-// next makes the version after the last one. Without common steps there are only gradients.
-func (t *truth) next() *version {
+// next computes the next version. For an async model it has only gradients.
+func (t *reference) next() *version {
 	if t.async {
 		v := &version{sums: make(map[[2]int]*gradient)}
 		for r := range t.replicas {
@@ -174,10 +175,10 @@ func (t *truth) next() *version {
 	if before.rows != nil {
 		t.updateRows(before, next, g, step+1, scale)
 	}
-	return t.complete(next, step+1)
+	return t.withGradients(next, step+1)
 }
 
-func (t *truth) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
+func (t *reference) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
 	next.rows = make(map[uint64]*row, len(before.rows))
 	for key, r := range before.rows {
 		next.rows[key] = r
@@ -199,8 +200,8 @@ func (t *truth) updateRows(before, next *version, g *gradient, version uint64, s
 	}
 }
 
-// scale is what the sum of all gradients is multiplied by: one by the number of records, or less if that would be too long.
-func (t *truth) scale(g *gradient) float32 {
+// scale returns the factor for the summed gradient: 1/records, or less if the gradient is clipped.
+func (t *reference) scale(g *gradient) float32 {
 	if t.clip == 0 {
 		return 1 / float32(g.records)
 	}
@@ -218,22 +219,22 @@ func (t *truth) scale(g *gradient) float32 {
 			parts[p] += float64(kernel.Dot(rows, rows))
 		}
 	}
-	length := math.Sqrt(tree(parts))
+	length := math.Sqrt(treeSum(parts))
 	if length > t.clip*float64(g.records) {
 		return float32(t.clip / length)
 	}
 	return 1 / float32(g.records)
 }
 
-func tree(parts []float64) float64 {
+func treeSum(parts []float64) float64 {
 	if len(parts) == 1 {
 		return parts[0]
 	}
 	middle := 1 << (bits.Len(uint(len(parts)-1)) - 1)
-	return tree(parts[:middle]) + tree(parts[middle:])
+	return treeSum(parts[:middle]) + treeSum(parts[middle:])
 }
 
-// model is a training small enough to be run ten thousand times.
+// model describes a training job that is small enough to simulate ten thousand times.
 type model struct {
 	name                 string
 	seed                 uint64
@@ -241,14 +242,14 @@ type model struct {
 	initial              []float32
 	optimizer            optim.Optimizer
 	clip                 float64
-	keys                 []uint64 // that records may name; nil without a table
+	keys                 []uint64 // keys that records may reference; nil without a table
 	dimension            int
 	rowOptimizer         optim.Optimizer
 	async                bool
 	staleness            uint64
 }
 
-// owner returns the partition with a key.
+// owner returns the partition that holds a key.
 func (m *model) owner(key uint64) int {
 	hi, _ := bits.Mul64(key, uint64(m.partitions))
 	return int(hi)
@@ -261,7 +262,7 @@ func (m *model) initializeRow(dst []float32, key uint64) {
 	}
 }
 
-// random is a cheap stream of numbers that follow from a few others.
+// random is a cheap seeded pseudorandom generator.
 type random uint64
 
 func noise(xs ...uint64) *random {
@@ -282,5 +283,5 @@ func (r *random) next() uint64 {
 	return z ^ z>>31
 }
 
-// value is between -0.5 and 0.5.
+// value returns a number in [-0.5, 0.5).
 func (r *random) value() float32 { return float32(r.next()>>40)/(1<<24) - 0.5 }

@@ -8,9 +8,9 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// TestUnchangedPiecesHaveTheirRows saves some snapshots and drops others, while rows are born, updated and expire. Whatever piece is called
-// unchanged has the rows that were saved.
-func TestUnchangedPiecesHaveTheirRows(t *testing.T) {
+// The test saves some snapshots and drops others while rows are created, updated and expired. A piece that is reported
+// unchanged must equal its saved rows.
+func TestDirtyTrackingMissesNoChange(t *testing.T) {
 	unchanged := make([]int, 4) // by table
 	for seed := range uint64(4) {
 		random := rand.New(rand.NewPCG(seed, 2))
@@ -54,7 +54,7 @@ func TestUnchangedPiecesHaveTheirRows(t *testing.T) {
 	}
 	for table, n := range unchanged {
 		if n == 0 {
-			t.Errorf("no piece of table %d was ever called unchanged", table)
+			t.Errorf("no piece of table %d was ever reported unchanged", table)
 		}
 	}
 }

@@ -6,27 +6,27 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// measured takes the part that a partition of this server has in the norm of an update.
-func (s *serverSide) measured(version uint64, partition uint32, part float64) {
+// addLocalNorm adds the partial norm of one of this server's partitions.
+func (s *simServer) addLocalNorm(version uint64, partition uint32, part float64) {
 	out := s.out(0)
 	s.norms.Add(version, partition, part, 0, nil, out)
-	s.tell(out)
+	s.sendNormResponses(out)
 	s.settleComplete()
 }
 
-// asked takes one from another server.
-func (s *serverSide) asked(from *link, h wire.Header) {
+// addRemoteNorm adds a partial norm from another server.
+func (s *simServer) addRemoteNorm(from *link, h wire.Header) {
 	if s.norms == nil || h.Lineage != s.gang.GetLineage() {
 		return
 	}
 	out := s.out(0)
 	s.norms.Add(h.Version, h.Partition, h.Loss, training.Peer(from.number), &h, out)
-	s.tell(out)
+	s.sendNormResponses(out)
 	s.settleComplete()
 }
 
-// tell sends the answers of Norms.
-func (s *serverSide) tell(out *server.Out) {
+// sendNormResponses sends the responses of server.Norms.
+func (s *simServer) sendNormResponses(out *server.Out) {
 	for i := range out.Answers {
 		a := out.Answers[i]
 		for _, l := range s.links {
@@ -39,8 +39,8 @@ func (s *serverSide) tell(out *server.Out) {
 	s.outs = append(s.outs, out)
 }
 
-// settleComplete goes on when all parts are there that this server collects.
-func (s *serverSide) settleComplete() {
+// settleComplete settles the round or forwards the partial norms, once all that this server collects have arrived.
+func (s *simServer) settleComplete() {
 	version, parts, ok := s.norms.Complete()
 	if !ok {
 		return
@@ -49,14 +49,14 @@ func (s *serverSide) settleComplete() {
 		s.settle(version, server.Total(parts))
 		return
 	}
-	s.tellNorms()
+	s.sendNorms()
 }
 
-// settle ends a round: the partitions of this server make their next version.
-func (s *serverSide) settle(version uint64, total float64) {
+// settle ends a round and applies the pending updates of this server's partitions.
+func (s *simServer) settle(version uint64, total float64) {
 	out := s.out(0)
 	known := s.norms.Settle(version, total, out)
-	s.tell(out)
+	s.sendNormResponses(out)
 	if !known {
 		return
 	}
@@ -65,8 +65,8 @@ func (s *serverSide) settle(version uint64, total float64) {
 	}
 }
 
-// beginNorms tells the parts of this server's partitions again: whoever added them up may be gone.
-func (s *serverSide) beginNorms() {
+// restartNorms adds this server's partial norms again, because the previous collector may have failed.
+func (s *simServer) restartNorms() {
 	if s.model.clip == 0 {
 		return
 	}
@@ -77,13 +77,13 @@ func (s *serverSide) beginNorms() {
 			s.norms.Add(version, p, part, 0, nil, out)
 		}
 	}
-	s.tell(out)
+	s.sendNormResponses(out)
 	s.settleComplete()
-	s.tellNorms()
+	s.sendNorms()
 }
 
-// tellNorms sends the parts of this server to the one with partition 0.
-func (s *serverSide) tellNorms() {
+// sendNorms sends this server's partial norms to the server with partition 0.
+func (s *simServer) sendNorms() {
 	if s.gang == nil || s.norms == nil || s.model.clip == 0 || s.dead {
 		return
 	}
@@ -101,6 +101,6 @@ func (s *serverSide) tellNorms() {
 		}
 		h := wire.Header{Type: training.FrameNorm, Version: version, Partition: p, Lineage: s.gang.GetLineage(), Fence: training.FenceOf(s.gang.Fence), Loss: part}
 		l := s.collector
-		l.send(s.process, func() { collector.update(l, s.id, h, nil) })
+		l.send(s.process, func() { collector.handleServerFrame(l, s.id, h, nil) })
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"math"
 )
 
-// link extends the running digest of a partition by one version: SHA-256 over the digest so far, the version, every slot in
-// order, and the rows that the update changed, all little-endian. Two partitions with the same digest had the same bits at
-// every version on the way.
-func link(chain [32]byte, version uint64, slots [][]float32, tables ...*rows) [32]byte {
+// extendChain extends a partition's hash chain by one version. It takes SHA-256 over the previous digest, the version,
+// every slot in order, and the rows that the update changed, all little-endian. Equal digests imply that two partitions
+// were identical at every version.
+func extendChain(chain [32]byte, version uint64, slots [][]float32, tables ...*rows) [32]byte {
 	h := sha256.New()
 	h.Write(chain[:])
 	buffer := binary.LittleEndian.AppendUint64(make([]byte, 0, 4096), version)
@@ -24,7 +24,7 @@ func link(chain [32]byte, version uint64, slots [][]float32, tables ...*rows) [3
 	}
 	h.Write(buffer)
 	for _, table := range tables {
-		table.link(h)
+		table.hashLastUpdate(h)
 	}
 	return [32]byte(h.Sum(nil))
 }

@@ -13,115 +13,117 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// workerSide is a worker process: one client that makes training steps, and now and then others that compute what another worker has lost.
-type workerSide struct {
+// simWorker is a simulated worker process. Its first client runs the training steps, and temporary clients compute the
+// replicas of lost workers.
+type simWorker struct {
 	*process
-	gang    *training.Gang
-	clients []*client
-	wished  uint64 // version of the last checkpoint that it asked for
-	// committed is the newest checkpoint of which it knows.
-	committed uint64
-	lineage   uint32
-	ended     bool // it has read the last version
-	askAgain  bool // for the last checkpoint, since a partition has another primary
+	gang      *training.Gang
+	clients   []*client
+	requested uint64 // version of the last checkpoint that it requested
+	// committed is the latest checkpoint that it has learned of.
+	committed   uint64
+	lineage     uint32
+	ended       bool // it has read the final version
+	repeatFinal bool // it must request the final checkpoint again, because a primary changed
 
-	// The leader has sent the order to yield, it has arrived, and the worker waits at a checkpoint for the end. See yield.go.
-	askedToYield, preempted, standsStill bool
+	// The stages of a preemption: the order was sent, it has arrived, and the worker is paused at a checkpoint. See
+	// yield.go.
+	askedToYield, preempted, paused bool
 }
 
-// client is the shell around a worker's half of the training steps: it does what package paramserver's Client does, without sockets.
+// client drives a worker.Worker as paramserver.Client does, but without sockets.
 type client struct {
-	*workerSide
+	*simWorker
 	machine *worker.Worker
-	help    []uint32 // replicas that it computes once; nil for the client that makes training steps
+	help    []uint32 // replicas that it computes for one step; nil for the main client
 	links   map[string]*link
 	memory  *memory
-	epoch   int  // grows when what it waits for is of no more use
-	begun   bool // it carries replicas, and has joined the others
+	epoch   int  // incremented to cancel a pending computation
+	joined  bool // it has replicas and has joined
 	version uint64
-	sent    uint64 // version that the last gradients make
+	sent    uint64 // version that the last gradients produce
 }
 
-// memory is what a worker lends to servers on its machine.
+// memory is the memory that a worker shares with servers on its node.
 type memory struct {
-	values []float32   // parameters, the room for answers
-	rows   [][]float32 // by partition: values for the keys that were asked for
+	values []float32   // parameters, which responses are written to
+	rows   [][]float32 // by partition, the rows of the requested keys
 	keys   [][]uint64
 	pushes []contribution
 }
 
-// contribution is the gradient of a subtree in memory that is used again for each step.
+// contribution is the gradient of a subtree, in memory that is overwritten after each step.
 type contribution struct {
 	shard.Subtree
 	*gradient
-	values []float32
-	lent   []float32 // gradients of all rows, one after the other
+	values    []float32
+	rowValues []float32 // gradients of all rows, concatenated
 }
 
-func (s *workerSide) contribute(subtree shard.Subtree, g *gradient) contribution {
-	return contribution{Subtree: subtree, gradient: g, values: slices.Clone(g.values), lent: slices.Concat(g.rows...)}
+func (s *simWorker) contribute(subtree shard.Subtree, g *gradient) contribution {
+	return contribution{Subtree: subtree, gradient: g, values: slices.Clone(g.values), rowValues: slices.Concat(g.rows...)}
 }
 
-func (w *world) newWorker(task, node string) *workerSide {
-	s := &workerSide{process: &process{world: w, id: task, node: node}}
+func (w *world) newWorker(task, node string) *simWorker {
+	s := &simWorker{process: &process{world: w, id: task, node: node}}
 	s.process.lost = s.disconnected
 	w.workers[task] = s
 	s.clients = []*client{s.newClient(nil)}
 	return s
 }
 
-func (s *workerSide) newClient(help []uint32) *client {
+func (s *simWorker) newClient(help []uint32) *client {
 	c := &client{
-		workerSide: s, help: help, links: make(map[string]*link), machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
+		simWorker: s, help: help, links: make(map[string]*link), machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
 	}
 	c.memory = s.newMemory()
 	return c
 }
 
-func (s *workerSide) newMemory() *memory {
+func (s *simWorker) newMemory() *memory {
 	m := &memory{values: make([]float32, len(s.model.initial)), rows: make([][]float32, s.model.partitions), keys: make([][]uint64, s.model.partitions)}
-	garbage(m.values)
+	poison(m.values)
 	return m
 }
 
-// garbage is what a room may have until the header of an answer is there.
-func garbage(values []float32) {
+// poison fills memory whose contents are undefined with NaN, so that any use of it is detected.
+func poison(values []float32) {
 	for i := range values {
 		values[i] = float32(math.NaN())
 	}
 }
 
-// assign tells all clients of an assignment.
-func (s *workerSide) assign(g *training.Gang) {
+// assign delivers an assignment to all clients.
+func (s *simWorker) assign(g *training.Gang) {
 	if s.gang != nil && !training.Newer(g.Assignment, s.gang.Assignment) {
 		return
 	}
 	if s.lineage != g.GetLineage() {
-		s.lineage, s.wished = g.GetLineage(), 0
+		s.lineage, s.requested = g.GetLineage(), 0
 	}
 	first := s.gang == nil
 	moved := !first && g.Moved(s.gang)
-	if moved && !planted.Is(planted.FrozenIsLost) { // What was frozen there may have died with it.
-		s.wished = 0
+	if moved && !planted.Is(planted.FrozenIsLost) { // The frozen version may have been lost with the old primary.
+		s.requested = 0
 	}
 	s.gang = g
 	s.reach(beforeAssign, s.process)
 	for _, c := range slices.Clone(s.clients) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
-	s.askAgain = s.askAgain || moved && s.model.async && s.ended
-	if first || s.idle() || s.standsStill || s.askAgain && !s.clients[0].asks() {
+	s.repeatFinal = s.repeatFinal || moved && s.model.async && s.ended
+	if first || s.idle() || s.paused || s.repeatFinal && !s.clients[0].hasPending() {
 		s.clients[0].begin()
 	}
 }
 
-// idle reports whether the worker carries replicas and does nothing, since it had none before.
-func (s *workerSide) idle() bool {
-	return !s.clients[0].begun && len(worker.Carried(s.gang, s.id)) > 0
+// idle reports whether the worker has been given replicas but has not joined yet.
+func (s *simWorker) idle() bool {
+	return !s.clients[0].joined && len(worker.Carried(s.gang, s.id)) > 0
 }
 
-// asks reports whether some partition has not answered.
-func (c *client) asks() bool {
+// hasPending reports whether any partition has yet to respond.
+func (c *client) hasPending() bool {
 	for p := range c.model.partitions {
 		if c.machine.Open(p) {
 			return true
@@ -130,18 +132,18 @@ func (c *client) asks() bool {
 	return false
 }
 
-// begin joins the others.
+// begin joins or rejoins the job. A temporary client is dropped instead.
 func (c *client) begin() {
 	if c.help != nil {
 		c.drop()
 		return
 	}
-	c.standsStill = false
+	c.paused = false
 	c.epoch++
-	if c.begun = len(worker.Carried(c.gang, c.id)) > 0; !c.begun {
+	if c.joined = len(worker.Carried(c.gang, c.id)) > 0; !c.joined {
 		return
 	}
-	c.ended, c.askAgain, c.sent = false, false, 0
+	c.ended, c.repeatFinal, c.sent = false, false, 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
 
@@ -155,7 +157,7 @@ func (c *client) drop() {
 	}
 }
 
-// next tells the machine of an event and does what follows.
+// next passes an event to the state machine and performs the resulting actions.
 func (c *client) next(e *worker.Event) {
 	if c.dead {
 		return
@@ -169,15 +171,15 @@ func (c *client) next(e *worker.Event) {
 		c.reach(beforeRequest, c.process)
 		c.request(&out.Requests[i])
 	}
-	if len(out.Help) > 0 && c.help == nil && c.begun {
-		c.compensate(out.Help)
+	if len(out.Help) > 0 && c.help == nil && c.joined {
+		c.startHelper(out.Help)
 	}
 	switch {
-	case out.Done && out.Join && c.help == nil: // It has other replicas from now on.
+	case out.Done && out.Join && c.help == nil: // The step completed, but the worker's replicas have changed.
 		c.version = c.machine.Version()
-		c.acknowledged()
-		c.checkWish()
-		c.read(c, c.version)
+		c.recordAcked()
+		c.checkFrozen()
+		c.checkRead(c, c.version)
 		c.begin()
 	case out.Done:
 		c.complete()
@@ -186,13 +188,13 @@ func (c *client) next(e *worker.Event) {
 	}
 }
 
-// move leaves memory alone that a server may still use (W3), with what has arrived.
+// move switches to new memory and copies the completed responses, because a server may still use the old memory (W3).
 func (c *client) move() {
-	c.say("%s moves its parameters to other memory", c.id)
+	c.tracef("%s moves its parameters to other memory", c.id)
 	old := c.memory
 	c.memory = c.newMemory()
-	for _, push := range old.pushes { // A server may still read the old ones.
-		push.values, push.lent = slices.Clone(push.values), slices.Clone(push.lent)
+	for _, push := range old.pushes { // A server may still read the old gradients.
+		push.values, push.rowValues = slices.Clone(push.values), slices.Clone(push.rowValues)
 		c.memory.pushes = append(c.memory.pushes, push)
 	}
 	for p := range c.model.partitions {
@@ -210,7 +212,7 @@ func (c *client) move() {
 	}
 }
 
-// connect returns the connection to a server, and opens one if there is none.
+// connectTo returns the connection to a server, and opens one if there is none.
 func (c *client) connectTo(task string) *link {
 	if l := c.links[task]; l != nil {
 		return l
@@ -258,7 +260,7 @@ func (c *client) request(r *worker.Request) {
 		keys = c.keysOf(h.Version, p)
 		m.keys[p] = keys
 		m.rows[p] = make([]float32, len(keys)*c.model.dimension)
-		garbage(m.rows[p])
+		poison(m.rows[p])
 	}
 	if h.Type == training.FramePull && l.unix() {
 		h.Room = h.Request
@@ -272,7 +274,7 @@ func (c *client) request(r *worker.Request) {
 				}
 				if l.unix() {
 					first, end := c.model.span(p)
-					garbage(m.values[first:end]) // From here on the server may write there.
+					poison(m.values[first:end]) // From now on the server may write to this memory.
 				}
 				if c.model.keys == nil {
 					return
@@ -288,10 +290,10 @@ func (c *client) request(r *worker.Request) {
 	}, nil)
 }
 
-// answered takes what a server says.
-func (s *workerSide) answered(l *link, r *reply) {
+// handleResponse handles a response from a server.
+func (s *simWorker) handleResponse(l *link, r *reply) {
 	c := l.client
-	s.frame(l.other(s.process).id, s.id, &r.header)
+	s.traceFrame(l.other(s.process).id, s.id, &r.header)
 	if c.links[l.other(s.process).id] != l {
 		return
 	}
@@ -312,12 +314,12 @@ func (s *workerSide) answered(l *link, r *reply) {
 				copy(c.memory.rows[p], rows)
 			}
 		}
-		for _, push := range c.memory.pushes { // The partition has made the version: it needs no gradient any more.
+		for _, push := range c.memory.pushes { // The partition has produced the version, so it must not read the gradients again.
 			first, end := c.model.span(p)
-			garbage(push.values[first:end])
+			poison(push.values[first:end])
 			for i, key := range push.keys {
 				if c.model.owner(key) == p {
-					garbage(push.lent[i*c.model.dimension : (i+1)*c.model.dimension])
+					poison(push.rowValues[i*c.model.dimension : (i+1)*c.model.dimension])
 				}
 			}
 		}
@@ -326,28 +328,28 @@ func (s *workerSide) answered(l *link, r *reply) {
 			e.Marks = append(e.Marks, binary.LittleEndian.Uint64(b))
 		}
 	}
-	s.reach(beforeAnswered, s.process)
+	s.reach(beforeResponse, s.process)
 	c.next(&e)
 }
 
-// complete goes on when all that was asked is answered.
+// complete continues after all partitions have responded.
 func (c *client) complete() {
 	c.epoch++
 	if c.help != nil {
-		c.backUp()
+		c.continueHelper()
 		return
 	}
-	if c.ended { // It has read the last version once more.
-		if c.askAgain {
+	if c.ended { // The final version was read again.
+		if c.repeatFinal {
 			c.begin()
 		}
 		return
 	}
 	c.version = c.machine.Version()
 	replicas := worker.Carried(c.gang, c.id)
-	c.acknowledged()
-	c.checkWish()
-	c.read(c, c.version)
+	c.recordAcked()
+	c.checkFrozen()
+	c.checkRead(c, c.version)
 	if c.version >= c.steps {
 		if c.ended = true; c.model.async && slices.Contains(replicas, 0) {
 			c.next(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FramePull, Flags: training.FlagLast, Version: c.steps}})
@@ -358,21 +360,21 @@ func (c *client) complete() {
 		return
 	}
 	epoch := c.epoch
-	c.later(c.computing(), func() {
+	c.later(c.computeTime(), func() {
 		if c.epoch != epoch {
 			return
 		}
 		c.reach(afterCompute, c.process)
-		c.read(c, c.version) // Nothing has changed while it computed.
+		c.checkRead(c, c.version) // The parameters must not have changed during the computation.
 		c.compute(c.version, replicas)
 		c.sent = c.version + 1
-		freeze := slices.Contains(replicas, 0) && c.wants(c.version+1)
-		c.next(&worker.Event{Kind: worker.Computed, Contributions: c.names(), Freeze: freeze})
+		freeze := slices.Contains(replicas, 0) && c.wantsCheckpoint(c.version+1)
+		c.next(&worker.Event{Kind: worker.Computed, Contributions: c.contributions(), Freeze: freeze})
 	})
 }
 
-// acknowledged notes which steps of replicas all partitions have answered for.
-func (c *client) acknowledged() {
+// recordAcked records the steps that all partitions have acknowledged.
+func (c *client) recordAcked() {
 	if c.gang.GetLineage() != c.control.lineage {
 		return
 	}
@@ -386,36 +388,38 @@ func (c *client) acknowledged() {
 	}
 }
 
-// checkWish forgets a wish for the version just read unless all partitions have frozen it. A former worker's contribution without the wish may have come first.
-func (c *client) checkWish() {
+// checkFrozen cancels the checkpoint request for the version just read unless all partitions froze it. A previous
+// worker's contribution without the request may have arrived first.
+func (c *client) checkFrozen() {
 	for p := range c.model.partitions {
-		if !c.model.async && c.wished == c.version && c.machine.Answer(p).Flags&training.FlagFreeze == 0 {
-			c.wished = 0
+		if !c.model.async && c.requested == c.version && c.machine.Answer(p).Flags&training.FlagFreeze == 0 {
+			c.requested = 0
 		}
 	}
 }
 
-// wants reports whether a version shall become a checkpoint: some in regular distances, while none is on its way, and the last one (H1).
-func (s *workerSide) wants(version uint64) bool {
+// wantsCheckpoint reports whether to checkpoint a version: at regular intervals if none is in flight, on preemption,
+// and at the end (H1).
+func (s *simWorker) wantsCheckpoint(version uint64) bool {
 	if version == s.steps && s.model.async {
-		return false // A pull asks for it, when all replicas have ended.
+		return false // A pull requests it once all replicas have finished.
 	}
-	wanted := version%s.checkpointEvery == 0 && s.wished <= s.committed
+	wanted := version%s.checkpointEvery == 0 && s.requested <= s.committed
 	if wanted || s.preempted || version == s.steps {
-		s.wished = version
+		s.requested = version
 		return true
 	}
-	if version%s.checkpointEvery == 0 && s.wished < version {
-		s.waitsFor(s, s.wished)
+	if version%s.checkpointEvery == 0 && s.requested < version {
+		s.checkPendingCheckpoint(s, s.requested)
 	}
-	return s.wished == version // The step is repeated.
+	return s.requested == version // The step is being repeated.
 }
 
-// compute makes the gradients of replicas, each subtree in one piece if it can.
+// compute produces the gradients of replicas, summed by subtree where possible.
 func (c *client) compute(step uint64, replicas []uint32) {
-	v, m := c.truth.at(step), c.memory
-	carried := func(r int) bool { return slices.Contains(replicas, uint32(r)) }
-	if c.uneven(step, replicas) {
+	v, m := c.reference.at(step), c.memory
+	owned := func(r int) bool { return slices.Contains(replicas, uint32(r)) }
+	if c.hasUnevenMarks(step, replicas) {
 		m.pushes = m.pushes[:0]
 		for _, r := range replicas {
 			g := v.leaves[r]
@@ -425,30 +429,31 @@ func (c *client) compute(step uint64, replicas []uint32) {
 	}
 	m.pushes = m.pushes[:0]
 	for _, r := range replicas {
-		c.computes(work{c.id, c.gang.GetLineage(), step, r})
+		c.recordWork(work{c.id, c.gang.GetLineage(), step, r})
 	}
-	for _, subtree := range c.model.cover(carried) {
-		g := c.truth.sum(v, subtree.Lo, subtree.Hi)
+	for _, subtree := range c.model.cover(owned) {
+		g := c.reference.sum(v, subtree.Lo, subtree.Hi)
 		m.pushes = append(m.pushes, c.contribute(subtree, g))
 	}
 }
 
-// uneven reports whether some partition has later steps of some replica already: then no gradients can be added up.
-func (c *client) uneven(step uint64, replicas []uint32) bool {
+// hasUnevenMarks reports whether a partition has already applied this step for one of the replicas, in which case their
+// gradients cannot be summed.
+func (c *client) hasUnevenMarks(step uint64, replicas []uint32) bool {
 	_, highest := c.machine.Marks()
 	return c.model.async && slices.ContainsFunc(replicas, func(r uint32) bool { return highest[r] > step })
 }
 
-func (c *client) names() (names []worker.Contribution) {
+func (c *client) contributions() (names []worker.Contribution) {
 	for _, push := range c.memory.pushes {
 		names = append(names, worker.Contribution{Subtree: push.Subtree, Records: push.records, Loss: push.loss})
 	}
 	return names
 }
 
-// compensate computes replicas that another worker has lost, for the training step in hand.
-func (c *client) compensate(replicas []uint32) {
-	c.say("%s helps with replicas %v in step %d", c.id, replicas, c.machine.Version())
+// startHelper computes a lost worker's replicas for the current step, in a temporary client.
+func (c *client) startHelper(replicas []uint32) {
+	c.tracef("%s helps with replicas %v in step %d", c.id, replicas, c.machine.Version())
 	h := c.newClient(replicas)
 	h.version = c.machine.Version()
 	c.clients = append(c.clients, h)
@@ -456,33 +461,33 @@ func (c *client) compensate(replicas []uint32) {
 	h.next(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FramePull, Version: h.version}})
 }
 
-// backUp goes on with that: it has read the version, or what it sent was taken.
-func (c *client) backUp() {
+// continueHelper advances a temporary client: it computes after the pull, and exits after the push.
+func (c *client) continueHelper() {
 	if c.memory.pushes != nil {
 		c.drop()
 		return
 	}
 	epoch, version := c.epoch, c.version
-	c.later(c.computing(), func() {
+	c.later(c.computeTime(), func() {
 		if c.epoch != epoch {
 			return
 		}
 		c.compute(version, c.help)
 		c.next(&worker.Event{
-			Kind: worker.Asked, Contributions: c.names(), Freeze: slices.Contains(c.help, 0) && c.wants(version+1),
+			Kind: worker.Asked, Contributions: c.contributions(), Freeze: slices.Contains(c.help, 0) && c.wantsCheckpoint(version+1),
 			Question: worker.Question{Type: training.FramePull, Flags: training.FlagEmpty, Version: version + 1},
 		})
 	})
 }
 
-// keysOf returns the rows that the training step behind a version needs of a partition.
+// keysOf returns the keys in partition p that the training step at version needs.
 func (c *client) keysOf(version uint64, p int) (keys []uint64) {
 	replicas := c.help
 	if replicas == nil {
 		replicas = worker.Carried(c.gang, c.id)
 	}
 	for _, r := range replicas {
-		for _, key := range c.truth.at(version).leaves[r].keys {
+		for _, key := range c.reference.at(version).leaves[r].keys {
 			if c.model.owner(key) == p {
 				keys = append(keys, key)
 			}
@@ -492,8 +497,8 @@ func (c *client) keysOf(version uint64, p int) (keys []uint64) {
 	return slices.Compact(keys)
 }
 
-// disconnected is called when a connection has ended.
-func (s *workerSide) disconnected(l *link) {
+// disconnected is called when a connection has closed.
+func (s *simWorker) disconnected(l *link) {
 	c, server := l.client, l.other(s.process).id
 	if c.links[server] != l {
 		return
@@ -502,7 +507,7 @@ func (s *workerSide) disconnected(l *link) {
 	c.next(&worker.Event{Kind: worker.Broken, From: server})
 }
 
-// fillRows sets the gradients for rows of a partition.
+// fillRows sets dst to the row gradients for partition p.
 func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, lend bool) {
 	if m.keys == nil {
 		return
@@ -520,19 +525,19 @@ func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, lend 
 	rows := &dst[0]
 	rows.Resize(n, m.dimension)
 	if lend && n > 0 {
-		rows.Lend(c.lent[first : first+n*m.dimension])
+		rows.Lend(c.rowValues[first : first+n*m.dimension])
 	}
 	n = 0
 	for i, key := range c.keys {
 		if m.owner(key) == p {
 			rows.Keys[n], rows.Counts[n] = key, c.counts[i]
-			copy(rows.Values[n*m.dimension:], c.lent[i*m.dimension:(i+1)*m.dimension])
+			copy(rows.Values[n*m.dimension:], c.rowValues[i*m.dimension:(i+1)*m.dimension])
 			n++
 		}
 	}
 }
 
-// decodeRowSums reads the sums for rows as one server sends them to another.
+// decodeRowSums decodes the payload of training.FrameRowSums.
 func decodeRowSums(m *model, b []byte, dst []shard.RowGradients) {
 	n := int(binary.LittleEndian.Uint64(b))
 	dst[0].Resize(n, m.dimension)

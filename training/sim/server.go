@@ -12,21 +12,22 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// serverSide is the shell around the partitions of one server: it does what package paramserver does, without sockets.
-type serverSide struct {
+// simServer is a simulated parameter server. It drives server.Partition as package paramserver does, but without
+// sockets.
+type simServer struct {
 	*process
 	gang       *training.Gang
 	partitions []*server.Partition // nil where this server has no copy
 	norms      *server.Norms
 	followers  map[string]*link // connections to other servers, by task
 	collector  *link            // to the server with partition 0
-	outs       []*server.Out    // free ones
+	outs       []*server.Out    // pool
 	leads      []uint32
-	speaker    *link // whose frame is in hand
+	sender     *link // connection of the frame being handled
 }
 
-func (w *world) newServer(task, node string) *serverSide {
-	s := &serverSide{
+func (w *world) newServer(task, node string) *simServer {
+	s := &simServer{
 		process: &process{world: w, id: task, node: node}, followers: make(map[string]*link),
 		partitions: make([]*server.Partition, w.model.partitions),
 	}
@@ -35,27 +36,28 @@ func (w *world) newServer(task, node string) *serverSide {
 	return s
 }
 
-// call lets a partition do something, then does what follows from it. What it says to other servers leaves in the middle.
-func (s *serverSide) call(p int, done point, do func(*server.Partition, *server.Out) error) {
+// call runs do on a partition, checks the invariants, and acts on the results. Frames to other servers are sent during
+// the call.
+func (s *simServer) call(p int, done point, do func(*server.Partition, *server.Out) error) {
 	part := s.partitions[p]
 	if part == nil || s.dead {
 		return
 	}
 	out, led := s.out(p), part.Leads()
 	if err := do(part, out); err != nil {
-		s.fails(p, err)
+		s.handleError(p, err)
 	}
 	if !led {
-		s.promoted(s, p)
+		s.checkPromoted(s, p)
 	}
-	s.look(s, p)
+	s.checkCopy(s, p)
 	s.reach(done, s.process)
-	s.follow(p, out)
+	s.dispatch(p, out)
 	out.Reset()
 	s.outs = append(s.outs, out)
 }
 
-func (s *serverSide) out(p int) *server.Out {
+func (s *simServer) out(p int) *server.Out {
 	out := &server.Out{}
 	if n := len(s.outs); n > 0 {
 		out, s.outs = s.outs[n-1], s.outs[:n-1]
@@ -64,56 +66,57 @@ func (s *serverSide) out(p int) *server.Out {
 	return out
 }
 
-// fails ends a server whose partition cannot go on. A verdict about a gradient is for the coordinators.
-func (s *serverSide) fails(p int, err error) {
+// handleError handles an error of a partition. A fatal gradient error is reported to the coordinators and ends the
+// server.
+func (s *simServer) handleError(p int, err error) {
 	if errors.Is(err, shard.ErrNotFinite) || errors.Is(err, shard.ErrMismatch) {
-		s.say("%s gives a verdict on partition %d: %v", s.id, p, err)
+		s.tracef("%s gives a verdict on partition %d: %v", s.id, p, err)
 		fence := s.gang.Partitions[p].Fence
 		s.do(func() {
 			s.kill()
-			s.control.hear(func() {
-				s.control.verdict(s.id, p, fence, err)
-				s.control.lost(s.process) // A verdict takes effect when its process has ended.
+			s.control.deliver(func() {
+				s.control.reportFailure(s.id, p, fence, err)
+				s.control.lost(s.process) // The report takes effect when the process has exited.
 			})
 		})
 		return
 	}
-	if s.speaker == nil || errors.Is(err, shard.ErrFull) {
+	if s.sender == nil || errors.Is(err, shard.ErrFull) {
 		s.violate("%s, partition %d: %v", s.id, p, err)
 		return
 	}
-	// Whoever is behind may say what makes no sense here. Its connection ends, and it begins again.
-	s.say("%s gives up the connection to %s, partition %d: %v", s.id, s.speaker.other(s.process).id, p, err)
-	s.speaker.close()
-	s.misled++
+	// A stale sender may violate the protocol. Closing its connection makes it start over.
+	s.tracef("%s gives up the connection to %s, partition %d: %v", s.id, s.sender.other(s.process).id, p, err)
+	s.sender.close()
+	s.protocolErrors++
 }
 
-// follow sends answers and sees to events.
-func (s *serverSide) follow(p int, out *server.Out) {
+// dispatch sends the responses and handles the events in out.
+func (s *simServer) dispatch(p int, out *server.Out) {
 	for i := range out.Answers {
-		s.reach(beforeAnswer, s.process)
-		s.answer(p, out.Answers[i])
+		s.reach(beforeRespond, s.process)
+		s.writeResponse(p, out.Answers[i])
 	}
 	part := s.partitions[p]
 	for _, e := range out.Events {
 		fence := s.gang.Partitions[p].Fence
 		switch e.Kind {
 		case server.Published:
-			s.publishedNow(e.Version)
-			s.publishes(s, p, e.Version)
+			s.recordProgress(e.Version)
+			s.checkPublished(s, p, e.Version)
 		case server.Froze:
-			s.write(p, part.Frozen())
+			s.writeCheckpoint(p, part.Frozen())
 		case server.Measured:
-			s.measured(e.Version, uint32(p), e.Norm)
+			s.addLocalNorm(e.Version, uint32(p), e.Norm)
 		case server.Joined:
-			s.say("%s says that %s has joined partition %d with version %d", s.id, e.Task, p, e.Version)
+			s.tracef("%s says that %s has joined partition %d with version %d", s.id, e.Task, p, e.Version)
 			s.reach(beforeReport, s.process)
-			s.do(func() { s.control.hear(func() { s.control.report(p, fence, e) }) })
+			s.do(func() { s.control.deliver(func() { s.control.report(p, fence, e) }) })
 			s.reach(afterReport, s.process)
 		case server.Lost:
-			s.say("%s says that %s has lost partition %d: %s", s.id, e.Task, p, e.Reason)
+			s.tracef("%s says that %s has lost partition %d: %s", s.id, e.Task, p, e.Reason)
 			s.reach(beforeReport, s.process)
-			s.do(func() { s.control.hear(func() { s.control.report(p, fence, e) }) })
+			s.do(func() { s.control.deliver(func() { s.control.report(p, fence, e) }) })
 			s.reach(afterReport, s.process)
 		case server.Sends:
 			s.sendSnapshot(p, e.Task)
@@ -126,8 +129,8 @@ func (s *serverSide) follow(p int, out *server.Out) {
 	}
 }
 
-// assign puts a newer assignment into force.
-func (s *serverSide) assign(g *training.Gang) {
+// assign adopts a newer assignment.
+func (s *simServer) assign(g *training.Gang) {
 	if s.gang != nil && !training.Newer(g.Assignment, s.gang.Assignment) {
 		return
 	}
@@ -167,18 +170,18 @@ func (s *serverSide) assign(g *training.Gang) {
 			s.partitions[p] = nil
 		}
 	}
-	s.beginNorms()
-	s.goOn()
+	s.restartNorms()
+	s.resumeDeferred()
 }
 
-// serve takes a frame of a worker, whose payload has arrived.
-func (s *serverSide) serve(from *link, task string, h wire.Header, fill func(*server.Partition, *server.Payload)) {
-	if s.waits(from, h, func() { s.serve(from, task, h, fill) }) {
+// serve handles a worker's frame. fill copies its payload into place.
+func (s *simServer) serve(from *link, task string, h wire.Header, fill func(*server.Partition, *server.Payload)) {
+	if s.deferFrame(from, h, func() { s.serve(from, task, h, fill) }) {
 		return
 	}
-	s.frame(task, s.id, &h)
+	s.traceFrame(task, s.id, &h)
 	p := int(h.Partition)
-	s.cover(s, &h)
+	s.recordCoverage(s, &h)
 	if h.Lineage != s.gang.GetLineage() || s.partitions[p] == nil {
 		s.refuse(from, h)
 		return
@@ -189,35 +192,36 @@ func (s *serverSide) serve(from *link, task string, h wire.Header, fill func(*se
 			fill(part, &f.Payload)
 		}
 		s.reach(beforeHandle, s.process)
-		s.speaker = from
+		s.sender = from
 		return part.Handle(&f, out)
 	})
-	s.speaker = nil
+	s.sender = nil
 }
 
-// waits keeps a frame until this server knows the assignment under which it was sent, and all that come behind it.
-func (s *serverSide) waits(from *link, h wire.Header, again func()) bool {
-	knows := s.gang != nil && s.gang.GetLineage() >= h.Lineage
-	if knows && h.Type == training.FrameNorm {
-		knows = !training.FenceOf(s.gang.Fence).Less(h.Fence)
-	} else if knows {
-		knows = !s.gang.Partitions[h.Partition].Fence.Less(h.Fence)
+// deferFrame queues a frame that was sent under an assignment that this server has not received yet, and all later
+// frames of its connection. It reports whether it did.
+func (s *simServer) deferFrame(from *link, h wire.Header, again func()) bool {
+	known := s.gang != nil && s.gang.GetLineage() >= h.Lineage
+	if known && h.Type == training.FrameNorm {
+		known = !training.FenceOf(s.gang.Fence).Less(h.Fence)
+	} else if known {
+		known = !s.gang.Partitions[h.Partition].Fence.Less(h.Fence)
 	}
-	if knows && len(from.waiting) == 0 {
+	if known && len(from.waiting) == 0 {
 		return false
 	}
 	from.waiting = append(from.waiting, again)
 	return true
 }
 
-// goOn takes the frames that have waited for an assignment.
-func (s *serverSide) goOn() {
+// resumeDeferred retries the frames that waited for an assignment.
+func (s *simServer) resumeDeferred() {
 	for _, l := range slices.Clone(s.links) {
 		waiting := l.waiting
 		l.waiting = nil
 		for i, again := range waiting {
 			again()
-			if len(l.waiting) > 0 { // It waits for a still newer one.
+			if len(l.waiting) > 0 { // The frame needs an even newer assignment.
 				l.waiting = append(l.waiting, waiting[i+1:]...)
 				break
 			}
@@ -225,35 +229,35 @@ func (s *serverSide) goOn() {
 	}
 }
 
-// refuse answers who has asked a server for a partition that it does not have.
-func (s *serverSide) refuse(to *link, h wire.Header) {
-	answer := wire.Header{Type: training.FrameRefused, Request: h.Request, Partition: h.Partition}
-	s.respond(to, &reply{header: answer, gang: s.gang})
+// refuse rejects a frame for a partition that this server does not have.
+func (s *simServer) refuse(to *link, h wire.Header) {
+	header := wire.Header{Type: training.FrameRefused, Request: h.Request, Partition: h.Partition}
+	s.respond(to, &reply{header: header, gang: s.gang})
 }
 
-// reply is an answer on its way.
+// reply is a response in flight.
 type reply struct {
 	header wire.Header
-	gang   *training.Gang // of a refusal
+	gang   *training.Gang // set for a refusal
 	values []float32
 	rows   [][]float32
 	bytes  []byte
 }
 
-// respond brings an answer to the other end of a connection.
-func (s *serverSide) respond(to *link, r *reply) {
+// respond delivers a response to the other end of a connection.
+func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
 	to.send(s.process, func() {
 		if w := s.workers[receiver.id]; w != nil {
-			w.answered(to, r)
+			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {
-			other.heard(to, s.id, r)
+			other.handleServerResponse(to, s.id, r)
 		}
 	})
 }
 
-// answer writes an answer when the connection is free for it. Until then values are lent.
-func (s *serverSide) answer(p int, a server.Answer) {
+// writeResponse queues a response on its connection. The values stay borrowed until it is written.
+func (s *simServer) writeResponse(p int, a server.Answer) {
 	var to *link
 	for _, l := range s.links {
 		if l.number == uint64(a.To) {
@@ -265,13 +269,13 @@ func (s *serverSide) answer(p int, a server.Answer) {
 		part.Done(&a)
 		return
 	}
-	s.confirms(s, &a)
+	s.recordAck(s, &a)
 	r := &reply{header: a.Header, bytes: a.Bytes}
 	if a.Refused {
 		r.gang = s.gang
 	}
 	if m := to.rooms[a.Room]; m != nil && a.Room != 0 {
-		s.answerInto(m, to, r, part, &a)
+		s.writeShared(m, to, r, part, &a)
 		return
 	}
 	to.queue(s.process, func() {
@@ -288,8 +292,8 @@ func (s *serverSide) answer(p int, a server.Answer) {
 	}, func() { part.Done(&a) })
 }
 
-// answerInto writes values to memory that a worker has lent, where rows lie already. Only then the header leaves.
-func (s *serverSide) answerInto(m *memory, to *link, r *reply, part *server.Partition, a *server.Answer) {
+// writeShared writes the values to the worker's shared memory, which already has the rows, and then sends the header.
+func (s *simServer) writeShared(m *memory, to *link, r *reply, part *server.Partition, a *server.Answer) {
 	delete(to.rooms, a.Room)
 	first, end := s.model.span(int(a.Header.Partition))
 	half := (first + end) / 2
@@ -309,8 +313,8 @@ func (s *serverSide) answerInto(m *memory, to *link, r *reply, part *server.Part
 	}, drop)
 }
 
-// sendTo gives a frame to another server.
-func (s *serverSide) sendTo(task string, h wire.Header, parts [][]byte) {
+// sendTo sends a frame to another server.
+func (s *simServer) sendTo(task string, h wire.Header, parts [][]byte) {
 	s.reach(beforePiece, s.process)
 	other := s.servers[task]
 	if other == nil || s.dead {
@@ -324,30 +328,30 @@ func (s *serverSide) sendTo(task string, h wire.Header, parts [][]byte) {
 	payload := slices.Concat(parts...)
 	h.Lineage = s.gang.GetLineage()
 	if h.Type == training.FrameVouch {
-		s.vouchSent[vouch{task, int(h.Partition), h.Fence}] = true
+		s.noticeSent[syncNotice{task, int(h.Partition), h.Fence}] = true
 	}
-	l.send(s.process, func() { other.update(l, s.id, h, payload) })
+	l.send(s.process, func() { other.handleServerFrame(l, s.id, h, payload) })
 }
 
-// update takes a frame of another server.
-func (s *serverSide) update(from *link, task string, h wire.Header, payload []byte) {
-	if s.waits(from, h, func() { s.update(from, task, h, payload) }) {
+// handleServerFrame handles a frame from another server.
+func (s *simServer) handleServerFrame(from *link, task string, h wire.Header, payload []byte) {
+	if s.deferFrame(from, h, func() { s.handleServerFrame(from, task, h, payload) }) {
 		return
 	}
-	s.frame(task, s.id, &h)
+	s.traceFrame(task, s.id, &h)
 	if h.Type == training.FrameNorm {
-		s.asked(from, h)
+		s.addRemoteNorm(from, h)
 		return
 	}
 	p := int(h.Partition)
-	s.cover(s, &h)
+	s.recordCoverage(s, &h)
 	if h.Lineage != s.gang.GetLineage() || s.partitions[p] == nil {
 		s.refuse(from, h)
 		return
 	}
 	s.call(p, afterFollow, func(part *server.Partition, out *server.Out) error {
 		f := server.Frame{From: training.Peer(from.number), Task: task, Header: h}
-		s.speaker = from
+		s.sender = from
 		var err error
 		switch h.Type {
 		case training.FrameSum, training.FrameSlot:
@@ -364,22 +368,22 @@ func (s *serverSide) update(from *link, task string, h wire.Header, payload []by
 		default:
 			f.Payload.Bytes = payload
 		}
-		if h.Type == training.FrameVouch && s.counts(task, p) {
-			s.vouchHeard[vouch{s.id, p, h.Fence}] = true
+		if h.Type == training.FrameVouch && s.isListed(task, p) {
+			s.noticeReceived[syncNotice{s.id, p, h.Fence}] = true
 		}
 		s.reach(beforeFollow, s.process)
 		return part.Follow(&f, out)
 	})
-	s.speaker = nil
+	s.sender = nil
 }
 
-// heard takes what another server answers.
-func (s *serverSide) heard(from *link, task string, r *reply) {
+// handleServerResponse handles a response from another server.
+func (s *simServer) handleServerResponse(from *link, task string, r *reply) {
 	h := r.header
-	s.frame(task, s.id, &h)
-	s.cover(s, &h)
+	s.traceFrame(task, s.id, &h)
+	s.recordCoverage(s, &h)
 	switch h.Type {
-	case training.FrameRefused: // What was refused is missing there. The next assignment says why.
+	case training.FrameRefused: // The follower's stream now has a gap.
 		if s.followers[task] == from && s.partitions[h.Partition] != nil {
 			s.call(int(h.Partition), afterLose, func(part *server.Partition, out *server.Out) error {
 				part.Lose(task, "it refuses the stream", out)
@@ -392,18 +396,18 @@ func (s *serverSide) heard(from *link, task string, r *reply) {
 		if s.followers[task] != from || s.partitions[h.Partition] == nil {
 			return
 		}
-		s.call(int(h.Partition), afterHeard, func(part *server.Partition, out *server.Out) error {
+		s.call(int(h.Partition), afterAck, func(part *server.Partition, out *server.Out) error {
 			part.Heard(task, &h, out)
 			return nil
 		})
 	}
 }
 
-// sendSnapshot brings a copy up to date, piece by piece while training goes on.
-func (s *serverSide) sendSnapshot(p int, task string) {
+// sendSnapshot sends a snapshot to a joining copy, frame by frame while training continues.
+func (s *simServer) sendSnapshot(p int, task string) {
 	part := s.partitions[p]
 	var snapshot *server.Snapshot
-	s.say("%s sends partition %d to %s", s.id, p, task)
+	s.tracef("%s sends partition %d to %s", s.id, p, task)
 	s.call(p, afterSnapshot, func(part *server.Partition, out *server.Out) (err error) {
 		snapshot, err = part.SnapshotFor(task, out)
 		return err
@@ -425,13 +429,13 @@ func (s *serverSide) sendSnapshot(p int, task string) {
 	s.later(s.delay(), next)
 }
 
-// giveUpCopy frees one copy of another server's partition.
-func (s *serverSide) giveUpCopy() {
+// dropBackup frees one backup copy.
+func (s *simServer) dropBackup() {
 	for p := range s.partitions {
 		gone := false
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
 			if gone = part.GiveUp(out); gone {
-				s.say("%s gives up its copy of partition %d", s.id, p)
+				s.tracef("%s gives up its copy of partition %d", s.id, p)
 			}
 			return nil
 		})
@@ -441,8 +445,8 @@ func (s *serverSide) giveUpCopy() {
 	}
 }
 
-// disconnected is called when a connection has ended.
-func (s *serverSide) disconnected(l *link) {
+// disconnected is called when a connection has closed.
+func (s *simServer) disconnected(l *link) {
 	peer := training.Peer(l.number)
 	for p := range s.partitions {
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error { return part.Forget(peer, out) })
@@ -453,7 +457,7 @@ func (s *serverSide) disconnected(l *link) {
 	other := l.other(s.process).id
 	if s.collector == l {
 		s.collector = nil
-		s.later(time.Millisecond, s.tellNorms)
+		s.later(time.Millisecond, s.sendNorms)
 	}
 	if s.followers[other] != l {
 		return
@@ -467,4 +471,4 @@ func (s *serverSide) disconnected(l *link) {
 	}
 }
 
-func (s *serverSide) String() string { return fmt.Sprintf("%s on %s", s.id, s.node) }
+func (s *simServer) String() string { return fmt.Sprintf("%s on %s", s.id, s.node) }
