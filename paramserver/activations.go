@@ -11,36 +11,38 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// activations keep what the shards of model groups say to each other. Like the partitions they outlive the assignments within a lineage.
+// activations guards the relay for model-parallel activations. Like the partitions, it persists across the assignments
+// of a lineage.
 type activations struct {
 	mu   sync.Mutex // guards core
 	core *server.Activations
 }
 
-// beginPosts tells those who wait under the old gang, since the one who posts may now look for another server.
-func (s *host) beginPosts(old, next *gang, woken *wakeList) {
-	if old == nil || old.posts == nil || old.GetLineage() != next.GetLineage() {
-		next.posts = &activations{core: server.NewActivations()}
+// assignActivations carries the relay over to the next gang. If the relaying servers change, it refuses the waiting
+// requests, because their parts may now be posted elsewhere.
+func (s *host) assignActivations(old, next *gang, woken *wakeList) {
+	if old == nil || old.activations == nil || old.GetLineage() != next.GetLineage() {
+		next.activations = &activations{core: server.NewActivations()}
 		return
 	}
-	if next.posts = old.posts; !next.Followed || !slices.Equal(seats(old.Assignment), seats(next.Assignment)) {
-		s.refusePosts(old, next, woken)
+	if next.activations = old.activations; !next.Followed || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
+		s.refuseActivations(old, next, woken)
 	}
 }
 
-func (s *host) refusePosts(old, next *gang, woken *wakeList) {
-	out := s.out()
-	defer putBack(out)
-	old.posts.mu.Lock()
-	old.posts.core.Assign(next.fence, out)
-	old.posts.mu.Unlock()
+func (s *host) refuseActivations(old, next *gang, woken *wakeList) {
+	out := s.getOut()
+	defer putOut(out)
+	old.activations.mu.Lock()
+	old.activations.core.Assign(next.fence, out)
+	old.activations.mu.Unlock()
 	s.deliver(nil, next, out, woken)
 }
 
-// post handles FramePost and FrameTake.
-func (r *reader) post(g *gang) error {
+// handleActivation handles FramePost and FrameFetch.
+func (r *reader) handleActivation(g *gang) error {
 	h := &r.frame.Header
-	if g.posts == nil || h.Lineage != g.GetLineage() {
+	if g.activations == nil || h.Lineage != g.GetLineage() {
 		return fmt.Errorf("received unexpected activations: this server does not relay activations for training lineage %d", h.Lineage)
 	}
 	r.frame.Payload = server.Payload{}
@@ -53,12 +55,12 @@ func (r *reader) post(g *gang) error {
 	} else if err := r.frames.Discard(); err != nil {
 		return err
 	}
-	out := r.host.out()
-	defer putBack(out)
-	g.posts.mu.Lock()
-	err := g.posts.core.Handle(&r.frame, out)
-	g.posts.mu.Unlock()
-	r.host.deliver(nil, r.host.inForce(g), out, &r.woken)
+	out := r.host.getOut()
+	defer putOut(out)
+	g.activations.mu.Lock()
+	err := g.activations.core.Handle(&r.frame, out)
+	g.activations.mu.Unlock()
+	r.host.deliver(nil, r.host.currentGang(g), out, &r.woken)
 	if err != nil {
 		return permanentError{err}
 	}
@@ -68,8 +70,8 @@ func (r *reader) post(g *gang) error {
 	return nil
 }
 
-// seats returns the servers with which the shards of a divided model speak. Which one follows from the number of the replica.
-func seats(a *weirv1.Assignment) (tasks []string) {
+// relayServers returns the servers that relay activations. A model group selects one by its replica index.
+func relayServers(a *weirv1.Assignment) (tasks []string) {
 	for _, server := range a.GetServers() {
 		if len(server.GetIndices()) > 0 {
 			tasks = append(tasks, server.GetTaskId())

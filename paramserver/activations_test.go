@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// divided starts a server of a model with two shards.
-func divided(t *testing.T) *servers {
+// startModelParallel starts a server for a model with two shards.
+func startModelParallel(t *testing.T) *servers {
 	t.Helper()
 	network := memnet.New()
 	listener, err := network.Listen("a:0")
@@ -31,10 +31,10 @@ func divided(t *testing.T) *servers {
 	return s
 }
 
-// seat returns that of a shard, which ends with the test.
+// seat returns a shard's seat, which is closed when the test ends.
 func (s *servers) seat(t *testing.T, a *weirv1.Assignment, taskID string, shard int) *paramserver.Seat {
 	ctx, cancel := context.WithCancel(context.Background())
-	seat := paramserver.NewSeat(ctx, paramserver.ClientConfig{TaskID: taskID, Dial: s.dial, Accuse: noAccusation(t)}, a, 0, shard)
+	seat := paramserver.NewSeat(ctx, paramserver.ClientConfig{TaskID: taskID, Dial: s.dial, Accuse: failOnSuspicion(t)}, a, 0, shard)
 	t.Cleanup(func() {
 		cancel()
 		seat.Close()
@@ -47,15 +47,15 @@ const (
 	workerB = "run/train/1/worker/1/1"
 )
 
-// take returns two values that a shard posts in a phase, once they are there.
+// take waits for the two values that a shard posts in a phase.
 func take(seat *paramserver.Seat, shard, phase int) (values []float32, err error) {
 	values = make([]float32, 2)
 	return values, seat.Take(shard, phase, values)
 }
 
-func TestShardsOfAGroupExchangeParts(t *testing.T) {
+func TestShardsExchangeActivations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := divided(t)
+		s := startModelParallel(t)
 		defer s.stop(t)
 		a, b := s.seat(t, s.assignment, workerA, 0), s.seat(t, s.assignment, workerB, 1)
 		a.Begin(5, 0, 0)
@@ -71,7 +71,7 @@ func TestShardsOfAGroupExchangeParts(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(early) > 0 {
-			t.Fatal("a part is taken before it is there")
+			t.Fatal("Take returned before the part was posted")
 		}
 		if err := a.Post(7, []float32{1, 2}); err != nil {
 			t.Fatal(err)
@@ -80,17 +80,17 @@ func TestShardsOfAGroupExchangeParts(t *testing.T) {
 			t.Errorf("got %v, %v", got.values, got.err)
 		}
 
-		// Whoever takes the place of a worker finds what the other one has posted, and posts again what that one had.
+		// A replacement worker finds its predecessor's parts and posts them again.
 		again := s.seat(t, s.assignment, "run/train/1/worker/0/2", 0)
 		again.Begin(5, 0, 0)
 		if err := again.Post(7, []float32{1, 2}); err != nil {
-			t.Errorf("a second copy: %v", err)
+			t.Errorf("duplicate post: %v", err)
 		}
 		if values, err := take(again, 0, 7); err != nil || values[1] != 2 {
 			t.Errorf("got %v, %v", values, err)
 		}
 
-		// Wishes may change. The first one counts, for all.
+		// Proposals may differ. The first one wins for all shards.
 		for _, test := range []struct {
 			seat   *paramserver.Seat
 			wanted bool
@@ -101,7 +101,7 @@ func TestShardsOfAGroupExchangeParts(t *testing.T) {
 			}
 		}
 
-		// The next step proves that nobody needs this one.
+		// Starting the next step discards this one.
 		a.Begin(6, 0, 0)
 		if err := a.Post(7, []float32{3, 4}); err != nil {
 			t.Fatal(err)
@@ -117,9 +117,9 @@ func TestShardsOfAGroupExchangeParts(t *testing.T) {
 	})
 }
 
-func TestWaitingShardsHearOfANewAssignment(t *testing.T) {
+func TestNewAssignmentRefusesWaitingShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := divided(t)
+		s := startModelParallel(t)
 		defer s.stop(t)
 		seat := s.seat(t, s.assignment, workerA, 0)
 		done := make(chan error, 1)
@@ -136,38 +136,38 @@ func TestWaitingShardsHearOfANewAssignment(t *testing.T) {
 	})
 }
 
-func TestPartsThatDifferEndTheTraining(t *testing.T) {
+func TestMismatchedActivationsFailJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := divided(t)
+		s := startModelParallel(t)
 		if err := s.seat(t, s.assignment, workerA, 0).Post(0, []float32{1, 2}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		liar := paramserver.NewSeat(ctx, paramserver.ClientConfig{TaskID: workerB, Dial: s.dial, Accuse: func(string, string) {}}, s.assignment, 0, 0)
-		var lying sync.WaitGroup
-		lying.Go(func() { _ = liar.Post(0, []float32{1, 2.0000002}) }) // never gets an answer
+		faulty := paramserver.NewSeat(ctx, paramserver.ClientConfig{TaskID: workerB, Dial: s.dial, Accuse: func(string, string) {}}, s.assignment, 0, 0)
+		var posting sync.WaitGroup
+		posting.Go(func() { _ = faulty.Post(0, []float32{1, 2.0000002}) }) // never gets a response
 		defer func() {
 			cancel()
-			lying.Wait()
-			liar.Close()
+			posting.Wait()
+			faulty.Close()
 		}()
 		report := <-s.sessions[0].delivered
 		if f := report.GetFailure(); !f.GetPermanent() || !strings.Contains(f.GetMessage(), "two computations of the same gradient differ: task "+workerA) {
 			t.Errorf("delivered %v", report)
 		}
 		if err := <-s.ended[0]; err == nil {
-			t.Error("the server goes on")
+			t.Error("the server did not fail")
 		}
 	})
 }
 
-// A worker reads values across partitions, whether it holds them or not.
-func TestAnyPartOfAVersionCanBeRead(t *testing.T) {
+// A worker can read any range, across partitions.
+func TestReadAnyRange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 1, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		whole := make([]float32, numParameters)
 		if _, err := client.Pull(0, whole); err != nil {
@@ -180,7 +180,7 @@ func TestAnyPartOfAVersionCanBeRead(t *testing.T) {
 			}
 		}
 		if err := client.Read(3, whole, 0); !errors.Is(err, paramserver.ErrGone) {
-			t.Errorf("a version that is not there: %v, want ErrGone", err)
+			t.Errorf("reading a future version: got %v, want ErrGone", err)
 		}
 	})
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// apart starts a server of a training with two replicas, of which one may be two steps ahead, and returns a way to connect.
-func async(t *testing.T) (s *servers, connect func() connection) {
+// startSSP starts a server for two replicas with staleness 2, and returns a function that connects a client.
+func startSSP(t *testing.T) (s *servers, connect func() connection) {
 	t.Helper()
 	sp := spec(t, numUnits)
 	var config map[string]any
@@ -42,7 +42,7 @@ func async(t *testing.T) (s *servers, connect func() connection) {
 	return s, func() connection {
 		ctx, cancel := context.WithCancel(context.Background())
 		client, err := paramserver.Connect(ctx, paramserver.ClientConfig{
-			TaskID: "run/train/1/worker/0/1", NumParameters: numParameters, Dial: network.Dial, Accuse: noAccusation(t),
+			TaskID: "run/train/1/worker/0/1", NumParameters: numParameters, Dial: network.Dial, Accuse: failOnSuspicion(t),
 			Async: true, Staleness: 2,
 		}, s.assignment)
 		if err != nil {
@@ -52,10 +52,9 @@ func async(t *testing.T) (s *servers, connect func() connection) {
 	}
 }
 
-// TestFastReplicaWaitsAtTheBound holds for every pull.
-func TestFastReplicaWaitsAtTheBound(t *testing.T) {
+func TestFastReplicaBlocksAtStalenessBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, connect := async(t)
+		s, connect := startSSP(t)
 		defer s.stop(t)
 		fast, slow := connect(), connect()
 		defer fast.disconnect()
@@ -77,14 +76,14 @@ func TestFastReplicaWaitsAtTheBound(t *testing.T) {
 			select {
 			case err := <-done:
 				if step == 0 {
-					t.Fatalf("a pull of version 3 was answered while a replica had made no step (%v)", err)
+					t.Fatalf("pull of version 3 returned while a replica had completed no step (%v)", err)
 				}
 				if err != nil {
 					t.Fatal(err)
 				}
 			default:
 				if step == 1 {
-					t.Fatal("a pull waits for more than its bound")
+					t.Fatal("pull blocks although it is within the staleness bound")
 				}
 			}
 			if _, err := slow.Step(step, gradient(1, 2, 1), false, make([]float32, numParameters)); err != nil {
@@ -102,7 +101,7 @@ func TestFastReplicaWaitsAtTheBound(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(done) > 0 {
-			t.Error("a whole version came before the slow replica was there")
+			t.Error("Last returned before the slow replica finished")
 		}
 		if _, err := slow.Step(2, gradient(1, 2, 1), false, make([]float32, numParameters)); err != nil {
 			t.Fatal(err)
@@ -111,7 +110,7 @@ func TestFastReplicaWaitsAtTheBound(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := slow.Frozen(2, parameters); !errors.Is(err, paramserver.ErrGone) {
-			t.Errorf("a version that nobody wanted to keep: %v", err)
+			t.Errorf("version that was never frozen: got %v, want ErrGone", err)
 		}
 	})
 }

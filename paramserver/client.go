@@ -21,12 +21,12 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// ErrGone is returned by Pull and Step if the training has moved on: the caller joins the others anew.
+// ErrGone is returned by Pull and Step if the job has advanced past the requested version. The caller must Join again.
 var ErrGone = shard.ErrGone
 
-// ReassignedError is returned if all partitions go back to a checkpoint. The client is of no more use.
+// ReassignedError is returned when all partitions roll back to a checkpoint. The client cannot be used afterward.
 type ReassignedError struct {
-	// Assignment is the newer one, perhaps without its secret.
+	// Assignment is the newer assignment, possibly without its secret.
 	Assignment *weirv1.Assignment
 }
 
@@ -34,67 +34,67 @@ func (e *ReassignedError) Error() string {
 	return fmt.Sprintf("the current assignment is %v", training.FenceOf(e.Assignment.GetFence()))
 }
 
-// ClientConfig is what a client needs from its worker.
+// ClientConfig configures a Client.
 type ClientConfig struct {
 	TaskID string
 	// NumParameters is the length of the flat vector.
 	NumParameters int
-	// Ends says where the parameters of each shard of a divided model end there; nil for a model that is whole.
+	// Ends has the end of each model-parallel shard in the flat vector; nil without model parallelism.
 	Ends []int
-	// First and Last are the shards that this worker carries. Parameters that it reads or writes are those of these shards, from
-	// First on. All others it pulls empty.
+	// First and Last are the range of shards that this worker runs. Its parameter slices cover only these shards, and
+	// it pulls no values from the other partitions.
 	First, Last int
 	// Dimensions has the number of values in a row of each sparse table.
 	Dimensions []int
-	// Codec is how gradients travel. With one that rounds, every contribution must be of a single replica.
+	// Codec compresses the gradients. With a lossy codec, each contribution must cover a single replica (C5).
 	Codec codec.Codec
-	// Seed is that of the run; the codec draws by it.
+	// Seed is the run's seed, for the codec's stochastic rounding.
 	Seed uint64
-	// Async is set if replicas do not wait for each other. A pull may then get a version that is older than the wanted one by up
-	// to Staleness.
+	// Async selects ssp or async mode, in which a pull may return a version up to Staleness older than requested.
 	Async     bool
 	Staleness uint64
 	// Dial opens connections to the servers.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Fallbacks is shared by all clients of a process; nil means that each connection finds its way by itself.
+	// Fallbacks remembers which servers need gRPC, for all clients of a process. If it is nil, each connection probes
+	// independently.
 	Fallbacks *transport.Fallbacks
-	// Accuse is told of a server that does not answer, again and again while it does not. It must not block.
+	// Accuse is called repeatedly while a server is unresponsive. It must not block.
 	Accuse func(taskID, reason string)
-	// Faults are planned for the worker; nil means none.
+	// Faults has the faults to inject into the worker; nil means none.
 	Faults *fault.Plan
-	// Learned is told of a newer assignment that a server knows; nil if nobody wants to hear of it.
+	// Learned, if not nil, is called with a newer assignment that a server returned.
 	Learned func(a *weirv1.Assignment)
 }
 
-// Client pushes to and pulls from all partitions of a training. It has one connection to each server with which it speaks, and lives through
-// assignments as long as no partition goes back to a checkpoint. What it asks whom, again too, is decided by package training/worker; it moves the
-// bytes. Only Follow may be called from several goroutines.
+// Client pushes gradients to, and pulls parameters from, all partitions of a training job. It keeps one connection per
+// server, and stays valid across assignments until a rollback. Package training/worker decides what to send and resend;
+// Client performs the I/O. Only Follow is safe for concurrent use.
 type Client struct {
 	cfg     ClientConfig
-	ctx     context.Context // the life of the client: every connection is closed when it ends
+	ctx     context.Context // lifetime of the client; canceling it closes all connections
 	cancel  context.CancelCauseFunc
 	secret  []byte // of the gang
 	running sync.WaitGroup
 	vectors *vectors // nil unless Vectors was called
-	moves   int      // of that memory
+	moves   int      // number of times that memory was replaced (W3)
 
-	x     exchange // in progress
-	names []worker.Contribution
-	parts []slice // by partition
+	x             exchange // in progress
+	contributions []worker.Contribution
+	parts         []partitionView // by partition
 
-	newest atomic.Pointer[training.Gang] // that is known; the worker follows when it can
-	news   chan struct{}                 // holds a token when there is a newer one
+	newest     atomic.Pointer[training.Gang] // latest known assignment, which applyAssignment adopts
+	reassigned chan struct{}                 // signals that newest has changed
 
-	mu     sync.Mutex // guards the fields below while several goroutines talk to servers
+	mu     sync.Mutex // guards the fields below while several goroutines use the peers
 	worker *worker.Worker
 	out    worker.Out
-	peers  []*peer // those with which workers speak, in the order of the assignment
+	peers  []*peer // the primaries, in the order of the assignment
 }
 
-// Contribution is the gradient of a subtree of replicas: over the whole flat vector, and for the rows that its records name.
+// Contribution is the gradient of a subtree of replicas, for the flat vector and the referenced embedding rows.
 type Contribution struct {
 	shard.Subtree
-	// Shard is the one whose parameters the gradient is for; 0 for a model that is whole.
+	// Shard is the model-parallel shard that the gradient belongs to; 0 without model parallelism.
 	Shard int
 	// Records and Loss are summed over the replicas, Loss along the same tree as the gradient.
 	Records  int
@@ -106,36 +106,37 @@ type Contribution struct {
 	Control *optim.Control
 }
 
-// Summary says what went into a version.
+// Summary describes the training step that produced a version.
 type Summary struct {
-	// Records is 0 for the initialised model, and if the training step changed nothing.
+	// Records is 0 for the initial model and for a skipped step.
 	Records int
 	// Loss is summed over the records.
 	Loss float64
-	// Frozen says that the version becomes a checkpoint.
+	// Frozen reports that the version is being checkpointed.
 	Frozen bool
 }
 
-// Connect returns a client for an assignment. Connections are opened when they are needed. Close must be called when the last
-// call has returned.
+// Connect returns a client for an assignment. It opens connections lazily. Close must be called after the last call has
+// returned.
 func Connect(ctx context.Context, cfg ClientConfig, a *weirv1.Assignment) (*Client, error) {
 	g := training.GangOf(a)
 	c := &Client{
-		cfg: cfg, secret: a.GetSecret(), news: make(chan struct{}, 1),
+		cfg: cfg, secret: a.GetSecret(), reassigned: make(chan struct{}, 1),
 		worker: worker.New(worker.Config{Task: cfg.TaskID, Async: cfg.Async, Staleness: cfg.Staleness, Shards: cfg.owners(len(g.Partitions))}),
 	}
 	for p := range g.Partitions {
 		if !g.Followed && g.Partitions[p].Primary() == "" {
 			return nil, fmt.Errorf("assignment %v has no server for partition %d of %d", training.FenceOf(a.GetFence()), p, len(g.Partitions))
 		}
-		c.parts = append(c.parts, cfg.slice(p, len(g.Partitions)))
+		c.parts = append(c.parts, cfg.partitionView(p, len(g.Partitions)))
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.newest.Store(g)
-	return c, c.catchUp()
+	return c, c.applyAssignment()
 }
 
-// Follow takes in a newer assignment. What a server was asked that has been replaced goes to its successor, also while a call is under way.
+// Follow delivers a newer assignment. Pending requests to a replaced server are resent to its successor, even during a
+// call.
 func (c *Client) Follow(a *weirv1.Assignment) {
 	next := training.GangOf(a)
 	for {
@@ -148,7 +149,7 @@ func (c *Client) Follow(a *weirv1.Assignment) {
 		}
 	}
 	select {
-	case c.news <- struct{}{}:
+	case c.reassigned <- struct{}{}:
 	default:
 	}
 	c.mu.Lock()
@@ -158,7 +159,7 @@ func (c *Client) Follow(a *weirv1.Assignment) {
 	}
 }
 
-// owners returns the shard of the model to which each partition belongs; nil for a model that is whole.
+// owners maps each partition to its model-parallel shard; nil without model parallelism.
 func (cfg *ClientConfig) owners(partitions int) []int {
 	if len(cfg.Ends) <= 1 {
 		return nil
@@ -170,8 +171,8 @@ func (cfg *ClientConfig) owners(partitions int) []int {
 	return owners
 }
 
-// slice returns a partition as this worker sees it.
-func (cfg *ClientConfig) slice(index, partitions int) slice {
+// partitionView returns this worker's view of a partition.
+func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 	ends := cfg.Ends
 	if ends == nil {
 		ends = []int{cfg.NumParameters}
@@ -183,14 +184,14 @@ func (cfg *ClientConfig) slice(index, partitions int) slice {
 		}
 		return ends[shard-1]
 	}
-	return slice{
+	return partitionView{
 		partition: uint32(index), partitions: partitions, first: first, end: end, rows: make([][2]int, len(cfg.Dimensions)),
-		named: make([][]uint64, len(cfg.Dimensions)),
-		held:  owner >= cfg.First && owner <= cfg.Last, place: first - start(cfg.First), within: first - start(owner),
+		pulledKeys: make([][]uint64, len(cfg.Dimensions)),
+		held:       owner >= cfg.First && owner <= cfg.Last, offset: first - start(cfg.First), shardOffset: first - start(owner),
 	}
 }
 
-// Close ends all connections and waits for what the client started. Memory from Vectors is gone.
+// Close closes all connections, waits for the client's goroutines, and unmaps the memory from Vectors.
 func (c *Client) Close() {
 	c.cancel(nil)
 	c.mu.Lock()
@@ -206,8 +207,9 @@ func (c *Client) Close() {
 	c.vectors.close()
 }
 
-// Join finds the newest version that this worker can read everywhere, and reads it. rows names those of each sparse table that are read with a
-// version; nil if there are none. lost is the number of updates that this worker has seen disappear, see Marks.
+// Join finds the latest version that all partitions can serve, and pulls it. rows returns the embedding rows to pull
+// with a version, and is nil without tables. lost is the number of this worker's updates that were rolled back; see
+// Marks.
 func (c *Client) Join(parameters []float32, rows func(version uint64) []Rows, lost int) (version uint64, s Summary, err error) {
 	c.x = exchange{parameters: parameters, prepare: rows, lost: uint32(lost)}
 	if err := c.run(worker.Begin); err != nil {
@@ -228,7 +230,7 @@ func (c *Client) Newest() (uint64, error) {
 	return newest, nil
 }
 
-// Skipped returns how many training steps changed nothing because their gradient was not finite.
+// Skipped returns the number of training steps that were skipped for a non-finite gradient.
 func (c *Client) Skipped() (int, error) {
 	if err := c.exchange(exchange{request: training.FrameNewest}); err != nil {
 		return 0, err
@@ -236,29 +238,30 @@ func (c *Client) Skipped() (int, error) {
 	return int(c.worker.Answer(0).Records), nil
 }
 
-// Pull reads a version from every partition into parameters, and the rows that are named into tables: one entry for each
-// sparse table. It waits until the version is published.
+// Pull waits until a version is published and reads it into parameters. It also reads the requested rows into tables,
+// which has one entry per embedding table.
 func (c *Client) Pull(version uint64, parameters []float32, tables ...Rows) (Summary, error) {
-	return c.values(exchange{request: training.FramePull, version: version, parameters: parameters, tables: tables})
+	return c.pull(exchange{request: training.FramePull, version: version, parameters: parameters, tables: tables})
 }
 
-// Step contributes to training step t and then reads version t+1 like Pull, in one round trip. contributions are all
-// that this worker has for the step. It returns when every partition has published t+1, so the gradients are free again.
-// freeze asks for a checkpoint of version t+1; only the worker that carries replica 0 may do so.
+// Step pushes all of this worker's contributions to training step t and pulls version t+1, in one round trip. It
+// returns when every partition has published t+1, after which the gradients may be overwritten. freeze requests a
+// checkpoint of version t+1; only the worker with replica 0 may set it.
 func (c *Client) Step(t uint64, contributions []Contribution, freeze bool, parameters []float32, tables ...Rows) (Summary, error) {
-	return c.values(exchange{
+	return c.pull(exchange{
 		request: training.FramePull, version: t + 1, parameters: parameters, tables: tables, contributions: contributions, freeze: freeze,
 	})
 }
 
-func (c *Client) values(x exchange) (Summary, error) {
+func (c *Client) pull(x exchange) (Summary, error) {
 	if err := c.exchange(x); err != nil {
 		return Summary{}, err
 	}
 	return c.summary(), nil
 }
 
-// summary is that of the version read last. All partitions say the same, since the same contributions went into them.
+// summary describes the version pulled last. The same contributions went into every partition, so partition 0 is
+// representative.
 func (c *Client) summary() Summary {
 	h := c.worker.Answer(0)
 	s := Summary{Records: int(h.Records), Loss: h.Loss, Frozen: true}
@@ -268,8 +271,8 @@ func (c *Client) summary() Summary {
 	return s
 }
 
-// Digests returns the digest of every sparse table at a version. That must be the newest one, as it is for a worker that has
-// read it and not contributed since; otherwise the error is ErrGone.
+// Digests returns the digest of every embedding table at the latest version, such as one that the worker has pulled and
+// not contributed to. For any other version it returns ErrGone.
 func (c *Client) Digests(version uint64) ([]sparse.Digest, error) {
 	if len(c.cfg.Dimensions) == 0 {
 		return nil, nil
@@ -277,7 +280,7 @@ func (c *Client) Digests(version uint64) ([]sparse.Digest, error) {
 	return c.digests(exchange{request: training.FrameDigest, version: version})
 }
 
-// digests joins the digests that an exchange brings from all partitions.
+// digests runs an exchange and combines the digests of all partitions.
 func (c *Client) digests(x exchange) ([]sparse.Digest, error) {
 	x.digests = make([][]sparse.Digest, len(c.parts))
 	if err := c.exchange(x); err != nil {
@@ -292,8 +295,8 @@ func (c *Client) digests(x exchange) ([]sparse.Digest, error) {
 	return sums, nil
 }
 
-// Missing returns the replicas that training step t still lacks in some partition, in ascending order; none once it is complete. A
-// worker that died may have contributed to some partitions only.
+// Missing returns, in ascending order, the replicas whose contribution to training step t is missing from any
+// partition. A worker that died may have reached only some partitions.
 func (c *Client) Missing(t uint64) ([]uint32, error) {
 	if err := c.exchange(exchange{request: training.FrameMissing, version: t}); err != nil {
 		return nil, err
@@ -311,14 +314,14 @@ func (c *Client) Contribute(t uint64, contributions []Contribution, freeze bool)
 	return c.exchange(exchange{request: training.FrameNewest, version: t + 1, contributions: contributions, freeze: freeze})
 }
 
-// Counts returns how many replicas the servers have counted, by index of the worker that computed them; of a divided model, the first
-// shards of replicas. It counts from the beginning of the lineage.
+// Counts returns the number of replica gradients applied since the start of the lineage, by the index of the worker
+// that computed them. With model parallelism it counts only first shards.
 func (c *Client) Counts() (map[uint32]uint64, error) {
 	counts := make(map[uint32]uint64)
 	return counts, c.exchange(exchange{request: training.FrameCounts, counts: counts})
 }
 
-// decodeCounts reads the payload of training.FrameCounted, which has workers in ascending order.
+// decodeCounts decodes the payload of training.FrameCountsReply, which lists workers in ascending order.
 func decodeCounts(b []byte, counts map[uint32]uint64) error {
 	next := uint64(0)
 	for ; len(b) >= countBytes; b = b[countBytes:] {

@@ -13,36 +13,36 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// maxQueuedAnswers bounds what a worker may ask for without reading; beyond it the connection is closed.
-const maxQueuedAnswers = 1 << 16
+// maxQueuedResponses bounds the responses that a worker has not read. Beyond it the connection is closed.
+const maxQueuedResponses = 1 << 16
 
-// conn is a worker's connection as seen by all who have answers for it. One goroutine reads it (see reader), one writes what does
-// not leave at once.
+// conn is the sending side of an incoming connection. Any goroutine may queue responses on it. A writer goroutine sends
+// those that would block; see reader for the receiving side.
 type conn struct {
 	net.Conn
 	peer   training.Peer
 	faults *fault.Plan // of this server
 
-	wake chan struct{} // holds a token when there may be something to send
+	wake chan struct{} // signals the writer goroutine
 
 	mu     sync.Mutex // guards the fields below
-	queue  []answer
+	queue  []response
 	closed bool
 
-	writing sync.Mutex // guards the fields below; whoever has it may lock mu and partitions, and not the reverse
+	writing sync.Mutex // guards the fields below; it is acquired before mu and the partition locks
 	out     *transport.Writer
-	sending []answer
+	sending []response
 	parts   [][]byte
 }
 
-// answer is a frame to whoever has asked, and the partition that has lent its values.
-type answer struct {
+// response is a queued response, with the partition that owns its values.
+type response struct {
 	server.Answer
-	partition *partition // nil if nothing is lent
+	partition *partition // nil if nothing is borrowed
 }
 
-// release gives back what was lent. It is called without locks.
-func (a *answer) release() {
+// release returns the borrowed memory to the partition. The caller must not hold the partition's lock.
+func (a *response) release() {
 	if a.partition == nil || a.Values == nil && a.Lookup == nil {
 		return
 	}
@@ -51,14 +51,14 @@ func (a *answer) release() {
 	a.partition.core.Done(&a.Answer)
 }
 
-// peers knows all connections by their numbers.
-type peers struct {
+// connRegistry maps peer IDs to incoming connections.
+type connRegistry struct {
 	mu    sync.RWMutex // guards the fields below
 	last  training.Peer
 	conns map[training.Peer]*conn
 }
 
-func (p *peers) enter(c *conn) {
+func (p *connRegistry) add(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conns == nil {
@@ -69,30 +69,30 @@ func (p *peers) enter(c *conn) {
 	p.conns[c.peer] = c
 }
 
-func (p *peers) leave(c *conn) {
+func (p *connRegistry) remove(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.conns, c.peer)
 }
 
-func (p *peers) count() int {
+func (p *connRegistry) count() int {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return len(p.conns)
 }
 
-func (p *peers) find(peer training.Peer) *conn {
+func (p *connRegistry) find(peer training.Peer) *conn {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.conns[peer]
 }
 
-// wakeList collects connections with something new to send. They are woken together, when no more frames are at hand, so that what follows from a
-// burst of frames leaves in one write.
+// wakeList collects connections with queued data. They are flushed together when the input runs dry, so the responses
+// to a burst of frames go out in one write.
 type wakeList []sender
 
 type sender interface {
-	// trySend sends what takes no time, and reports false if something is left. Then signal tells the goroutine that sends the rest.
+	// trySend sends without blocking, and returns false if data remains. signal then wakes the writer goroutine.
 	trySend() bool
 	signal()
 }
@@ -120,16 +120,16 @@ func (c *conn) signal() {
 	}
 }
 
-// send queues an answer and notes the connection in woken. It reports false if the connection has ended.
-func (c *conn) send(a answer, woken *wakeList) bool {
+// send queues a response and adds the connection to woken. It returns false if the connection is closed.
+func (c *conn) send(a response, woken *wakeList) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
-	if len(c.queue) == maxQueuedAnswers {
+	if len(c.queue) == maxQueuedResponses {
 		c.closed = true
-		// The reader of this connection ends because of it.
+		// Closing also stops the connection's reader.
 		_ = c.Close()
 		return false
 	}
@@ -138,7 +138,7 @@ func (c *conn) send(a answer, woken *wakeList) bool {
 	return true
 }
 
-// write sends what is queued until ctx ends or the connection breaks.
+// write sends queued responses until ctx is canceled or the connection breaks.
 func (c *conn) write(ctx context.Context) {
 	for {
 		select {
@@ -173,15 +173,15 @@ func (c *conn) flush() error {
 	return c.out.Flush()
 }
 
-// trySend sends what is queued from the goroutine that has an answer, if that takes no time: waking another one costs more than a few
-// bytes. It reports false if something is left.
+// trySend sends the queue from the calling goroutine if it can do so without blocking, because waking the writer costs
+// more than a small write. It returns false if data remains.
 func (c *conn) trySend() bool {
 	if !c.out.CanTry() || c.faults.Cut() || !c.writing.TryLock() {
 		return false
 	}
 	defer c.writing.Unlock()
 	c.mu.Lock()
-	if c.closed || slices.ContainsFunc(c.queue, func(a answer) bool { return a.Room == 0 && a.isLarge() }) {
+	if c.closed || slices.ContainsFunc(c.queue, func(a response) bool { return a.Room == 0 && a.isLarge() }) {
 		c.mu.Unlock()
 		return false
 	}
@@ -190,14 +190,14 @@ func (c *conn) trySend() bool {
 	defer c.release()
 	for i := range c.sending {
 		if c.frame(&c.sending[i]) != nil {
-			_ = c.Close() // A worker that asks for the impossible.
+			_ = c.Close() // The worker specified an invalid shared memory location.
 			return true
 		}
 	}
 	return c.out.TryFlush()
 }
 
-// release gives back what was lent for the answers that have just left.
+// release releases the responses that were just sent.
 func (c *conn) release() {
 	for i := range c.sending {
 		c.sending[i].release()
@@ -205,8 +205,8 @@ func (c *conn) release() {
 	clear(c.sending)
 }
 
-// isLarge reports whether a part of the payload is written from where it is, which may take a while.
-func (a *answer) isLarge() bool {
+// isLarge reports whether part of the payload is too large to buffer, so that writing it may block.
+func (a *response) isLarge() bool {
 	large := len(a.Bytes) > transport.CopyBytes || a.Values != nil && 4*len(a.Values.Data) > transport.CopyBytes
 	for _, rows := range a.Lookup.Sent() {
 		large = large || 4*len(rows) > transport.CopyBytes
@@ -214,8 +214,8 @@ func (a *answer) isLarge() bool {
 	return large
 }
 
-// parts appends what an answer's payload consists of.
-func (a *answer) parts(dst [][]byte) [][]byte {
+// parts appends the slices of the response's payload to dst.
+func (a *response) parts(dst [][]byte) [][]byte {
 	if a.Values != nil {
 		dst = append(dst, wire.Bytes(a.Values.Data))
 	}
@@ -225,8 +225,8 @@ func (a *answer) parts(dst [][]byte) [][]byte {
 	return append(dst, a.Bytes)
 }
 
-// frame adds an answer. The error is that of a worker which asks for room where there is none.
-func (c *conn) frame(a *answer) error {
+// frame buffers a response. It fails if the worker specified an invalid shared memory location.
+func (c *conn) frame(a *response) error {
 	c.parts = a.parts(c.parts[:0])
 	if a.Room != 0 {
 		return c.out.Answer(a.Room, &a.Header, c.parts...)
@@ -235,9 +235,9 @@ func (c *conn) frame(a *answer) error {
 	return nil
 }
 
-// end refuses further answers, and gives back what was lent for those that did not leave. Pulls that wait may still write rows to the
-// worker's memory, until host.forget.
-func (c *conn) end() {
+// shutdown rejects further responses and releases the unsent ones. Waiting pulls may still write rows to the worker's
+// memory until host.dropRequests.
+func (c *conn) shutdown() {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.mu.Lock()

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// open opens a connection.
+// open dials the server and reads its challenge.
 func (p *peer) open() error {
 	server := transport.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
 	opened, err := server.Open(p.ctx)
@@ -31,17 +31,17 @@ func (p *peer) connect() error {
 	if p.conn != nil {
 		return nil
 	}
-	if !p.try() {
+	if !p.beginDial() {
 		return errInterrupted
 	}
-	defer p.tried()
+	defer p.endDial()
 	if err := p.open(); err != nil {
 		return err
 	}
 	p.cfg.Faults.At(fault.ServersConnected, fault.Whenever)
 	secret := p.assignment.GetSecret()
 	if p.client != nil {
-		secret = p.client.secret // An assignment that came from a server has none.
+		secret = p.client.secret // An assignment returned by a server has no secret.
 	}
 	hello := wire.Header{Type: training.FrameHello}
 	proof := append(prove(secret, p.conn.Nonce, p.cfg.TaskID), p.cfg.TaskID...)
@@ -49,13 +49,14 @@ func (p *peer) connect() error {
 		return nil
 	}
 	p.w.Frame(&hello, proof)
-	return nil // The hello leaves with the first requests.
+	return nil // The hello is flushed with the first requests.
 }
 
-// scratchBytes is the size of the memory for messages: a request and an answer of any size. Only what is used takes room.
+// scratchBytes is the size of the shared message buffer, which fits a request and a response of maximum size. Only
+// touched pages use memory.
 const scratchBytes = 2 * wire.MaxPayloadBytes
 
-// share says hello to a server on this machine, with memory for what both have to say later.
+// share sends the hello to a server on this machine, together with the shared memory (W2).
 func (p *peer) share(conn *net.UnixConn, hello wire.Header, proof []byte) error {
 	var b bytes.Buffer
 	w := transport.NewWriter(&b)
@@ -86,11 +87,11 @@ func (p *peer) share(conn *net.UnixConn, hello wire.Header, proof []byte) error 
 }
 
 func (p *peer) disconnect() {
-	p.todo = p.todo[:0]
+	p.queue = p.queue[:0]
 	if p.conn == nil {
 		return
 	}
-	_ = p.conn.Close() // Nothing is under way.
+	_ = p.conn.Close() // No I/O is in progress.
 	if c := p.client; c != nil {
 		for i := range c.parts {
 			if c.parts[i].peer == p {
@@ -98,7 +99,7 @@ func (p *peer) disconnect() {
 			}
 		}
 	}
-	_ = p.memory.Close() // The server may still write there: it has a mapping of its own.
+	_ = p.memory.Close() // The server has a separate mapping and may still write to it.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conn, p.memory = nil, nil

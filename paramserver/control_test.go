@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// Controls must reach the backups, and the update counts of tensors the copies that join from a snapshot: at the end,
-// no partition is on a server that had it at the start.
+// Controls must reach the backups, and per-tensor update counts must reach the copies that join from a snapshot. By the
+// end, no partition is on its original servers.
 func TestControlsSurviveLostServers(t *testing.T) {
 	for _, mode := range []string{"sync", "async"} {
 		synctest.Test(t, func(t *testing.T) { testControlsSurviveLostServers(t, mode) })
@@ -32,7 +32,7 @@ func testControlsSurviveLostServers(t *testing.T, mode string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newFlock(t, &weirv1.TaskSpec{Config: string(config), Seed: 1}, 4, 0)
+	f := newReplicaSet(t, &weirv1.TaskSpec{Config: string(config), Seed: 1}, 4, 0)
 	defer f.stop(t)
 	if _, err := f.store.Create(t.Context(), layout.Start, make([]byte, 4*numParameters)); err != nil {
 		t.Fatal(err)
@@ -44,11 +44,11 @@ func testControlsSurviveLostServers(t *testing.T, mode string) {
 	state, counts, step := [][]float32{slices.Clone(want), slices.Clone(want)}, [2]uint64{}, uint64(0)
 	train := func() {
 		t.Helper()
-		client := f.connect(t, f.now, numParameters, func(task, reason string) {})
+		client := f.connect(t, f.current, numParameters, func(task, reason string) {})
 		defer client.disconnect()
 		contribution, tensor := gradient(0, 2, float32(2+2*step)), int(step%2)
 		control := &optim.Control{Absent: []int{1 - tensor}}
-		if mode == "sync" { // Only scripts send more, and they are synchronous.
+		if mode == "sync" { // Only scripts send groups and writes, and they are synchronous.
 			spec.Rate = 0.1 / float32(step+1)
 			control.Groups, control.GroupOf = []optim.Group{{Rate: spec.Rate}}, []int{0, 0}
 			control.Writes = []optim.Write{{First: 22, Count: 4, Values: []float32{1, 2, 3, float32(step)}}}
@@ -76,7 +76,7 @@ func testControlsSurviveLostServers(t *testing.T, mode string) {
 		f.lose(lost)
 		f.alive = append(f.alive, training.Server{Task: f.task(lost + 2), Node: fmt.Sprint(lost + 2)})
 		f.arrange()
-		for rounds := 0; rounds < 30 && (f.hear(t) > 0 || rounds < 3); rounds++ {
+		for rounds := 0; rounds < 30 && (f.applyReports(t) > 0 || rounds < 3); rounds++ {
 			train()
 		}
 	}

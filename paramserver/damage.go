@@ -8,12 +8,12 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 )
 
-// damagePatience is how long a server waits for another assignment after it has told that a checkpoint is damaged.
-const damagePatience = 15 * time.Second
+// damageTimeout is how long a server waits for a new assignment after it reports a corrupt checkpoint.
+const damageTimeout = 15 * time.Second
 
-// reportDamage tells the coordinators that the checkpoint of an assignment cannot be restored, and why. They answer with an assignment
-// that begins with an older one. If none comes, since they are of an older release or find the checkpoint whole in their store, the
-// server ends as after any other failure.
+// reportDamage reports that an assignment's checkpoint cannot be restored. The coordinators respond with an assignment
+// that starts from an older checkpoint. If none arrives, because they run an older release or find the checkpoint
+// intact, the server exits with the error.
 func (s *host) reportDamage(a *weirv1.Assignment, reason error) {
 	s.cfg.Logger.Warn("checkpoint is damaged", "manifest", a.GetRestore().GetManifest(), "err", reason)
 	damage := &weirv1.CheckpointDamage{Training: a.GetTraining(), Manifest: a.GetRestore().GetManifest(), Reason: reason.Error()}
@@ -24,7 +24,7 @@ func (s *host) reportDamage(a *weirv1.Assignment, reason error) {
 	s.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: damage}})
 	s.group.Go(func() error {
 		select {
-		case <-time.After(damagePatience):
+		case <-time.After(damageTimeout):
 		case <-s.ctx.Done():
 			return nil
 		}

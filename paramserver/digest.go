@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// digestOf identifies the content of some bytes in memory, as if they were one piece after the other, each filled up to whole words.
+// digestOf returns a checksum of the concatenated parts, each padded to a multiple of four bytes.
 func digestOf(parts ...[]byte) uint64 {
 	var f kernel.Fingerprint
 	size := uint32(0)

@@ -7,19 +7,20 @@ import (
 	"github.com/weir-ml/weir/training/codec"
 )
 
-// encoder writes gradients in the codec of a training. What it has encoded stays as it is until reset, since large parts of a
-// frame are written from where they are.
+// encoder encodes gradients with the job's codec. Its buffers stay unchanged until reset, because large frame parts are
+// written without copying.
 type encoder struct {
 	codec codec.Codec
-	// chance is the key of all draws for the contribution in hand.
-	chance random.Key
+	// key selects the random stream for the current contribution.
+	key    random.Key
 	memory []*codec.Encoded
 	used   int
 }
 
 func (e *encoder) reset() { e.used = 0 }
 
-// append adds the parts of some values in codec c. The first has draw number first.
+// append encodes values with c and appends the result to parts. first is the position of the first value in the random
+// stream.
 func (e *encoder) append(parts [][]byte, c codec.Codec, values []float32, first int) [][]byte {
 	if c == codec.None {
 		return append(parts, wire.Bytes(values))
@@ -29,23 +30,24 @@ func (e *encoder) append(parts [][]byte, c codec.Codec, values []float32, first 
 	}
 	encoded := e.memory[e.used]
 	e.used++
-	encoded.Encode(c, values, e.chance, uint64(first))
+	encoded.Encode(c, values, e.key, uint64(first))
 	return appendParts(parts, encoded)
 }
 
-// appendParts adds the memory of encoded values in the order in which it travels.
+// appendParts appends the buffers of e in wire order.
 func appendParts(parts [][]byte, e *codec.Encoded) [][]byte {
 	return append(parts, wire.Bytes(e.Halves), wire.Bytes(e.Scales), e.Steps, wire.Bytes(e.Places))
 }
 
-// decoder reads gradients in the codec of a training.
+// decoder decodes gradients with the job's codec.
 type decoder struct {
 	codec   codec.Codec
 	encoded codec.Encoded
 	parts   [][]byte
 }
 
-// view returns the next values where they lie in shared memory, and nil if they do not, or are encoded. See link.Reader.View.
+// view returns the next n values without copying if they are unencoded and in shared memory, and nil otherwise. See
+// transport.Reader.View.
 func (d *decoder) view(r *transport.Reader, c codec.Codec, n int) (values []float32, kept bool) {
 	if c != codec.None {
 		return nil, false
@@ -54,7 +56,7 @@ func (d *decoder) view(r *transport.Reader, c codec.Codec, n int) (values []floa
 	return wire.Floats(view), kept
 }
 
-// read takes the next values of a payload, which are in codec c.
+// read decodes the next values of a payload with c.
 func (d *decoder) read(r *transport.Reader, c codec.Codec, dst []float32) error {
 	if c == codec.None {
 		return r.Part(wire.Bytes(dst))

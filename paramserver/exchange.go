@@ -13,33 +13,33 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// exchange is a request to every partition, with contributions before it.
+// exchange is one round of requests to the partitions, optionally preceded by contributions.
 type exchange struct {
 	request       wire.Type
-	version       uint64 // that is asked for; the contributions are to the step before
+	version       uint64 // requested version; the contributions belong to the step before
 	parameters    []float32
-	first         int      // place of these in the flat vector, for training.FrameRead
-	part          partName // that is posted or taken
-	digest        uint64   // of a part that is posted
+	first         int     // offset of parameters in the flat vector, for training.FrameRead
+	part          partKey // activation part to post or fetch
+	digest        uint64  // checksum of a posted part
 	tables        []Rows
-	prepare       func(version uint64) []Rows // names these once the version is known
+	prepare       func(version uint64) []Rows // returns tables once the version is known
 	contributions []Contribution
 	freeze        bool
 	counts        map[uint32]uint64 // filled by the server of partition 0
-	points        *[]Point          // the same
+	points        *[]Point          // likewise
 	digests       [][]sparse.Digest // filled for each partition
-	last          bool              // the last version is asked for, without staleness
-	lost          uint32            // updates that disappeared
+	last          bool              // requests the final version, without staleness
+	lost          uint32            // number of rolled-back updates
 }
 
-// largeBytes are worth a goroutine, so that they travel while something else does.
+// largeBytes is the transfer size from which concurrent I/O is worth a goroutine.
 const largeBytes = 3 << 20
 
-// isLarge reports whether that many bytes are sent or asked for.
+// isLarge reports whether the exchange sends or requests at least largeBytes.
 func (x *exchange) isLarge() bool {
-	asked, sent := len(x.parameters), 0
+	requested, sent := len(x.parameters), 0
 	for i := range x.tables {
-		asked += len(x.tables[i].Values)
+		requested += len(x.tables[i].Values)
 	}
 	for i := range x.contributions {
 		c := &x.contributions[i]
@@ -48,11 +48,11 @@ func (x *exchange) isLarge() bool {
 			sent += len(c.Tables[j].Values)
 		}
 	}
-	return 4*max(asked, sent) >= largeBytes
+	return 4*max(requested, sent) >= largeBytes
 }
 
-// question says what is asked of whom.
-func (c *Client) question() worker.Question {
+// query returns the query for the current exchange, with the range of partitions that it needs.
+func (c *Client) query() worker.Question {
 	x := &c.x
 	q := worker.Question{Type: x.request, Version: x.version, Records: x.lost}
 	switch x.request {
@@ -75,44 +75,44 @@ func (c *Client) question() worker.Question {
 	return q
 }
 
-// soon is the time within which most exchanges are over.
-const soon = 100 * time.Millisecond
+// fastPathTimeout bounds the wait for each server in transferSequentially. Most exchanges finish well within it.
+const fastPathTimeout = 100 * time.Millisecond
 
-// exchange asks all partitions, and returns when all have answered.
+// exchange runs x and returns when all partitions have responded.
 func (c *Client) exchange(x exchange) error {
 	c.x = x
 	return c.run(worker.Asked)
 }
 
-// run lets the worker begin something, and talks to servers until it is done.
+// run starts a round in the state machine, and performs I/O until it is done.
 func (c *Client) run(kind worker.Kind) error {
-	if err := c.catchUp(); err != nil {
+	if err := c.applyAssignment(); err != nil {
 		return err
 	}
-	c.names = c.names[:0]
+	c.contributions = c.contributions[:0]
 	for i := range c.x.contributions {
 		each := &c.x.contributions[i]
-		c.names = append(c.names, worker.Contribution{Subtree: each.Subtree, Shard: each.Shard, Records: each.Records, Loss: each.Loss})
+		c.contributions = append(c.contributions, worker.Contribution{Subtree: each.Subtree, Shard: each.Shard, Records: each.Records, Loss: each.Loss})
 	}
-	err := c.tell(&worker.Event{Kind: kind, Question: c.question(), Contributions: c.names, Freeze: c.x.freeze})
+	err := c.dispatch(&worker.Event{Kind: kind, Question: c.query(), Contributions: c.contributions, Freeze: c.x.freeze})
 	for err == nil && !c.out.Done {
-		if err = c.talk(); err == nil {
-			err = c.decide()
+		if err = c.transfer(); err == nil {
+			err = c.handleResults()
 		}
 	}
 	return err
 }
 
-// tell lets the worker know what has happened, and does what follows from that.
-func (c *Client) tell(e *worker.Event) error {
+// dispatch passes an event to the state machine and performs the resulting actions.
+func (c *Client) dispatch(e *worker.Event) error {
 	c.mu.Lock()
 	c.worker.Next(e, &c.out)
 	c.mu.Unlock()
-	return c.act()
+	return c.applyActions()
 }
 
-// act does what the worker said last, once.
-func (c *Client) act() error {
+// applyActions performs and clears the pending actions of the state machine.
+func (c *Client) applyActions() error {
 	defer func() { c.out.Requests, c.out.Move, c.out.Join = c.out.Requests[:0], false, false }()
 	if c.out.Move {
 		if err := c.move(); err != nil {
@@ -125,7 +125,7 @@ func (c *Client) act() error {
 	if len(c.out.Requests) == 0 {
 		return nil
 	}
-	if q := c.worker.Question(); q.Type != c.x.request { // It goes on by itself from one question to the next.
+	if q := c.worker.Question(); q.Type != c.x.request { // Join proceeds from one query to the next without returning.
 		c.x.request, c.x.version = q.Type, q.Version
 		if q.Type == training.FramePull && c.x.prepare != nil {
 			c.x.tables = c.x.prepare(q.Version)
@@ -134,22 +134,22 @@ func (c *Client) act() error {
 	for i := range c.out.Requests {
 		r := &c.out.Requests[i]
 		p := c.parts[r.Header.Partition].peer
-		p.todo = append(p.todo, *r)
+		p.queue = append(p.queue, *r)
 	}
 	return nil
 }
 
-// catchUp puts the newest assignment into force.
-func (c *Client) catchUp() error {
+// applyAssignment adopts the latest known assignment.
+func (c *Client) applyAssignment() error {
 	g := c.newest.Load()
 	if g == c.worker.Gang() {
 		return nil
 	}
 	c.mu.Lock()
 	c.worker.Next(&worker.Event{Kind: worker.Assigned, Gang: g}, &c.out)
-	c.meet(g)
+	c.updatePeers(g)
 	c.mu.Unlock()
-	err := c.act()
+	err := c.applyActions()
 	if errors.Is(err, ErrGone) {
 		err = &ReassignedError{Assignment: g.Assignment}
 		c.cancel(err)
@@ -157,8 +157,8 @@ func (c *Client) catchUp() error {
 	return err
 }
 
-// meet finds the servers with which workers speak under an assignment. Connections to those that stay are kept.
-func (c *Client) meet(g *training.Gang) {
+// updatePeers rebuilds the peers for an assignment, and keeps the connections to servers that remain primaries.
+func (c *Client) updatePeers(g *training.Gang) {
 	before := slices.Clone(c.peers)
 	c.peers = nil
 	for _, member := range g.GetServers() {
@@ -168,7 +168,7 @@ func (c *Client) meet(g *training.Gang) {
 				continue
 			}
 			if p == nil {
-				p = c.reuse(before, member)
+				p = c.peerFor(before, member)
 				p.assignment = g.Assignment
 				c.peers = append(c.peers, p)
 			}
@@ -184,7 +184,7 @@ func (c *Client) meet(g *training.Gang) {
 	}
 }
 
-// drop ends a peer whose server leads no partition any more. c.mu is held.
+// drop closes a peer whose server no longer leads any partition. c.mu must be held.
 func (c *Client) drop(p *peer) {
 	close(p.work)
 	p.disconnect()
@@ -193,12 +193,12 @@ func (c *Client) drop(p *peer) {
 			c.parts[i].peer = nil // The partition has no primary.
 		}
 	}
-	// Nothing is open there. The worker only has to know that the server shares no memory with it any more.
+	// No request is pending there. The event only records that the server no longer shares memory.
 	c.worker.Next(&worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}, &p.out)
 }
 
-// reuse takes the peer of a server out of those before, or makes one.
-func (c *Client) reuse(before []*peer, member *weirv1.Member) *peer {
+// peerFor removes a server's peer from before and returns it, or creates one.
+func (c *Client) peerFor(before []*peer, member *weirv1.Member) *peer {
 	for i, p := range before {
 		if p != nil && p.server.GetTaskId() == member.GetTaskId() && p.server.GetAddress() == member.GetAddress() {
 			before[i] = nil
@@ -208,31 +208,31 @@ func (c *Client) reuse(before []*peer, member *weirv1.Member) *peer {
 	p := newPeer(c, member)
 	c.running.Go(func() {
 		for range p.work {
-			p.err = p.insist(&c.x)
+			p.err = p.roundTrip(&c.x)
 			p.done <- struct{}{}
 		}
 	})
 	return p
 }
 
-// talk sends what is to be asked and reads answers: first to all servers, one after the other, since waking goroutines costs more than a small
-// model does. Servers that are slow, or with which something is wrong, then get a goroutine each. It returns when all have answered, or something
-// has to be decided.
-func (c *Client) talk() error {
+// transfer sends the queued requests and reads the responses. It first serves all peers from the calling goroutine,
+// because for a small model waking goroutines costs more than the I/O. Slow or failing peers then get a goroutine each.
+// It returns when all have responded or the state machine must decide.
+func (c *Client) transfer() error {
 	open := 0
 	for _, p := range c.peers {
-		p.unanswered = 0
-		p.listenAgain()
+		p.pending = 0
+		p.clearInterrupt()
 	}
 	for i := range c.parts {
 		if part := &c.parts[i]; c.worker.Open(i) && part.peer != nil {
-			part.peer.unanswered++
+			part.peer.pending++
 			open++
 		}
 	}
-	if open == 0 { // The open partitions have no primary. The next assignment names one.
+	if open == 0 { // The pending partitions have no primary until the next assignment.
 		select {
-		case <-c.news:
+		case <-c.reassigned:
 			return nil
 		case <-c.ctx.Done():
 			return context.Cause(c.ctx)
@@ -242,63 +242,64 @@ func (c *Client) talk() error {
 		return nil
 	}
 	if c.peers[0].memory != nil || !c.x.isLarge() {
-		if decided := c.talkInTurn(); decided {
+		if decided := c.transferSequentially(); decided {
 			return context.Cause(c.ctx)
 		}
 	}
-	c.talkAtOnce()
+	c.transferConcurrently()
 	return context.Cause(c.ctx)
 }
 
-// talkInTurn talks to all servers that answer soon. It reports whether nothing is left to be done but a decision.
-func (c *Client) talkInTurn() (decided bool) {
+// transferSequentially is the fast path of transfer. It reports whether no further I/O is needed before the next
+// decision.
+func (c *Client) transferSequentially() (decided bool) {
 	for _, p := range c.peers {
-		if p.unanswered > 0 && p.failing.IsZero() {
-			p.err = p.ask(&c.x)
+		if p.pending > 0 && p.failingSince.IsZero() {
+			p.err = p.send(&c.x)
 		}
 	}
 	decided = true
-	for _, p := range slices.Backward(c.peers) { // By the time that the last one answers, the others have: that is one sleep.
-		if p.unanswered > 0 && p.failing.IsZero() && p.err == nil {
-			p.err = p.listen(&c.x, soon)
+	for _, p := range slices.Backward(c.peers) { // When the last server responds the others usually have too, so this blocks only once.
+		if p.pending > 0 && p.failingSince.IsZero() && p.err == nil {
+			p.err = p.receive(&c.x, fastPathTimeout)
 		}
 		if needsDecision(p.err) {
 			return true
 		}
-		decided = decided && p.unanswered == 0
+		decided = decided && p.pending == 0
 	}
 	return decided
 }
 
-// talkAtOnce talks to all other servers at once, with the first one from the caller's goroutine.
-func (c *Client) talkAtOnce() {
-	var mine *peer
+// transferConcurrently serves the remaining peers in parallel, the first one from the calling goroutine.
+func (c *Client) transferConcurrently() {
+	var first *peer
 	for _, p := range c.peers {
-		if p.waited = p.unanswered > 0; !p.waited {
+		if p.running = p.pending > 0; !p.running {
 			continue
 		}
-		if mine == nil {
-			mine, p.waited = p, false
+		if first == nil {
+			first, p.running = p, false
 			continue
 		}
 		p.work <- struct{}{}
 	}
-	if mine != nil {
-		mine.err = mine.insist(&c.x)
+	if first != nil {
+		first.err = first.roundTrip(&c.x)
 	}
 	for _, p := range c.peers {
-		if p.waited {
+		if p.running {
 			<-p.done
 		}
 	}
 }
 
-// decide does what follows from the last answers, from a newer assignment and from what ended the talk with each server.
-func (c *Client) decide() error {
-	if err := c.act(); err != nil || c.out.Done {
+// handleResults feeds the responses, a newer assignment and each peer's error to the state machine.
+func (c *Client) handleResults() error {
+	if err := c.applyActions(); err != nil || c.out.Done {
 		return err
 	}
-	if err := c.catchUp(); err != nil {
+	if err := c.applyAssignment(); err != nil {
 		return err
 	}
 	for _, p := range c.peers {
@@ -306,14 +307,14 @@ func (c *Client) decide() error {
 		p.err = nil
 		var e worker.Event
 		switch refusal := (*ReassignedError)(nil); {
-		case err == nil, errors.Is(err, errPatience), errors.Is(err, errInterrupted):
+		case err == nil, errors.Is(err, errNoResponseYet), errors.Is(err, errInterrupted):
 			continue
 		case errors.As(err, &refusal):
 			if c.cfg.Learned != nil {
 				c.cfg.Learned(refusal.Assignment)
 			}
 			c.Follow(refusal.Assignment)
-			if err := c.catchUp(); err != nil {
+			if err := c.applyAssignment(); err != nil {
 				return err
 			}
 			e = worker.Event{Kind: worker.Answered, Header: p.received}
@@ -323,7 +324,7 @@ func (c *Client) decide() error {
 			p.disconnect()
 			e = worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}
 		}
-		if err := c.tell(&e); err != nil {
+		if err := c.dispatch(&e); err != nil {
 			return err
 		}
 	}

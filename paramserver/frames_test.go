@@ -25,19 +25,19 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// script is a connection whose other end has said all that it will ever say.
-type script struct {
+// scriptedConn is a connection whose input is prepared in advance.
+type scriptedConn struct {
 	net.Conn
 	in, out bytes.Buffer
 }
 
-func (s *script) Read(b []byte) (int, error)  { return s.in.Read(b) }
-func (s *script) Write(b []byte) (int, error) { return s.out.Write(b) }
-func (s *script) Close() error                { return nil }
-func (s *script) SetDeadline(time.Time) error { return nil }
+func (s *scriptedConn) Read(b []byte) (int, error)  { return s.in.Read(b) }
+func (s *scriptedConn) Write(b []byte) (int, error) { return s.out.Write(b) }
+func (s *scriptedConn) Close() error                { return nil }
+func (s *scriptedConn) SetDeadline(time.Time) error { return nil }
 
-// say adds a frame to what the other end has said.
-func (s *script) say(tb testing.TB, h wire.Header, payload ...[]byte) {
+// addFrame appends a frame to the input.
+func (s *scriptedConn) addFrame(tb testing.TB, h wire.Header, payload ...[]byte) {
 	tb.Helper()
 	w := transport.NewWriter(&s.in)
 	w.Frame(&h, payload...)
@@ -46,12 +46,12 @@ func (s *script) say(tb testing.TB, h wire.Header, payload ...[]byte) {
 	}
 }
 
-// coordinators take every report.
-type coordinators struct{}
+// nopSession accepts and discards every report.
+type nopSession struct{}
 
-func (coordinators) Orders() <-chan *weirv1.TaskOrder                  { return nil }
-func (coordinators) Tell(*weirv1.TaskReport)                           {}
-func (coordinators) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
+func (nopSession) Orders() <-chan *weirv1.TaskOrder                  { return nil }
+func (nopSession) Tell(*weirv1.TaskReport)                           {}
+func (nopSession) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
 
 const (
 	serverTask = "run/train/1/ps/0/1"
@@ -59,8 +59,9 @@ const (
 	workerTask = "run/train/1/worker/0/1"
 )
 
-// trainings are settings whose servers understand different frames. All have two partitions, and those with a table one value in each.
-var trainings = []string{
+// testConfigs enable different sets of frames. All have two partitions, and those with a table have one dense value in
+// each.
+var testConfigs = []string{
 	`{"model": {}, "clip_norm": 1, "data": {"schema": {"features": [{}], "categories": ["city"], "classes": ["a", "b"]}}}`,
 	`{"model": {"layers": [{"type": "dense", "units": 4}]}, "model_parallel": {"shards": 2, "split": "layers"}, "data": {"schema": {"features": [{}], "classes": ["a", "b"]}}}`,
 	`{"model": {}, "mode": "ssp", "staleness": 1, "replicas": 2, "data": {"schema": {"features": [{}], "categories": ["city"], "classes": ["a", "b"]}}}`,
@@ -74,17 +75,18 @@ func testAssignment() *weirv1.Assignment {
 	}
 }
 
-// withCopies returns a later assignment with the listed copies of each partition. 0 is the test's server, and 1 another one.
+// withCopies returns a later assignment with the given copy lists. Index 0 is the server under test, and 1 is another
+// server.
 func withCopies(fence uint64, listed ...[]uint32) *weirv1.Assignment {
 	a := testAssignment()
 	a.Fence.Index, a.Servers = fence, []*weirv1.Member{{TaskId: serverTask}, {TaskId: otherTask, Address: "other:1"}}
-	for _, places := range listed {
-		a.Copies = append(a.Copies, &weirv1.Copies{Fence: a.Fence, Listed: places})
+	for _, indices := range listed {
+		a.Copies = append(a.Copies, &weirv1.Copies{Fence: a.Fence, Listed: indices})
 	}
 	return a
 }
 
-// newTestServer returns a server that nobody can reach, and a way to end what it does in the background.
+// newTestServer returns a server without a listener, and a function that stops its goroutines.
 func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 	tb.Helper()
 	ctx, cancel := context.WithCancel(tb.Context())
@@ -92,7 +94,7 @@ func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s = newHost(Config{Store: store, TaskID: serverTask, Logger: slog.New(slog.DiscardHandler)}, coordinators{})
+	s = newHost(Config{Store: store, TaskID: serverTask, Logger: slog.New(slog.DiscardHandler)}, nopSession{})
 	if s.checkpoints, err = checkpoint.NewWriter(store); err != nil {
 		tb.Fatal(err)
 	}
@@ -102,7 +104,7 @@ func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 		{Order: &weirv1.TaskOrder_Spec{Spec: &weirv1.TaskSpec{Config: config, Seed: 1}}},
 		{Order: &weirv1.TaskOrder_Assignment{Assignment: testAssignment()}},
 	} {
-		if err := s.obey(order); err != nil {
+		if err := s.handleOrder(order); err != nil {
 			tb.Fatal(err)
 		}
 	}
@@ -114,27 +116,27 @@ func newTestServer(tb testing.TB, config string) (s *host, end func()) {
 	}
 }
 
-// connect returns a server's side of a connection.
-func (s *host) connect(nc *script) *reader {
+// connect returns the server's reader for a connection.
+func (s *host) connect(nc *scriptedConn) *reader {
 	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc)}
-	s.peers.enter(c)
-	return &reader{host: s, frame: server.Frame{From: c.peer, Task: workerTask}, conn: c, frames: transport.NewReader(nc), named: make(map[uint32]*lookup)}
+	s.conns.add(c)
+	return &reader{host: s, frame: server.Frame{From: c.peer, Task: workerTask}, conn: c, frames: transport.NewReader(nc), lastPull: make(map[uint32]*lookup)}
 }
 
-// FuzzHello says anything to a server first. Only a hello is taken, and only from a task that knows the secret.
+// FuzzHello sends an arbitrary first frame. Only a hello with proof of the secret may be accepted.
 func FuzzHello(f *testing.F) {
 	f.Add(uint8(training.FrameHello), append(make([]byte, proofBytes), workerTask...))
 	f.Add(uint8(training.FrameHello), make([]byte, proofBytes-1))
 	f.Add(uint8(training.FramePush), make([]byte, proofBytes+maxTaskBytes))
-	s, end := newTestServer(f, trainings[0])
+	s, end := newTestServer(f, testConfigs[0])
 	f.Cleanup(end)
 	f.Fuzz(func(t *testing.T, kind uint8, payload []byte) {
-		nc := &script{}
-		nc.say(t, wire.Header{Type: wire.Type(kind)}, payload)
+		nc := &scriptedConn{}
+		nc.addFrame(t, wire.Header{Type: wire.Type(kind)}, payload)
 		r := s.connect(nc)
 		var nonce, hello []byte
 		var err error
-		allocs.Limit(t, len(payload), 2, func() { nonce, hello, err = r.greet() })
+		allocs.Limit(t, len(payload), 2, func() { nonce, hello, err = r.handshake() })
 		isHello := wire.Type(kind) == training.FrameHello && len(payload) >= proofBytes && len(payload) <= proofBytes+maxTaskBytes
 		if (err == nil) != isHello || isHello && !bytes.Equal(hello, payload) {
 			t.Fatalf("a frame of type %d with %d bytes: %v", kind, len(payload), err)
@@ -142,22 +144,22 @@ func FuzzHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if r.admit(t.Context(), nonce, hello) == nil {
+		if r.authenticate(t.Context(), nonce, hello) == nil {
 			t.Error("admitted without the secret")
 		}
 		taskID := string(hello[proofBytes:])
 		_, wrong := training.TaskIndex(taskID)
-		err = r.admit(t.Context(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
+		err = r.authenticate(t.Context(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
 		if (err == nil) != (wrong == nil) {
 			t.Errorf("task %q: %v, want %v", taskID, err, wrong)
 		}
 	})
 }
 
-// FuzzRequestFrame sends any frame of a worker that belongs to the gang. Either the connection ends with an error that says why, and
-// no other one notices, or every request is answered that need not wait.
+// FuzzRequestFrame sends an arbitrary frame from an authenticated worker. Either that connection alone fails with a
+// descriptive error, or every request that need not wait gets a response.
 func FuzzRequestFrame(f *testing.F) {
-	// A dense gradient of one value, the number of rows, how often one is named, and its gradient make a push.
+	// A push consists of one dense value, the row count, a reference count and the row's gradient.
 	one, dense := wire.Bytes([]uint64{1}), wire.Bytes([]float32{0.5})
 	count := []byte{2, 0, 0, 0}
 	f.Add(uint8(0), uint8(training.FramePull), uint16(0), uint64(0), uint32(0), uint32(0), uint32(0), uint32(0), 0.0, slices.Concat(one, one))
@@ -173,9 +175,9 @@ func FuzzRequestFrame(f *testing.F) {
 		f.Add(uint8(2), uint8(kind), uint16(0), uint64(0), uint32(1), uint32(0), uint32(0), uint32(7), 0.0, []byte{})
 	}
 	f.Fuzz(func(t *testing.T, which, kind uint8, flags uint16, version uint64, partition, lo, hi, records uint32, loss float64, payload []byte) {
-		s, end := newTestServer(t, trainings[int(which)%len(trainings)])
+		s, end := newTestServer(t, testConfigs[int(which)%len(testConfigs)])
 		defer end()
-		nc := &script{}
+		nc := &scriptedConn{}
 		h := wire.Header{Fence: wire.Fence{Index: 3}, Lineage: 1}
 		ask := func(kind wire.Type, partition uint32) wire.Header {
 			h := h
@@ -183,46 +185,46 @@ func FuzzRequestFrame(f *testing.F) {
 			h.Type, h.Partition = kind, partition
 			return h
 		}
-		if len(s.spec.Tables) > 0 { // Gradients may be for these rows.
-			nc.say(t, ask(training.FramePull, partition%2), wire.Bytes([]uint64{1, uint64(partition%2) << 63}))
+		if len(s.spec.Tables) > 0 { // A push may reuse these keys.
+			nc.addFrame(t, ask(training.FramePull, partition%2), wire.Bytes([]uint64{1, uint64(partition%2) << 63}))
 		}
 		frame := ask(wire.Type(kind), partition)
 		frame.Flags, frame.Version, frame.Lo, frame.Hi, frame.Records, frame.Loss = flags, version, lo, hi, records, loss
-		nc.say(t, frame, payload)
+		nc.addFrame(t, frame, payload)
 		last := ask(training.FrameNewest, 1)
 		last.Request = 99
-		nc.say(t, last)
+		nc.addFrame(t, last)
 		r := s.connect(nc)
 		var err error
 		run := func() { err = r.run(t.Context()) }
-		if flags&(training.FlagFreeze|training.FlagLast) != 0 { // The frame may begin a checkpoint, which takes memory of its own.
+		if flags&(training.FlagFreeze|training.FlagLast) != 0 { // The frame may start a checkpoint, which allocates.
 			run()
 		} else {
 			allocs.Limit(t, len(payload), 20, run)
 		}
 		if !errors.Is(err, io.EOF) {
-			checkEnd(t, err)
+			checkConnError(t, err)
 			r = s.connect(nc)
 			nc.in.Reset()
-			nc.say(t, last)
+			nc.addFrame(t, last)
 			if err := r.run(t.Context()); !errors.Is(err, io.EOF) {
 				t.Fatalf("a later connection: %v", err)
 			}
 		}
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
-		if !slices.ContainsFunc(r.conn.queue, func(a answer) bool { return a.Header.Request == last.Request }) {
-			t.Error("the next request has no answer")
+		if !slices.ContainsFunc(r.conn.queue, func(a response) bool { return a.Header.Request == last.Request }) {
+			t.Error("the next request got no response")
 		}
 	})
 }
 
-// checkEnd wants an error that names what was wrong, and that is no reason for the server to end unless the training cannot go on.
-func checkEnd(t *testing.T, err error) {
+// checkConnError checks that err is descriptive, and is fatal to the server only for a non-finite gradient.
+func checkConnError(t *testing.T, err error) {
 	t.Helper()
 	names := func(place string) bool { return strings.Contains(err.Error(), place) }
 	if !slices.ContainsFunc([]string{"partition", "table", "type", "lineage", "marks"}, names) {
-		t.Errorf("the error does not say what was wrong: %v", err)
+		t.Errorf("error is not descriptive: %v", err)
 	}
 	if isPermanent(err) && !errors.Is(err, shard.ErrNotFinite) {
 		t.Errorf("a frame ends the server: %v", err)

@@ -13,21 +13,21 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// gang is an assignment in force.
+// gang is the server's state for one assignment.
 type gang struct {
 	*training.Gang
 	fence   wire.Fence
-	refusal []byte // what senders of an older fence are told
-	// partitions are those of which this server has a copy, or gets one.
-	partitions map[uint32]*partition
-	norms      *norms       // nil unless updates need the norm of the gradient
-	posts      *activations // nil unless the model is divided
+	refusal []byte // encoded assignment, returned to senders with a stale fence
+	// partitions has the copies that this server stores or is receiving.
+	partitions  map[uint32]*partition
+	norms       *norms       // nil unless updates need the norm of the gradient
+	activations *activations // nil without model parallelism
 }
 
-// assign puts a newer assignment into force. Within a lineage the partitions keep their state; a new lineage starts them
-// all from its checkpoint.
+// assign applies a newer assignment. Within a lineage the partitions keep their state; a new lineage restores them all
+// from its checkpoint.
 func (s *host) assign(a *weirv1.Assignment) error {
-	if waiting := s.undescribed; waiting != nil {
+	if waiting := s.deferred; waiting != nil {
 		if waiting.assignment == nil || training.Newer(a, waiting.assignment) {
 			waiting.assignment = a
 		}
@@ -48,11 +48,11 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	}
 	next := &gang{Gang: training.GangOf(a), fence: training.FenceOf(a.GetFence()), refusal: refusal}
 	if old != nil && old.GetLineage() == a.GetLineage() {
-		err = s.takeOver(old, next)
+		err = s.carryOver(old, next)
 	} else {
-		if old != nil { // Its partitions are of no more use, and their memory may be needed for what is loaded now.
-			err = s.close(old, next)
-			s.gang.Store(nil) // Not before: a connection that ends has to find the partitions that may still write to its memory.
+		if old != nil { // Free the old partitions first, because the restore may need their memory.
+			err = s.closeLineage(old, next)
+			s.gang.Store(nil) // Only now, because a closing connection must find the partitions that may still write to its memory.
 		}
 		if err == nil {
 			next.partitions, err = s.load(next)
@@ -65,7 +65,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	if err != nil {
 		return err
 	}
-	if err := s.begin(old, next); err != nil {
+	if err := s.activate(old, next); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -78,8 +78,8 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	return nil
 }
 
-// takeOver keeps the partitions of a gang, and makes room for copies that will come.
-func (s *host) takeOver(old, next *gang) error {
+// carryOver moves the remaining partitions to the next gang, and creates empty ones for joining copies.
+func (s *host) carryOver(old, next *gang) error {
 	next.partitions = make(map[uint32]*partition)
 	for i := range next.Partitions {
 		index := uint32(i)
@@ -95,18 +95,18 @@ func (s *host) takeOver(old, next *gang) error {
 	return nil
 }
 
-// begin tells all partitions, and those that left, whom they follow and who follows them. Whoever waits under the old gang is told, so that they
-// learn of it even without a coordinator.
-func (s *host) begin(old, next *gang) error {
+// activate passes the new copy lists to all partitions, including those that leave this server. Requests that become
+// invalid are refused with the new assignment, so workers learn of it even without a coordinator.
+func (s *host) activate(old, next *gang) error {
 	var woken wakeList
 	defer woken.wake()
 	if s.spec.Division.NumShards() > 1 {
-		s.beginPosts(old, next, &woken)
+		s.assignActivations(old, next, &woken)
 	}
 	if s.spec.Guard.Active() {
-		s.beginNorms(old, next)
+		s.assignNorms(old, next)
 	}
-	s.siblings.assign(next) // Other goroutines see next from here on.
+	s.links.assign(next) // Other goroutines can see next from here on.
 	if old != nil && old.GetLineage() == next.GetLineage() {
 		for index, p := range old.partitions {
 			if next.partitions[index] == nil {
@@ -121,11 +121,11 @@ func (s *host) begin(old, next *gang) error {
 			return err
 		}
 	}
-	return s.tellNorms(next, &woken)
+	return s.resendNorms(next, &woken)
 }
 
-// close ends the partitions of a lineage.
-func (s *host) close(old, next *gang) error {
+// closeLineage closes the partitions of the old lineage.
+func (s *host) closeLineage(old, next *gang) error {
 	var woken wakeList
 	defer woken.wake()
 	for _, p := range old.partitions {
@@ -140,8 +140,8 @@ func (s *host) close(old, next *gang) error {
 			return err
 		}
 	}
-	if old.posts != nil {
-		s.refusePosts(old, next, &woken)
+	if old.activations != nil {
+		s.refuseActivations(old, next, &woken)
 	}
 	return nil
 }

@@ -7,35 +7,35 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// helper is a second goroutine for the frames of one connection. While it handles those for one partition, the reader goes on with the
-// next: so one worker has two processors of its server at work. Frames for the same partition keep their order.
+// helper is a second goroutine for the frames of one connection. While it handles one partition, the reader continues
+// with the next, so a single worker can use two of the server's CPUs (W1). Frames for the same partition stay in order.
 //
-// It begins with the first frame that is worth it. All fields but done and err belong to the reader.
+// It starts lazily, with the first large push. The reader owns all fields except done and err.
 type helper struct {
-	host    *host
-	work    chan errand   // holds what a worker may send at once; then the reader waits
-	reached chan struct{} // gets a value for each errand without a partition
-	ended   chan struct{}
-	given   uint64            // errands so far
-	last    map[uint32]uint64 // the newest one for each partition, counted from 1
+	host      *host
+	work      chan helperJob // the reader blocks when it is full
+	barrier   chan struct{}  // receives a value for each barrier, which is a job without a partition
+	ended     chan struct{}
+	submitted uint64            // number of jobs so far
+	last      map[uint32]uint64 // sequence number of each partition's latest job, from 1
 
 	done atomic.Uint64
-	err  error // to be read after ended
+	err  error // valid after ended is closed
 }
 
-// errand is a frame to handle.
-type errand struct {
+// helperJob is a frame for the helper to handle.
+type helperJob struct {
 	partition *partition
 	frame     server.Frame
 }
 
 const (
-	// helpedBytes of a push are worth to wake somebody.
-	helpedBytes = 32 << 10
-	maxErrands  = 64
+	// minHelperBytes is the push size from which waking the helper pays off.
+	minHelperBytes = 32 << 10
+	maxHelperJobs  = 64
 )
 
-// gradientBytes is the size of a push as it is worked on, wherever it lies and however it has travelled.
+// gradientBytes returns the decoded size of a push.
 func gradientBytes(payload *server.Payload) int {
 	values := len(payload.Dense)
 	for i := range payload.Rows {
@@ -44,35 +44,35 @@ func gradientBytes(payload *server.Payload) int {
 	return 4 * values
 }
 
-// has reports whether frames for a partition are with the helper: then later ones must follow them.
-func (h *helper) has(p *partition) bool { return h.last[p.index] > h.done.Load() }
+// hasPending reports whether the helper has frames for a partition, in which case later frames must queue behind them.
+func (h *helper) hasPending(p *partition) bool { return h.last[p.index] > h.done.Load() }
 
-// isFree reports whether the helper has nothing to do, and there may be a processor for it: connections have one each at first.
+// isFree reports whether the helper is idle and a CPU is left after one per connection.
 func (h *helper) isFree() bool {
-	return h.given == h.done.Load() && h.host.peers.count() < runtime.GOMAXPROCS(0)
+	return h.submitted == h.done.Load() && h.host.conns.count() < runtime.GOMAXPROCS(0)
 }
 
-// give hands a frame over. An error in it ends the connection.
-func (h *helper) give(p *partition, f *server.Frame, c *conn) {
+// submit queues a frame. An error in handling it closes the connection.
+func (h *helper) submit(p *partition, f *server.Frame, c *conn) {
 	if h.work == nil {
-		h.work, h.reached, h.ended = make(chan errand, maxErrands), make(chan struct{}), make(chan struct{})
+		h.work, h.barrier, h.ended = make(chan helperJob, maxHelperJobs), make(chan struct{}), make(chan struct{})
 		h.last = make(map[uint32]uint64)
-		go h.run(c) // end waits for it
+		go h.run(c) // stop waits for it.
 	}
-	h.given++
-	h.last[p.index] = h.given
-	h.work <- errand{p, *f}
+	h.submitted++
+	h.last[p.index] = h.submitted
+	h.work <- helperJob{p, *f}
 }
 
-// wait returns when everything that was given has been handled.
+// wait blocks until all submitted frames have been handled.
 func (h *helper) wait() {
-	h.given++
-	h.work <- errand{}
-	<-h.reached
+	h.submitted++
+	h.work <- helperJob{}
+	<-h.barrier
 }
 
-// end returns the error of the helper, and otherwise that of the reader.
-func (h *helper) end(err error) error {
+// stop stops the helper and returns its error, or else err.
+func (h *helper) stop(err error) error {
 	if h.work == nil {
 		return err
 	}
@@ -93,11 +93,11 @@ func (h *helper) run(c *conn) {
 		case e.partition == nil:
 			woken.wake()
 			h.done.Add(1)
-			h.reached <- struct{}{}
+			h.barrier <- struct{}{}
 			continue
 		case h.err == nil:
 			if h.err = h.host.handle(e.partition, &e.frame, &woken); h.err != nil {
-				_ = c.Close() // ends the reader
+				_ = c.Close() // stops the reader
 			}
 		case e.frame.Payload.GiveBack != nil:
 			e.frame.Payload.GiveBack()

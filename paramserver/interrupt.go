@@ -7,10 +7,11 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// Whoever waits for a server must hear at once that something has to be decided for all of them: an assignment has come, or another server has
-// given an answer that ends what is under way. A connection is as good as before then, since only the wait for a header ends.
+// A goroutine that waits for one server must be interrupted when the round changes for all of them: a new assignment
+// arrives, or another server's response aborts the round. Reads are interrupted only between frames, so the connection
+// stays usable.
 
-// interrupt ends all waits of a client.
+// interrupt interrupts all peers of a client.
 func (c *Client) interrupt() {
 	if c == nil {
 		return
@@ -18,68 +19,70 @@ func (c *Client) interrupt() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		p.wake()
+		p.interrupt()
 	}
 }
 
-// reassign ends the wait for a server since there is a newer assignment. If nobody speaks with it any more, the connection ends too, whatever travels.
+// reassign interrupts the peer for a newer assignment. If its server is no longer a primary, it also closes the
+// connection, even in the middle of a frame.
 func (p *peer) reassign(g *training.Gang) {
 	for i := range g.Partitions {
 		if g.Partitions[i].Primary() == p.server.GetTaskId() {
-			p.wake()
+			p.interrupt()
 			return
 		}
 	}
-	p.wake()
+	p.interrupt()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cancel()
 }
 
-func (p *peer) wake() {
+func (p *peer) interrupt() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.halted = true
+	p.interrupted = true
 	if p.waiting {
-		_ = p.conn.SetReadDeadline(time.Unix(1, 0)) // An error ends the wait as well.
+		_ = p.conn.SetReadDeadline(time.Unix(1, 0)) // An error here means that the read fails anyway.
 	}
-	if p.trying {
+	if p.dialing {
 		p.cancel()
 	}
 }
 
-// listenAgain makes a peer ready for the next talk.
-func (p *peer) listenAgain() {
+// clearInterrupt prepares the peer for the next transfer.
+func (p *peer) clearInterrupt() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.halted = false
-	if p.ctx.Err() != nil && p.client.ctx.Err() == nil { // It was trying when it was interrupted.
+	p.interrupted = false
+	if p.ctx.Err() != nil && p.client.ctx.Err() == nil { // The interrupt canceled a dial or a backoff.
 		p.ctx, p.cancel = context.WithCancel(p.client.ctx)
 	}
 }
 
-// try says that the peer is about to wait for something else than a header. It reports whether it may.
-func (p *peer) try() bool {
+// beginDial marks the start of a dial or a backoff, which an interrupt cancels through the context. It returns false if
+// the peer is already interrupted.
+func (p *peer) beginDial() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.trying = !p.halted
-	return p.trying
+	p.dialing = !p.interrupted
+	return p.dialing
 }
 
-func (p *peer) tried() {
+func (p *peer) endDial() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.trying = false
+	p.dialing = false
 }
 
-// await bounds the wait for a header, unless it has arrived.
-func (p *peer) await(limit time.Duration) error {
+// beginWait sets the deadline for the next header, unless data is already buffered.
+func (p *peer) beginWait(limit time.Duration) error {
 	if !p.r.Idle() {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.halted {
+	if p.interrupted {
 		return errInterrupted
 	}
 	err := p.conn.SetReadDeadline(time.Now().Add(limit))
@@ -87,10 +90,10 @@ func (p *peer) await(limit time.Duration) error {
 	return err
 }
 
-// awaited ends the wait. It reports whether somebody has interrupted it.
-func (p *peer) awaited() (interrupted bool) {
+// endWait ends the wait and reports whether it was interrupted.
+func (p *peer) endWait() (interrupted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = false
-	return p.halted
+	return p.interrupted
 }

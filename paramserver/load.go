@@ -19,15 +19,15 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// origin is what the partitions of a lineage begin with.
+// origin is the source of a lineage's initial state.
 type origin struct {
 	manifest   *checkpoint.Manifest // nil for version 0
-	start      *warmstart.Start     // nil unless version 0 comes from another model
+	start      *warmstart.Start     // nil without a warm start
 	initialize func(dst []float32, first int, seed uint64)
 }
 
-// load makes all partitions of which this task has a copy from the checkpoint of the lineage, or from the initialised model. All copies of a
-// partition do so, and have the same bits.
+// load creates this server's partitions from the lineage's checkpoint or from the initial model. All listed copies load
+// the same state independently.
 func (s *host) load(g *gang) (map[uint32]*partition, error) {
 	from, err := s.originOf(g)
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *host) load(g *gang) (map[uint32]*partition, error) {
 	return partitions, nil
 }
 
-// loadShards makes the partitions of which this server has a listed copy, at their places among all. A checkpoint is read by all processors.
+// loadShards loads the listed copies on this server, indexed by partition. It reads a checkpoint on all CPUs.
 func (s *host) loadShards(g *gang, from origin) ([]*shard.Partition, error) {
 	shards := make([]*shard.Partition, len(g.Partitions))
 	group := new(errgroup.Group)
@@ -81,7 +81,7 @@ func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *part
 }
 
 func (s *host) originOf(g *gang) (from origin, err error) {
-	s.committed.Store(g.GetRestore()) // It may be an older one than before.
+	s.committed.Store(g.GetRestore()) // The committed checkpoint may go backward after a rollback.
 	if restore := g.GetRestore(); restore != nil {
 		if from.manifest, err = checkpoint.Read(s.ctx, s.cfg.Store, restore.GetManifest()); err != nil {
 			return from, fmt.Errorf("restore step %d: %w", restore.GetVersion(), err)
@@ -90,22 +90,22 @@ func (s *host) originOf(g *gang) (from origin, err error) {
 	}
 	from.initialize = s.spec.Division.Initialize
 	if s.spec.Config.Model.Program != nil {
-		newborn, err := s.newborn()
+		initial, err := s.initialModel()
 		if errors.Is(err, blob.ErrNotFound) {
-			return from, permanentError{errors.New(err.Error())} // No checkpoint is to blame.
+			return from, permanentError{errors.New(err.Error())} // Drop ErrNotFound, which would be reported as checkpoint damage.
 		} else if err != nil {
 			return from, err
 		}
-		from.initialize = newborn.Initialize
+		from.initialize = initial.Initialize
 	}
-	if !s.earlier.Exists() {
+	if !s.warmStart.Exists() {
 		return from, nil
 	}
 	initial := make([]float32, s.spec.Model.NumParameters())
 	from.initialize(initial, 0, s.spec.Seed)
-	from.start, err = s.earlier.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
+	from.start, err = s.warmStart.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
 	if errors.Is(err, warmstart.ErrUnfit) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
-		return from, permanentError{errors.New(err.Error())} // No checkpoint of this training is to blame.
+		return from, permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
 	}
 	return from, err
 }
@@ -159,7 +159,7 @@ func (s *host) loadShard(g *gang, from origin, index uint32) (*shard.Partition, 
 	return loaded, nil
 }
 
-// restoreRows adds the rows of tables, which are never in memory twice.
+// restoreRows streams rows into the tables, so that no table is in memory twice.
 func restoreRows(loaded *shard.Partition, sources []checkpoint.Source) error {
 	for i, source := range sources {
 		if source == nil {

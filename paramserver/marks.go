@@ -8,16 +8,15 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// Marks say how far replicas have come that do not wait for each other.
+// Marks describes the progress of each replica in ssp and async (M1).
 type Marks struct {
-	// Lowest has for each replica how many of its training steps every partition has, Highest how many some partition has.
+	// Lowest and Highest have each replica's minimum and maximum number of applied steps across the partitions.
 	Lowest, Highest []uint64
-	// Lost is the number of updates that disappeared, as far as workers have told.
+	// Lost is the number of rolled-back updates that workers have reported.
 	Lost int
 }
 
-// Marks asks all partitions for their marks. lost is the number of updates that this worker has seen disappear, when all
-// partitions went back to a checkpoint.
+// Marks queries the marks of all partitions. lost is the number of this worker's updates that were rolled back.
 func (c *Client) Marks(lost int) (Marks, error) {
 	if err := c.exchange(exchange{request: training.FrameMarks, lost: uint32(lost)}); err != nil {
 		return Marks{}, err
@@ -25,7 +24,7 @@ func (c *Client) Marks(lost int) (Marks, error) {
 	return c.LastMarks(), nil
 }
 
-// LastMarks is what partitions said last, when Marks or Join asked them.
+// LastMarks returns the result of the latest Marks or Join.
 func (c *Client) LastMarks() Marks {
 	var m Marks
 	m.Lowest, m.Highest = c.worker.Marks()
@@ -37,21 +36,21 @@ func (c *Client) LastMarks() Marks {
 	return m
 }
 
-// Last reads the last version of a training whose replicas do not wait for each other: it waits until all of them have made all
-// their steps. The version becomes a checkpoint.
+// Last pulls the final version in ssp and async. It waits until all replicas have finished, and requests a checkpoint
+// of the version.
 func (c *Client) Last(version uint64, parameters []float32, tables ...Rows) (Summary, error) {
-	return c.values(exchange{request: training.FramePull, version: version, parameters: parameters, tables: tables, last: true})
+	return c.pull(exchange{request: training.FramePull, version: version, parameters: parameters, tables: tables, last: true})
 }
 
-// Frozen reads the version that becomes a checkpoint, as it was frozen, and the digests of its tables. It waits until all
-// replicas have reached it. The error is ErrGone if there is no such checkpoint under way.
+// Frozen reads the parameters and table digests of a version as they were frozen for a checkpoint. It waits until all
+// replicas have reached the version, and returns ErrGone if no such checkpoint is in progress.
 func (c *Client) Frozen(version uint64, parameters []float32) ([]sparse.Digest, error) {
 	x := exchange{request: training.FrameFrozen, version: version, parameters: parameters}
 	return c.digests(x)
 }
 
-// marks reads the answer to training.FrameMarks.
-func (p *peer) marks(s *slice, h *wire.Header) error {
+// readMarks reads the response to training.FrameMarks.
+func (p *peer) readMarks(s *partitionView, h *wire.Header) error {
 	n := int(p.assignment.GetReplicas()) + 1
 	if int(h.PayloadBytes) != 8*n {
 		return fmt.Errorf("%w: the per-replica step counters have an invalid size: %d bytes for %d replicas", wire.ErrCorrupt, h.PayloadBytes, n-1)
@@ -60,14 +59,14 @@ func (p *peer) marks(s *slice, h *wire.Header) error {
 	return p.r.Payload(wire.Bytes(s.marks))
 }
 
-// frozen reads the answer to training.FrameFrozen.
-func (p *peer) frozen(x *exchange, s *slice, h *wire.Header) error {
+// readFrozen reads the response to training.FrameFrozen.
+func (p *peer) readFrozen(x *exchange, s *partitionView, h *wire.Header) error {
 	size := 4 * (s.end - s.first)
 	if h.Version != x.version || int(h.PayloadBytes) != size+len(p.cfg.Dimensions)*sparse.DigestBytes {
 		return fmt.Errorf("%w: snapshot step or size mismatch: got step %d (%d bytes), expected step %d", wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version)
 	}
-	if err := p.r.Part(wire.Bytes(s.of(x))); err != nil {
+	if err := p.r.Part(wire.Bytes(s.parametersOf(x))); err != nil {
 		return err
 	}
-	return p.digests(x, s, int(h.PayloadBytes)-size)
+	return p.readDigests(x, s, int(h.PayloadBytes)-size)
 }

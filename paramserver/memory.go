@@ -12,39 +12,39 @@ import (
 )
 
 const (
-	memoryPause = time.Second
-	// mostMemory is the part of its memory that a server fills before it gives up copies. Copies guard against the loss of a server, so they
-	// must not cause one.
-	mostMemory = 0.8
+	memoryCheckInterval = time.Second
+	// memoryHighWater is the fraction of the memory limit at which a server drops backups. Backups protect against
+	// server loss, so they must not cause one (B8).
+	memoryHighWater = 0.8
 )
 
-// watchMemory gives up copies of partitions before the server reaches its limit, one after the other.
+// watchMemory drops backup copies one at a time before the server reaches its memory limit.
 func (s *host) watchMemory() error {
-	limit := debug.SetMemoryLimit(-1) // A negative limit only asks.
+	limit := debug.SetMemoryLimit(-1) // A negative argument only queries the limit.
 	if limit == math.MaxInt64 {
 		return nil
 	}
 	live := []gc.Sample{{Name: "/gc/heap/live:bytes"}}
-	clock := time.NewTicker(memoryPause)
-	defer clock.Stop()
+	ticker := time.NewTicker(memoryCheckInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-clock.C:
+		case <-ticker.C:
 		case <-s.ctx.Done():
 			return nil
 		}
 		gc.Read(live)
-		if float64(live[0].Value.Uint64()) < mostMemory*float64(limit) {
+		if float64(live[0].Value.Uint64()) < memoryHighWater*float64(limit) {
 			continue
 		}
-		if err := s.giveUpCopy(); err != nil {
+		if err := s.dropBackup(); err != nil {
 			return err
 		}
 	}
 }
 
-// giveUpCopy frees the copy of one partition that has another primary, if there is one.
-func (s *host) giveUpCopy() error {
+// dropBackup frees one backup copy, if there is one.
+func (s *host) dropBackup() error {
 	g := s.gang.Load()
 	if g == nil || !g.Followed {
 		return nil
@@ -63,7 +63,7 @@ func (s *host) giveUpCopy() error {
 			s.cfg.Logger.Warn("dropped a backup copy to free memory", "partition", p.index)
 			s.cfg.Faults.At(fault.CopyGivenUp, 0)
 			woken.wake()
-			runtime.GC() // Otherwise the next look finds the same live memory, and another copy goes.
+			runtime.GC() // Refresh the live heap size, or the next check would drop another copy.
 			return nil
 		}
 	}

@@ -14,24 +14,24 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// request adds a frame. How its payload travels is decided here.
-func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
+// writeRequest buffers one request frame, and chooses how to transfer its payload.
+func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 	h := r.Header
 	if r.Contribution >= 0 {
 		c := &x.contributions[r.Contribution]
-		if c.Control != nil { // It has a frame of its own, so that the gradient can stay in shared memory.
+		if c.Control != nil { // It needs a separate frame so that the gradient can stay in shared memory.
 			control := h
 			control.Type = training.FrameControl
 			p.w.Frame(&control, c.Control.Encode(s.first, s.end))
 		}
-		p.payload.encoder.chance.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
-		parts, named := p.payload.gradients(c, p.cfg.Dimensions, s)
+		p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
+		parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
 		h.Digest = digestOf(parts...)
-		if named {
+		if reuseKeys {
 			h.Flags |= training.FlagNamed
-			p.payload.withoutKeys()
+			p.payload.omitKeys()
 		}
-		if p.mayPlace() && p.payload.placeGradients(p.w) {
+		if p.canShareRows() && p.payload.shareGradients(p.w) {
 			h.Flags |= training.FlagPlaced
 		}
 		p.w.Frame(&h, p.payload.parts...)
@@ -40,15 +40,15 @@ func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
 	var payload [][]byte
 	switch h.Type {
 	case training.FramePull:
-		if s.placed = false; len(x.tables) > 0 {
+		if s.sharedRows = false; len(x.tables) > 0 {
 			p.payload.keys(x.tables, s)
-			s.placed = p.mayPlace() && p.payload.placeRows(p.w, x.tables, p.cfg.Dimensions, s)
+			s.sharedRows = p.canShareRows() && p.payload.shareRows(p.w, x.tables, p.cfg.Dimensions, s)
 			payload = p.payload.parts
 		}
-		if s.placed {
+		if s.sharedRows {
 			h.Flags |= training.FlagPlaced
 		}
-		h.Room = p.w.RoomFor(wire.Bytes(s.of(x)), p.size(s))
+		h.Room = p.w.RoomFor(wire.Bytes(s.parametersOf(x)), p.pullSize(s))
 		if !s.held {
 			h.Flags |= training.FlagEmpty
 		}
@@ -64,16 +64,17 @@ func (p *peer) request(x *exchange, r *worker.Request, s *slice) {
 	p.w.Frame(&h, payload...)
 }
 
-// mayPlace reports whether the server can be told where rows lie in shared memory. Those of a gang without copies may be of an earlier release.
-func (p *peer) mayPlace() bool { return p.memory != nil && len(p.assignment.GetCopies()) > 0 }
+// canShareRows reports whether rows can be passed by their shared memory location. Servers in a gang without copy lists
+// may be of an earlier release that cannot.
+func (p *peer) canShareRows() bool { return p.memory != nil && len(p.assignment.GetCopies()) > 0 }
 
-// size is that of the answer's payload to a pull, in bytes.
-func (p *peer) size(s *slice) int {
+// pullSize returns the expected payload size of the response to a pull, in bytes.
+func (p *peer) pullSize(s *partitionView) int {
 	size := 0
 	if s.held {
 		size = 4 * (s.end - s.first)
 	}
-	if s.placed {
+	if s.sharedRows {
 		return size
 	}
 	for i, rows := range s.rows {
@@ -82,23 +83,23 @@ func (p *peer) size(s *slice) int {
 	return size
 }
 
-// take handles an answer.
-func (p *peer) take(x *exchange, h *wire.Header) error {
+// readResponse reads the payload of a response and completes its request.
+func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 	s := p.find(h)
 	if s == nil {
-		return p.r.Discard() // It is late.
+		return p.r.Discard() // The response is stale.
 	}
 	switch {
 	case h.Type == training.FrameRefused:
-		return p.refused(h)
+		return p.readRefusal(h)
 	case h.Type == training.FrameGone:
 		return errors.Join(ErrGone, p.r.Discard())
 	case h.Type == training.FrameValues && x.request == training.FramePull:
-		if err := p.values(x, s, h); err != nil {
+		if err := p.readValues(x, s, h); err != nil {
 			return err
 		}
 	case h.Type == training.FrameValues && x.request == training.FrameFrozen:
-		if err := p.frozen(x, s, h); err != nil {
+		if err := p.readFrozen(x, s, h); err != nil {
 			return err
 		}
 	case h.Type == training.FrameLacking && x.request == training.FrameMissing && h.PayloadBytes <= 4*p.assignment.GetReplicas() && h.PayloadBytes%4 == 0:
@@ -107,11 +108,11 @@ func (p *peer) take(x *exchange, h *wire.Header) error {
 			return err
 		}
 	case h.Type == training.FrameMarked && x.request == training.FrameMarks:
-		if err := p.marks(s, h); err != nil {
+		if err := p.readMarks(s, h); err != nil {
 			return err
 		}
 	case h.Type == training.FrameDigests && x.request == training.FrameDigest:
-		if err := p.digests(x, s, int(h.PayloadBytes)); err != nil {
+		if err := p.readDigests(x, s, int(h.PayloadBytes)); err != nil {
 			return err
 		}
 	case h.Type == training.FrameTaken && x.request == training.FrameTake && int(h.PayloadBytes) == 4*len(x.parameters):
@@ -146,37 +147,37 @@ func (p *peer) take(x *exchange, h *wire.Header) error {
 	default:
 		return fmt.Errorf("%w: received a response of type %d to a request of type %d", wire.ErrCorrupt, h.Type, x.request)
 	}
-	p.note(s, h)
+	p.completeRequest(s, h)
 	return nil
 }
 
-// values reads the answer to a pull into the memory of the caller.
-func (p *peer) values(x *exchange, s *slice, h *wire.Header) error {
-	if size := p.size(s); !p.mayAnswer(x, h.Version) || int(h.PayloadBytes) != size {
+// readValues reads the response to a pull into the caller's memory.
+func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
+	if size := p.pullSize(s); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
 		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)", wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
 	}
-	err := p.r.Part(wire.Bytes(s.of(x)))
-	for i := 0; i < len(s.rows) && !s.placed && err == nil; i++ {
+	err := p.r.Part(wire.Bytes(s.parametersOf(x)))
+	for i := 0; i < len(s.rows) && !s.sharedRows && err == nil; i++ {
 		err = p.r.Part(wire.Bytes(s.rowsOf(x.tables, i, p.cfg.Dimensions[i])))
 	}
 	return err
 }
 
-// rowsOf returns the caller's memory for the rows that it has asked of a partition.
-func (s *slice) rowsOf(tables []Rows, table, dimension int) []float32 {
+// rowsOf returns the caller's memory for the rows requested from this partition.
+func (s *partitionView) rowsOf(tables []Rows, table, dimension int) []float32 {
 	return tables[table].Values[s.rows[table][0]*dimension : s.rows[table][1]*dimension]
 }
 
-// of returns what the caller has of a partition's values; nothing if this worker does not hold them.
-func (s *slice) of(x *exchange) []float32 {
+// parametersOf returns the caller's memory for this partition's values, or nil if the worker does not hold them.
+func (s *partitionView) parametersOf(x *exchange) []float32 {
 	if !s.held {
 		return nil
 	}
-	return x.parameters[s.place:][:s.end-s.first]
+	return x.parameters[s.offset:][:s.end-s.first]
 }
 
-// overlap returns the memory of the values to read that lie in a partition.
-func (s *slice) overlap(x *exchange) []float32 {
+// overlap returns the part of a Read's destination that falls in this partition.
+func (s *partitionView) overlap(x *exchange) []float32 {
 	first, end := max(x.first, s.first), min(x.first+len(x.parameters), s.end)
 	if first >= end {
 		return nil
@@ -184,16 +185,16 @@ func (s *slice) overlap(x *exchange) []float32 {
 	return x.parameters[first-x.first : end-x.first]
 }
 
-// mayAnswer reports whether a pull may get a version.
-func (p *peer) mayAnswer(x *exchange, version uint64) bool {
+// acceptsVersion reports whether a version is a valid response to the pull (M2).
+func (p *peer) acceptsVersion(x *exchange, version uint64) bool {
 	if !p.cfg.Async || x.last {
 		return version == x.version
 	}
 	return version+p.cfg.Staleness >= x.version
 }
 
-// digests reads the digests of all tables, which are the last bytes of a payload.
-func (p *peer) digests(x *exchange, s *slice, size int) error {
+// readDigests reads the table digests at the end of a payload.
+func (p *peer) readDigests(x *exchange, s *partitionView, size int) error {
 	n := len(p.cfg.Dimensions)
 	if size != n*sparse.DigestBytes {
 		return fmt.Errorf("%w: invalid digest size: %d bytes for %d tables", wire.ErrCorrupt, size, n)
@@ -213,7 +214,7 @@ func (p *peer) digests(x *exchange, s *slice, size int) error {
 	return nil
 }
 
-func (p *peer) refused(h *wire.Header) error {
+func (p *peer) readRefusal(h *wire.Header) error {
 	if h.PayloadBytes > maxAssignmentBytes {
 		return fmt.Errorf("%w: invalid assignment size: %d bytes", wire.ErrCorrupt, h.PayloadBytes)
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// timedPush is the distance between pushes whose time is taken: a look at the clock costs as much as adding a small gradient.
-// It is a prime, so that every partition and every replica has its turn.
-const timedPush = 17
+// pushSampleInterval is the number of pushes per timed push, because reading the clock costs as much as adding a small
+// gradient. It is prime, so that the samples cover all partitions and replicas.
+const pushSampleInterval = 17
 
-// metrics count the traffic of a server.
+// metrics holds the server's Prometheus metrics.
 type metrics struct {
 	pushSeconds     prometheus.Histogram
 	pushBytes       prometheus.Counter
@@ -47,8 +47,8 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	}
 }
 
-// measureTables adds what the tables of this server take.
-func (s *host) measureTables(registry prometheus.Registerer) {
+// registerTableGauges registers gauges for the size of this server's embedding tables.
+func (s *host) registerTableGauges(registry prometheus.Registerer) {
 	sum := func(of func(shard.TableSize) float64) func() float64 {
 		return func() float64 {
 			total := 0.0

@@ -10,15 +10,17 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// norms finds the norm of the gradient over all partitions. It belongs to a lineage and outlives the assignments within it, like the partitions.
+// norms guards the computation of the global gradient norm (P4). Like the partitions, it persists across the
+// assignments of a lineage.
 type norms struct {
 	mu   sync.Mutex // guards the fields below
 	core *server.Norms
-	// gang is the one that core was assigned last. It alone says who adds the parts up: a caller's may be older, and core has not collected for that.
+	// gang is the assignment that core collects for, and alone determines the collector. A caller's gang may be older,
+	// and using it could mistake a partial sum for the total.
 	gang *gang
 }
 
-func (s *host) beginNorms(old, next *gang) {
+func (s *host) assignNorms(old, next *gang) {
 	if old != nil && old.norms != nil && old.GetLineage() == next.GetLineage() {
 		next.norms = old.norms
 	} else {
@@ -27,21 +29,21 @@ func (s *host) beginNorms(old, next *gang) {
 	next.norms.mu.Lock()
 	defer next.norms.mu.Unlock()
 	next.norms.gang = next
-	next.norms.core.Assign(leads(next.Gang, s.cfg.TaskID))
+	next.norms.core.Assign(primaryPartitions(next.Gang, s.cfg.TaskID))
 }
 
-// tellNorms tells the parts of this server's partitions again: whoever added them up may be gone.
-func (s *host) tellNorms(g *gang, woken *wakeList) error {
+// resendNorms submits this server's partial norms again, because the previous collector may have failed.
+func (s *host) resendNorms(g *gang, woken *wakeList) error {
 	if g.norms == nil {
 		return nil
 	}
-	for _, index := range leads(g.Gang, s.cfg.TaskID) {
+	for _, index := range primaryPartitions(g.Gang, s.cfg.TaskID) {
 		p := g.partitions[index]
 		p.mu.Lock()
 		version, part := p.core.Norm()
 		p.mu.Unlock()
 		if version > 0 {
-			if err := s.tellNorm(g, index, version, part, woken); err != nil {
+			if err := s.addLocalNorm(g, index, version, part, woken); err != nil {
 				return err
 			}
 		}
@@ -49,16 +51,16 @@ func (s *host) tellNorms(g *gang, woken *wakeList) error {
 	return nil
 }
 
-// tellNorm takes the part of a partition of this server.
-func (s *host) tellNorm(g *gang, index uint32, version uint64, part float64, woken *wakeList) error {
+// addLocalNorm adds the partial norm of one of this server's partitions.
+func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part float64, woken *wakeList) error {
 	return s.addNorm(g, woken, func(core *server.Norms, out *server.Out) { core.Add(version, index, part, 0, nil, out) })
 }
 
-// askNorm takes the part that another server tells, with its question for the total.
-func (r *reader) askNorm(g *gang) error {
+// handleNorm handles another server's partial norm, which is also its request for the total.
+func (r *reader) handleNorm(g *gang) error {
 	h := &r.frame.Header
 	if g.Followed && g.Partitions[0].Primary() != r.host.cfg.TaskID {
-		return r.frames.Discard() // Partition 0 has moved. Its sender will hear of that, and tell the new primary.
+		return r.frames.Discard() // Partition 0 has moved. The sender will resend when it gets the assignment.
 	}
 	if g.norms == nil || g.Partitions[0].Primary() != r.host.cfg.TaskID || h.Lineage != g.GetLineage() || h.Partition >= g.GetPartitions() {
 		return fmt.Errorf("received a gradient norm for partition %d (training lineage %d), but this server does not aggregate that partition's norms", h.Partition, h.Lineage)
@@ -72,10 +74,11 @@ func (r *reader) askNorm(g *gang) error {
 	})
 }
 
-// addNorm changes what is known of a round. If that was the last part, the server with partition 0 settles it, and all others ask that one.
+// addNorm applies add to the current round. Once the round is complete, the server with partition 0 settles it, and any
+// other server forwards its partial norms there.
 func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, out *server.Out)) error {
-	out := s.out()
-	defer putBack(out)
+	out := s.getOut()
+	defer putOut(out)
 	n := g.norms
 	n.mu.Lock()
 	g = n.gang
@@ -86,7 +89,7 @@ func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, ou
 	if complete && first == s.cfg.TaskID {
 		total = server.Total(parts)
 	} else if complete {
-		for _, index := range leads(g.Gang, s.cfg.TaskID) {
+		for _, index := range primaryPartitions(g.Gang, s.cfg.TaskID) {
 			s.send(first, &wire.Header{
 				Type: training.FrameNorm, Fence: g.fence, Lineage: g.GetLineage(), Version: version, Partition: index, Loss: parts[index], Request: uint64(index) + 1,
 			})
@@ -101,10 +104,10 @@ func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, ou
 	return s.settleNorm(g, version, total, woken)
 }
 
-// settleNorm ends a round: this server's partitions make their next version.
+// settleNorm ends a round and applies the pending updates of this server's partitions.
 func (s *host) settleNorm(g *gang, version uint64, total float64, woken *wakeList) error {
-	out := s.out()
-	defer putBack(out)
+	out := s.getOut()
+	defer putOut(out)
 	n := g.norms
 	n.mu.Lock()
 	settled := n.core.Settle(version, total, out)

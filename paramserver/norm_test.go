@@ -10,13 +10,14 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// Partition 0 moves away while partition 1 reduces its training step. This server has only one part of the norm then, and must not take it for the total.
+// Partition 0 moves away while partition 1 reduces its step. The server must not mistake its partial norm for the
+// total.
 func TestNormIsNotSettledUnderAnOlderAssignment(t *testing.T) {
-	s, end := newTestServer(t, trainings[0])
+	s, end := newTestServer(t, testConfigs[0])
 	defer end()
 	s.cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 	old := s.gang.Load()
-	p, out := old.partitions[1], s.out()
+	p, out := old.partitions[1], s.getOut()
 	push := wire.Header{Type: training.FramePush, Fence: old.fence, Partition: 1, Hi: 2, Records: 2}
 	if err := p.core.Handle(&server.Frame{Task: workerTask, Header: push, Payload: p.core.Place(true)}, out); err != nil {
 		t.Fatal(err)
@@ -24,12 +25,12 @@ func TestNormIsNotSettledUnderAnOlderAssignment(t *testing.T) {
 	if err := s.assign(withCopies(4, []uint32{1}, []uint32{0})); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.conclude(p, old, out, new(wakeList), nil); err != nil {
+	if err := s.finishCall(p, old, out, new(wakeList), nil); err != nil {
 		t.Fatal(err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.core.State().Version() != 0 {
-		t.Error("partition 1 has made a version without the norm of partition 0")
+		t.Error("partition 1 was updated without the norm of partition 0")
 	}
 }

@@ -26,7 +26,7 @@ const (
 	numParameters = 7*numUnits + 2
 )
 
-// inMemory starts two servers with six partitions on a network in memory.
+// inMemory starts two servers with six partitions on an in-memory network.
 func inMemory(t *testing.T, replicas int, store blob.Store) *servers {
 	t.Helper()
 	network := memnet.New()
@@ -43,8 +43,8 @@ func inMemory(t *testing.T, replicas int, store blob.Store) *servers {
 	return s
 }
 
-func noAccusation(t *testing.T) func(taskID, reason string) {
-	return func(taskID, reason string) { t.Errorf("task %s is accused: %s", taskID, reason) }
+func failOnSuspicion(t *testing.T) func(taskID, reason string) {
+	return func(taskID, reason string) { t.Errorf("task %s was reported unresponsive: %s", taskID, reason) }
 }
 
 // gradient returns a contribution with the same value everywhere.
@@ -56,14 +56,14 @@ func gradient(lo, hi int, value float32) []paramserver.Contribution {
 	return []paramserver.Contribution{c}
 }
 
-func TestVersionIsPublishedWhenAllReplicasAreIn(t *testing.T) {
+func TestVersionIsPublishedAfterAllReplicasPush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 2, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		first := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer first.disconnect()
-		second := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer second.disconnect()
 
 		before, after := make([]float32, numParameters), make([]float32, numParameters)
@@ -78,7 +78,7 @@ func TestVersionIsPublishedWhenAllReplicasAreIn(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-done:
-			t.Fatalf("version 1 came with half of the gradient (%v)", err)
+			t.Fatalf("version 1 was published with half of the gradient (%v)", err)
 		default:
 		}
 		summary, err := second.Step(0, gradient(1, 2, 1), false, make([]float32, numParameters))
@@ -102,12 +102,12 @@ func TestVersionIsPublishedWhenAllReplicasAreIn(t *testing.T) {
 	})
 }
 
-func TestWhoeverIsBehindIsToldSo(t *testing.T) {
+func TestPullOutsideWindowReturnsErrGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 1, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		parameters := make([]float32, numParameters)
 		for step := range uint64(2) {
@@ -121,18 +121,18 @@ func TestWhoeverIsBehindIsToldSo(t *testing.T) {
 			}
 		}
 		if _, err := client.Pull(2, parameters); err != nil {
-			t.Errorf("after it was told: %v", err)
+			t.Errorf("pull after ErrGone: %v", err)
 		}
 	})
 }
 
-// TestStepsOutliveAssignments refuses what was asked under the old fence: the worker asks again, and repeats nothing.
-func TestStepsOutliveAssignments(t *testing.T) {
+// Requests under the old fence are refused. The client resends them, and the step is not recomputed.
+func TestStepSurvivesNewAssignment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 2, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		done := make(chan error, 1)
 		go func() {
@@ -145,10 +145,10 @@ func TestStepsOutliveAssignments(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-done:
-			t.Errorf("a step ended with an assignment that changed nothing for it: %v", err)
+			t.Errorf("an unrelated assignment aborted the step: %v", err)
 		default:
 		}
-		other := s.connect(t, next, numParameters, noAccusation(t))
+		other := s.connect(t, next, numParameters, failOnSuspicion(t))
 		defer other.disconnect()
 		if _, err := other.Step(0, gradient(1, 2, 1), false, make([]float32, numParameters)); err != nil {
 			t.Error(err)
@@ -159,14 +159,14 @@ func TestStepsOutliveAssignments(t *testing.T) {
 	})
 }
 
-// TestNewLineageEndsTheClient lets one of two servers know of a new lineage, as if the other one were gone.
-func TestNewLineageEndsTheClient(t *testing.T) {
+// Only one of the two servers learns of the new lineage, as if the other were down.
+func TestNewLineageInvalidatesClient(t *testing.T) {
 	for known := range 2 {
 		synctest.Test(t, func(t *testing.T) {
 			s := inMemory(t, 2, nil)
 			defer s.stop(t)
 			s.assign(s.assignment)
-			client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+			client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 			defer client.disconnect()
 			next := s.next()
 			next.Lineage++
@@ -175,7 +175,7 @@ func TestNewLineageEndsTheClient(t *testing.T) {
 				t.Helper()
 				var reassigned *paramserver.ReassignedError
 				if !errors.As(err, &reassigned) || reassigned.Assignment.GetLineage() != next.GetLineage() || reassigned.Assignment.GetSecret() != nil {
-					t.Errorf("server %d knows a newer lineage: %v, want that assignment without its secret", known, err)
+					t.Errorf("server %d has a newer lineage: got %v, want that assignment without its secret", known, err)
 				}
 			}
 			_, err := client.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters))
@@ -192,18 +192,18 @@ func TestNewerFenceWaitsForServer(t *testing.T) {
 		defer s.stop(t)
 		s.assign(s.assignment)
 		next := s.next()
-		client := s.connect(t, next, numParameters, noAccusation(t))
+		client := s.connect(t, next, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		done := make(chan error, 1)
 		go func() {
 			_, err := client.Pull(0, make([]float32, numParameters))
 			done <- err
 		}()
-		// Longer than a worker is patient with a silent server: this one says that it lives.
+		// This exceeds the worker's timeout, so the server must send pongs.
 		<-time.After(time.Minute)
 		select {
 		case err := <-done:
-			t.Fatalf("a server answers under an assignment that it does not know (%v)", err)
+			t.Fatalf("the server responded under an assignment that it does not have (%v)", err)
 		default:
 		}
 		s.assign(next)
@@ -213,49 +213,50 @@ func TestNewerFenceWaitsForServer(t *testing.T) {
 	})
 }
 
-// deafConn loses everything that is written to it once it is deaf, as a hung server would.
-type deafConn struct {
+// blackholeConn discards writes while drop is set, like a hung server.
+type blackholeConn struct {
 	net.Conn
-	deaf *atomic.Bool
+	drop *atomic.Bool
 }
 
-func (c deafConn) Write(p []byte) (int, error) {
-	if c.deaf.Load() {
+func (c blackholeConn) Write(p []byte) (int, error) {
+	if c.drop.Load() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
 }
 
-// TestOnlySilenceIsAccused waits for another replica for an hour, and then for a server that hears nothing.
-func TestOnlySilenceIsAccused(t *testing.T) {
+// The client waits an hour for another replica, which must not be reported, and then for a server that receives
+// nothing.
+func TestOnlySilentServerIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 2, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		var deaf atomic.Bool
+		var drop atomic.Bool
 		dial := s.dial
 		s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dial(ctx, address)
-			return deafConn{conn, &deaf}, err
+			return blackholeConn{conn, &drop}, err
 		}
-		accused := make(chan string, 1)
+		reported := make(chan string, 1)
 		client := s.connect(t, s.assignment, numParameters, func(taskID, _ string) {
-			deaf.Store(false)
+			drop.Store(false)
 			select {
-			case accused <- taskID:
+			case reported <- taskID:
 			default:
 			}
 		})
 		defer client.disconnect()
-		other := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		other := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer other.disconnect()
 		time.AfterFunc(time.Hour, func() {
 			select {
-			case taskID := <-accused:
-				t.Errorf("task %s is accused, though another replica is late", taskID)
+			case taskID := <-reported:
+				t.Errorf("task %s was reported unresponsive, but only another replica is late", taskID)
 			default:
 			}
-			deaf.Store(true)
+			drop.Store(true)
 		})
 		late := make(chan error, 1)
 		time.AfterFunc(2*time.Hour, func() {
@@ -268,11 +269,11 @@ func TestOnlySilenceIsAccused(t *testing.T) {
 		if err := <-late; err != nil {
 			t.Error(err)
 		}
-		<-accused
+		<-reported
 	})
 }
 
-// hangingListener accepts connections from which the server reads only while the gate is open.
+// hangingListener accepts connections whose reads block until the gate is open.
 type hangingListener struct {
 	net.Listener
 	gate *atomic.Pointer[chan struct{}] // closed while the server reads
@@ -293,8 +294,8 @@ func (c hangingConn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// TestServerThatTakesNothingIsAccused has a server hang while a gradient is on its way that is larger than what the network holds.
-func TestServerThatTakesNothingIsAccused(t *testing.T) {
+// The server hangs while a gradient that exceeds the network's buffers is in flight.
+func TestServerThatStopsReadingIsReported(t *testing.T) {
 	network := memnet.New()
 	t.Run("frames", func(t *testing.T) { testHangingServer(t, network, network.Dial) })
 	t.Run("gRPC", func(t *testing.T) { testHangingServer(t, network, onlyHTTP2(network.Dial, true)) })
@@ -315,18 +316,18 @@ func testHangingServer(t *testing.T, network *memnet.Network, dial func(ctx cont
 		s.dial = dial
 		defer s.stop(t)
 		s.assign(s.assignment)
-		var goOn sync.Once
+		var resume sync.Once
 		end := func() {
 			gate.Store(&open)
 			close(shut)
 		}
-		var accused atomic.Bool
+		var reported atomic.Bool
 		client := s.connect(t, s.assignment, numParameters, func(string, string) {
-			accused.Store(true)
-			goOn.Do(end)
+			reported.Store(true)
+			resume.Do(end)
 		})
 		defer client.disconnect()
-		time.AfterFunc(time.Hour, func() { goOn.Do(end) })
+		time.AfterFunc(time.Hour, func() { resume.Do(end) })
 		parameters := make([]float32, numParameters)
 		if _, err := client.Pull(0, parameters); err != nil {
 			t.Fatal(err)
@@ -336,23 +337,23 @@ func testHangingServer(t *testing.T, network *memnet.Network, dial func(ctx cont
 		if _, err := client.Step(0, contributions, false, parameters); err != nil {
 			t.Error(err)
 		}
-		if !accused.Load() {
-			t.Error("nobody was told of a server that hung")
+		if !reported.Load() {
+			t.Error("the hung server was not reported")
 		}
 	})
 }
 
-func TestWrongSecretOpensNothing(t *testing.T) {
+func TestWrongSecretIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 1, nil)
 		defer s.stop(t)
 		s.assign(s.assignment)
 		forged := proto.CloneOf(s.assignment)
 		forged.Secret = []byte("guess")
-		accused := make(chan string, 1)
+		reported := make(chan string, 1)
 		client := s.connect(t, forged, numParameters, func(taskID, _ string) {
 			select {
-			case accused <- taskID:
+			case reported <- taskID:
 			default:
 			}
 		})
@@ -361,10 +362,10 @@ func TestWrongSecretOpensNothing(t *testing.T) {
 			_, err := client.Newest()
 			done <- err
 		}()
-		<-accused
+		<-reported
 		select {
 		case err := <-done:
-			t.Errorf("got an answer (%v)", err)
+			t.Errorf("got a response (%v)", err)
 		default:
 		}
 		client.cancel()
@@ -375,8 +376,8 @@ func TestWrongSecretOpensNothing(t *testing.T) {
 	})
 }
 
-// TestBrokenGradientEndsTraining checks that the report names replica, step and partition, and forbids a new try.
-func TestBrokenGradientEndsTraining(t *testing.T) {
+// The failure report must name the replica, step and partition, and be permanent.
+func TestInvalidGradientFailsJob(t *testing.T) {
 	for name, test := range map[string]struct {
 		contributions [][]paramserver.Contribution
 		want          string
@@ -427,7 +428,7 @@ func TestBrokenGradientEndsTraining(t *testing.T) {
 	}
 }
 
-// failingStore refuses some writes.
+// failingStore fails a number of writes.
 type failingStore struct {
 	blob.Store
 	failures chan struct{}
@@ -442,7 +443,7 @@ func (s failingStore) Create(ctx context.Context, key string, content []byte) (b
 	}
 }
 
-func TestFrozenVersionIsWrittenUntilItSucceeds(t *testing.T) {
+func TestCheckpointWriteIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
@@ -455,9 +456,9 @@ func TestFrozenVersionIsWrittenUntilItSucceeds(t *testing.T) {
 		s := inMemory(t, 1, store)
 		defer s.stop(t)
 		s.assign(s.assignment)
-		client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
-		// Training goes on while the version is written.
+		// Training continues while the version is written.
 		parameters := make([]float32, numParameters)
 		for step := range uint64(3) {
 			if _, err := client.Step(step, gradient(0, 1, 1), step == 0, parameters); err != nil {

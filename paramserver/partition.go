@@ -19,45 +19,45 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// partition is a server.Partition with what that leaves to its shell: a lock, and the writing of checkpoints.
+// partition wraps a server.Partition with a lock and the state of checkpoint writes.
 type partition struct {
 	index     uint32
-	length    int // dense values
+	length    int // number of dense values
 	hasTables bool
 
 	mu      sync.Mutex // guards the fields below
 	core    *server.Partition
-	gang    *gang                // that it follows
-	writing *server.Frozen       // the version whose writing began last; may be nil
-	cancel  context.CancelFunc   // ends the writing of a frozen version; may be nil
-	chunks  [][]checkpoint.Chunk // of the pieces of each table, in the version that was written last
-	skipped uint64               // training steps that changed nothing, as far as they were counted
+	gang    *gang                // current assignment
+	writing *server.Frozen       // version whose write started last; may be nil
+	cancel  context.CancelFunc   // cancels that write; may be nil
+	chunks  [][]checkpoint.Chunk // by table and piece, from the last written version
+	skipped uint64               // skipped training steps already added to the metric
 }
 
-// outs are used again: a call needs one until all that follows from it is done.
+// outs pools the results of calls. Each is in use until its responses and events are handled.
 var outs = sync.Pool{New: func() any { return new(server.Out) }}
 
-// call runs do under the partition's lock, and then acts on its answers and events. It allocates nothing.
+// call runs do under the partition's lock, and then acts on its responses and events. It does not allocate.
 func (s *host) call(p *partition, woken *wakeList, do func(core *server.Partition, out *server.Out) error) error {
-	out := s.out()
-	defer putBack(out)
+	out := s.getOut()
+	defer putOut(out)
 	p.mu.Lock()
 	err := do(p.core, out)
 	g := p.gang
 	p.mu.Unlock()
-	return s.conclude(p, g, out, woken, err)
+	return s.finishCall(p, g, out, woken, err)
 }
 
-// handle takes a frame of a worker.
+// handle handles a worker's frame.
 func (s *host) handle(p *partition, f *server.Frame, woken *wakeList) error {
 	if s.cfg.Faults.Planned() {
-		return s.handleWatched(p, f, woken)
+		return s.handleWithFaults(p, f, woken)
 	}
 	return s.call(p, woken, func(core *server.Partition, out *server.Out) error { return core.Handle(f, out) })
 }
 
-// followFrame takes a frame of the partition's primary. It reports whether the partition has an update to apply: that can wait until
-// the primary has heard that it is here.
+// followFrame handles a frame from the partition's primary. It reports whether an update is waiting to be applied,
+// which the caller defers until the acknowledgment is sent (B2).
 func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behind bool, err error) {
 	err = s.call(p, woken, func(core *server.Partition, out *server.Out) error {
 		err := core.Follow(f, out)
@@ -67,44 +67,44 @@ func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behi
 	return behind, err
 }
 
-// hear takes what a follower says.
-func (s *host) hear(p *partition, task string, h *wire.Header, woken *wakeList) error {
+// handleAck handles a follower's response.
+func (s *host) handleAck(p *partition, task string, h *wire.Header, woken *wakeList) error {
 	return s.call(p, woken, func(core *server.Partition, out *server.Out) error {
 		core.Heard(task, h, out)
 		return nil
 	})
 }
 
-// catchUp applies the updates that a copy has.
+// catchUp applies a follower's queued updates.
 func (s *host) catchUp(p *partition, woken *wakeList) error {
 	s.cfg.Faults.At(fault.UpdateConfirmed, fault.Whenever)
 	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.Whenever)
 	return s.call(p, woken, (*server.Partition).CatchUp)
 }
 
-func (s *host) out() *server.Out {
+func (s *host) getOut() *server.Out {
 	out := outs.Get().(*server.Out)
 	out.Send = s.send
 	return out
 }
 
-func putBack(out *server.Out) {
+func putOut(out *server.Out) {
 	out.Reset()
 	outs.Put(out)
 }
 
-// conclude does what follows from a call: it sends answers, and sees to what has happened. It is called without locks.
-func (s *host) conclude(p *partition, g *gang, out *server.Out, woken *wakeList, err error) error {
+// finishCall sends the responses of a call and handles its events. No lock may be held.
+func (s *host) finishCall(p *partition, g *gang, out *server.Out, woken *wakeList, err error) error {
 	version, isNew := published(out)
 	if isNew {
 		s.cfg.Faults.At(fault.Held, version)
 	}
 	s.deliver(p, g, out, woken)
 	if err != nil {
-		return s.final(err, p, g)
+		return s.classifyError(err, p, g)
 	}
 	for i := range out.Events {
-		if err := s.see(p, g, &out.Events[i], woken); err != nil {
+		if err := s.handleEvent(p, g, &out.Events[i], woken); err != nil {
 			return err
 		}
 	}
@@ -118,18 +118,18 @@ func (s *host) conclude(p *partition, g *gang, out *server.Out, woken *wakeList,
 	return nil
 }
 
-// verdict is an error that ends the training. It counts only from the primary of the partition: a server that was replaced may still add
-// gradients that were given back long ago.
-type verdict struct {
+// partitionError is an error that fails the job. It includes the fence because it counts only from the current primary:
+// a deposed server may still be reading shared gradients that the worker has long since overwritten.
+type partitionError struct {
 	error
 	partition uint32
-	fence     *weirv1.Fence // of the partition's copies
+	fence     *weirv1.Fence // of the partition's copy list
 }
 
-func (v verdict) Unwrap() error { return v.error }
+func (v partitionError) Unwrap() error { return v.error }
 
-// final marks errors that end the training.
-func (s *host) final(err error, p *partition, g *gang) error {
+// classifyError marks the errors that fail the job as permanent.
+func (s *host) classifyError(err error, p *partition, g *gang) error {
 	if errors.Is(err, shard.ErrNotFinite) && s.spec.Codec == codec.Float16 {
 		err = fmt.Errorf("%w; the fp16 codec overflows above 65504, so try bf16", err)
 	}
@@ -138,28 +138,28 @@ func (s *host) final(err error, p *partition, g *gang) error {
 	}
 	err = permanentError{err}
 	if g.Followed {
-		return verdict{err, p.index, g.GetCopies()[p.index].GetFence()}
+		return partitionError{err, p.index, g.GetCopies()[p.index].GetFence()}
 	}
 	return err
 }
 
-// deliver puts answers on their way.
+// deliver queues responses on their connections.
 func (s *host) deliver(p *partition, g *gang, out *server.Out, woken *wakeList) {
-	s.siblings.wake(woken)
+	s.links.wake(woken)
 	for i := range out.Answers {
-		a := answer{Answer: out.Answers[i], partition: p}
+		a := response{Answer: out.Answers[i], partition: p}
 		if a.Refused {
 			s.metrics.refused.Inc()
 			a.Header.Fence, a.Bytes = g.fence, g.refusal
 		}
-		if c := s.peers.find(a.To); c == nil || !c.send(a, woken) {
+		if c := s.conns.find(a.To); c == nil || !c.send(a, woken) {
 			a.release()
 		}
 	}
 }
 
-// see does what an event asks for.
-func (s *host) see(p *partition, g *gang, event *server.Event, woken *wakeList) error {
+// handleEvent acts on one event of a partition.
+func (s *host) handleEvent(p *partition, g *gang, event *server.Event, woken *wakeList) error {
 	switch event.Kind {
 	case server.Published:
 		s.metrics.versions.Inc()
@@ -175,9 +175,9 @@ func (s *host) see(p *partition, g *gang, event *server.Event, woken *wakeList) 
 		s.cfg.Faults.At(fault.CheckpointFrozen, event.Version)
 		s.startWriting(g, p)
 	case server.Measured:
-		return s.tellNorm(g, p.index, event.Version, event.Norm, woken)
+		return s.addLocalNorm(g, p.index, event.Version, event.Norm, woken)
 	case server.Sends:
-		task := event.Task // The event is used again.
+		task := event.Task // The event's memory is reused.
 		s.group.Go(func() error { return s.sendSnapshot(p, task) })
 	case server.Joined:
 		s.cfg.Faults.At(fault.CopyJoined, event.Version)
@@ -188,7 +188,7 @@ func (s *host) see(p *partition, g *gang, event *server.Event, woken *wakeList) 
 	return nil
 }
 
-// reportCopy tells the coordinators that a copy has joined, or is lost.
+// reportCopy reports to the coordinators that a copy has joined or is lost.
 func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	a := g.Assignment
 	if !g.Followed {
@@ -207,7 +207,7 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 		if mayBeDead && !s.staysLost(report) {
 			return nil
 		}
-		// Deliver waits for a quorum, and fails only when the server ends.
+		// Deliver waits for a quorum, and fails only when the server stops.
 		_ = s.session.Deliver(s.ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Copy{Copy: report}})
 		if lost {
 			s.cfg.Faults.At(fault.CopyGivenUp, fault.Whenever)
@@ -218,21 +218,22 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	})
 }
 
-// lossPause lets the agent of a dead process report first. Otherwise the coordinators would give that process a new copy.
-const lossPause = 300 * time.Millisecond
+// lossReportDelay lets the agent of a dead process report first. Otherwise the coordinators would give that process a
+// new copy.
+const lossReportDelay = 300 * time.Millisecond
 
-// staysLost waits for lossPause, and reports whether the partition still has the copies that the report is about.
+// staysLost waits for lossReportDelay, and reports whether the partition's copy list is still the one in the report.
 func (s *host) staysLost(report *weirv1.CopyReport) bool {
 	select {
-	case <-time.After(lossPause):
+	case <-time.After(lossReportDelay):
 	case <-s.ctx.Done():
 		return false
 	}
-	g := s.siblings.inForce()
+	g := s.links.currentGang()
 	return g.GetLineage() == report.Lineage && proto.Equal(g.GetCopies()[report.Partition].GetFence(), report.Fence)
 }
 
-// sendSnapshot brings a partition to a copy that joins, piece by piece, while training goes on.
+// sendSnapshot sends a snapshot to a joining copy, frame by frame while training continues.
 func (s *host) sendSnapshot(p *partition, task string) error {
 	s.cfg.Faults.At(fault.SnapshotAsked, fault.Whenever)
 	var woken wakeList
@@ -249,7 +250,7 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 	}
 	for more := true; more && s.ctx.Err() == nil; {
 		woken.wake()
-		s.siblings.pace(task)
+		s.links.throttle(task)
 		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) (err error) {
 			more, err = core.SendNext(snapshot, out)
 			return err
@@ -266,7 +267,7 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 	return nil
 }
 
-// assignPartition puts the copies of a newer gang into force.
+// assignPartition applies a newer gang's copy list to a partition.
 func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 	led, leads, copies := false, false, 0
 	err := s.call(p, woken, func(core *server.Partition, out *server.Out) error {
@@ -293,8 +294,8 @@ func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 	return err
 }
 
-// leads returns the partitions of a gang whose primary is this task.
-func leads(g *training.Gang, task string) (indices []uint32) {
+// primaryPartitions returns the partitions whose primary is task.
+func primaryPartitions(g *training.Gang, task string) (indices []uint32) {
 	for i := range g.Partitions {
 		if g.Partitions[i].Primary() == task {
 			indices = append(indices, uint32(i))

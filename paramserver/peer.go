@@ -21,101 +21,102 @@ import (
 )
 
 const (
-	firstDialPause   = 10 * time.Millisecond
-	longestDialPause = 500 * time.Millisecond
-	// quiet is how long a server may say nothing before it is asked whether it lives, and before it is accused, again and again. Waiting for a
-	// version is no silence: a server that waits itself answers pings.
-	quiet = time.Second
-	// silence is how long a server may say nothing before its connection is given up.
-	silence = transport.Silence
-	// accuseAfter is how long a server cannot be reached before the coordinators hear of it.
-	accuseAfter = time.Second
-	// minBytesPerSecond is the rate at which a payload must arrive.
+	minBackoff = 10 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
+	// pingInterval is the silence after which a server is pinged, and then repeatedly reported as unresponsive. A
+	// server that is merely waiting for a version responds to pings.
+	pingInterval = time.Second
+	// silenceTimeout is the base of the timeouts after which a connection is abandoned.
+	silenceTimeout = transport.Silence
+	// suspectAfter is how long a server may be unreachable before it is reported to the coordinators.
+	suspectAfter = time.Second
+	// minBytesPerSecond is the minimum transfer rate of a payload.
 	minBytesPerSecond = 1 << 20
 )
 
-// peer is a server as a client sees it. One goroutine uses it at a time, but for reassign and wake.
+// peer is a client's connection to one server. One goroutine uses it at a time, except for reassign and interrupt.
 type peer struct {
-	// client decides what is asked; nil for the peer of a seat or a sibling, see direct.go.
+	// client is nil for the peer of a Seat or a serverLink; see direct.go.
 	client *Client
-	slices []slice // of a seat
-	// ctx is the life of the peer: its connection is closed when it ends. It is a field since connections outlive the calls that open them.
+	views  []partitionView // only for a Seat
+	// Canceling ctx closes the connection. It is a field because connections outlive the calls that open them.
 	ctx        context.Context
 	cancel     context.CancelFunc
 	cfg        ClientConfig
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
 
-	todo       []worker.Request // not sent yet
-	unanswered int              // questions, sent or not
-	out        worker.Out
+	queue   []worker.Request // not sent yet
+	pending int              // queries without a response, sent or not
+	out     worker.Out
 
-	work   chan struct{} // one for each call of insist in a goroutine of its own
-	done   chan struct{} // its end
-	err    error         // what ended the last talk
-	waited bool          // see Client.talkAtOnce
+	work    chan struct{} // starts a roundTrip on the peer's goroutine
+	done    chan struct{} // signals its completion
+	err     error         // result of the last transfer
+	running bool          // see Client.transferConcurrently
 
-	conn     *transport.Opened // nil while there is none
-	memory   *shm.Memory       // for messages to a server on the same machine, else nil
-	vectors  *vectors          // of the client, which such servers share as well
-	r        *transport.Reader
-	w        *transport.Writer
-	received wire.Header
-	payload  payload
-	heard    bool          // anything but a challenge since the last try began
-	failing  time.Time     // when the server stopped answering; zero while it does not fail
-	pause    time.Duration // before the next try
-	sending  atomic.Bool   // a goroutine writes to the connection, see converse
+	conn         *transport.Opened // nil while disconnected
+	memory       *shm.Memory       // message buffer shared with a local server, or nil
+	vectors      *vectors          // the client's vectors, which a local server shares too
+	r            *transport.Reader
+	w            *transport.Writer
+	received     wire.Header
+	payload      payload
+	gotFrame     bool          // a frame other than the challenge arrived in this attempt
+	failingSince time.Time     // when the server stopped responding; zero while it is healthy
+	backoff      time.Duration // delay before the next attempt
+	sending      atomic.Bool   // a goroutine is writing to the connection, see attempt
 
-	mu      sync.Mutex // guards the fields below
-	halted  bool       // something has to be decided: whoever uses the peer returns
-	waiting bool       // for a header, with a deadline on conn
-	trying  bool       // to connect, or for the next try
+	mu          sync.Mutex // guards the fields below
+	interrupted bool       // the state machine must decide, so the user of the peer must return
+	waiting     bool       // blocked on a header, with a deadline on conn
+	dialing     bool       // dialing or backing off
 }
 
-// slice is a partition as a client sees it, with the state of the request that is under way for it.
-type slice struct {
-	peer       *peer // with which the client speaks about it
-	partition  uint32
-	partitions int        // P
-	first, end int        // its range of the flat vector
-	held       bool       // whether this worker reads its values
-	place      int        // of these in the worker's parameters
-	within     int        // and in the parameters of the shard
-	rows       [][2]int   // which of the rows asked for are its own, for each table: [first, end)
-	pulled     bool       // this connection has asked for rows
-	named      [][]uint64 // their keys, for each table
-	placed     bool       // the server writes them to where the caller reads them
-	marks      []uint64   // answer to training.FrameMarks
-	missing    []uint32   // answer to training.FrameMissing
+// partitionView is a client's view of a partition, with the state of its pending request.
+type partitionView struct {
+	peer        *peer // its primary
+	partition   uint32
+	partitions  int        // P
+	first, end  int        // its range of the flat vector
+	held        bool       // whether this worker pulls its values
+	offset      int        // offset of the values in the worker's parameters
+	shardOffset int        // offset of the values in the shard's parameters
+	rows        [][2]int   // per table, the range [first, end) of the requested rows that belong to it
+	pulled      bool       // rows were pulled over the current connection
+	pulledKeys  [][]uint64 // their keys, per table
+	sharedRows  bool       // the server writes the rows directly to shared memory
+	marks       []uint64   // response to training.FrameMarks
+	missing     []uint32   // response to training.FrameMissing
 
-	// Of a seat.
-	request  uint64
-	answered bool
+	// Only for a Seat.
+	request   uint64
+	responded bool
 }
 
 func newPeer(c *Client, server *weirv1.Member) *peer {
 	p := &peer{client: c, cfg: c.cfg, server: server, vectors: c.vectors, work: make(chan struct{}, 1), done: make(chan struct{}, 1)}
-	p.payload.encoder = encoder{codec: c.cfg.Codec, chance: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
+	p.payload.encoder = encoder{codec: c.cfg.Codec, key: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	return p
 }
 
-// insist sends what is to be asked and reads the answers, whatever happens to the connection: contributions are named, so a second copy does no
-// harm. It returns early if something has to be decided for all servers. That includes the end of a connection by which memory was shared.
-func (p *peer) insist(x *exchange) error {
+// roundTrip sends the queued requests and reads the responses, reconnecting with backoff as needed. Resending is safe
+// because contributions are deduplicated (C1). It returns early if the state machine must decide, which includes the
+// loss of a connection with shared memory (W3).
+func (p *peer) roundTrip(x *exchange) error {
 	for {
 		if err := context.Cause(p.ctx); err != nil && p.client == nil {
 			return err
 		}
 		err := p.err
 		p.err = nil
-		if err == nil || errors.Is(err, errPatience) {
-			p.heard = false
-			err = p.converse(x)
+		if err == nil || errors.Is(err, errNoResponseYet) {
+			p.gotFrame = false
+			err = p.attempt(x)
 		}
-		if p.heard {
-			p.failing, p.pause = time.Time{}, firstDialPause
+		if p.gotFrame {
+			p.failingSince, p.backoff = time.Time{}, minBackoff
 		}
 		if err == nil {
 			return nil
@@ -125,60 +126,60 @@ func (p *peer) insist(x *exchange) error {
 			return err
 		}
 		if p.client != nil && p.ctx.Err() != nil {
-			return errInterrupted // by reassign or wake
+			return errInterrupted // by reassign or interrupt
 		}
 		p.disconnect()
-		if p.failing.IsZero() {
-			p.failing, p.pause = time.Now(), firstDialPause
+		if p.failingSince.IsZero() {
+			p.failingSince, p.backoff = time.Now(), minBackoff
 		}
-		if errors.Is(err, errSilent) || errors.Is(err, errStuck) || time.Since(p.failing) >= accuseAfter {
+		if errors.Is(err, errSilent) || errors.Is(err, errStuck) || time.Since(p.failingSince) >= suspectAfter {
 			p.cfg.Accuse(p.server.GetTaskId(), err.Error())
 		}
-		p.again(x)
-		if !p.rest() {
+		p.requeue(x)
+		if !p.backOff() {
 			return errInterrupted
 		}
 	}
 }
 
-// again prepares to ask what has no answer over a new connection.
-func (p *peer) again(x *exchange) {
+// requeue queues the pending requests again, for a new connection.
+func (p *peer) requeue(x *exchange) {
 	if p.client == nil {
-		p.prepare(x)
+		p.queuePending(x)
 		return
 	}
 	p.client.mu.Lock()
 	defer p.client.mu.Unlock()
 	p.client.worker.Next(&worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}, &p.out)
-	p.todo = append(p.todo[:0], p.out.Requests...)
+	p.queue = append(p.queue[:0], p.out.Requests...)
 }
 
-// rest waits for the next try. It reports whether that makes sense.
-func (p *peer) rest() bool {
-	if !p.try() {
+// backOff sleeps before the next attempt. It returns false if the peer was interrupted.
+func (p *peer) backOff() bool {
+	if !p.beginDial() {
 		return false
 	}
-	defer p.tried()
+	defer p.endDial()
 	select {
-	case <-time.After(p.pause):
-		p.pause = min(2*p.pause, longestDialPause)
+	case <-time.After(p.backoff):
+		p.backoff = min(2*p.backoff, maxBackoff)
 		return true
 	case <-p.ctx.Done():
 		return p.client == nil
 	}
 }
 
-// converse sends the requests and reads the answers. Where there is much to send, it reads the first answers meanwhile, so that both
-// directions are in use and both ends have something to do.
-func (p *peer) converse(x *exchange) error {
+// attempt sends the requests and reads the responses over one connection. For a large exchange it does both
+// concurrently, which keeps both directions and both ends busy (W1).
+func (p *peer) attempt(x *exchange) error {
 	if err := p.connect(); err != nil {
 		return err
 	}
-	if len(p.todo) == 0 || p.memory != nil || !x.isLarge() {
-		if err := p.ask(x); err != nil {
+	if len(p.queue) == 0 || p.memory != nil || !x.isLarge() {
+		if err := p.send(x); err != nil {
 			return err
 		}
-		return p.listen(x, quiet)
+		return p.receive(x, pingInterval)
 	}
 	var sender sync.WaitGroup
 	var sendErr error
@@ -186,13 +187,13 @@ func (p *peer) converse(x *exchange) error {
 	p.sending.Store(true)
 	sender.Go(func() {
 		defer p.sending.Store(false)
-		if sendErr = p.ask(x); sendErr != nil {
-			_ = conn.Close() // ends listen
+		if sendErr = p.send(x); sendErr != nil {
+			_ = conn.Close() // stops receive
 		}
 	})
-	err := p.listen(x, quiet)
+	err := p.receive(x, pingInterval)
 	if err != nil && !needsDecision(err) {
-		_ = conn.Close() // ends ask
+		_ = conn.Close() // stops send
 	}
 	sender.Wait()
 	if needsDecision(err) {
@@ -201,7 +202,7 @@ func (p *peer) converse(x *exchange) error {
 	return cmp.Or(sendErr, err)
 }
 
-// needsDecision reports whether an error says that something has to be decided, while the connection is as good as before.
+// needsDecision reports whether err calls for a decision of the state machine and leaves the connection usable.
 func needsDecision(err error) bool {
 	return err != nil && (errors.Is(err, ErrGone) || isReassigned(err) || errors.Is(err, errInterrupted))
 }
@@ -212,28 +213,28 @@ func isReassigned(err error) bool {
 }
 
 var (
-	errSilent      = fmt.Errorf("no response for %v", 2*silence)
-	errStuck       = errors.New("the peer has stopped reading from the connection")
-	errPatience    = errors.New("no response yet")
-	errInterrupted = errors.New("interrupted by a state change")
+	errSilent        = fmt.Errorf("no response for %v", 2*silenceTimeout)
+	errStuck         = errors.New("the peer has stopped reading from the connection")
+	errNoResponseYet = errors.New("no response yet")
+	errInterrupted   = errors.New("interrupted by a state change")
 )
 
-// ask sends the requests that were not sent yet.
-func (p *peer) ask(x *exchange) error {
-	if err := p.connect(); err != nil || len(p.todo) == 0 {
+// send writes the queued requests.
+func (p *peer) send(x *exchange) error {
+	if err := p.connect(); err != nil || len(p.queue) == 0 {
 		return err
 	}
 	p.payload.encoder.reset()
-	if p.memory != nil && p.questions() == p.unanswered {
-		p.w.Reuse() // All that was sent before has been answered, or went over another connection.
+	if p.memory != nil && p.numQueued() == p.pending {
+		p.w.Reuse() // All earlier requests are complete or went over another connection.
 	}
-	for i := range p.todo {
-		r := &p.todo[i]
+	for i := range p.queue {
+		r := &p.queue[i]
 		s := p.find(&r.Header)
 		if s == nil {
-			continue // It was asked of another server since.
+			continue // The request has since been sent to another server.
 		}
-		p.request(x, r, s)
+		p.writeRequest(x, r, s)
 		if p.w.Pending() < transport.PipelineBytes {
 			continue
 		}
@@ -241,7 +242,7 @@ func (p *peer) ask(x *exchange) error {
 			return err
 		}
 	}
-	p.todo = p.todo[:0]
+	p.queue = p.queue[:0]
 	p.cfg.Faults.Pass()
 	if err := p.flush(); err != nil {
 		return err
@@ -252,26 +253,26 @@ func (p *peer) ask(x *exchange) error {
 	return nil
 }
 
-// questions is the number of those that are to be sent.
-func (p *peer) questions() (n int) {
-	for i := range p.todo {
-		if r := &p.todo[i]; r.Contribution < 0 && p.find(&r.Header) != nil {
+// numQueued returns the number of unsent queries that are still current.
+func (p *peer) numQueued() (n int) {
+	for i := range p.queue {
+		if r := &p.queue[i]; r.Contribution < 0 && p.find(&r.Header) != nil {
 			n++
 		}
 	}
 	return n
 }
 
-// flush sends what was asked. Whatever the system does not take at once has a deadline: the server may read nothing.
+// flush writes the buffered frames. A write that blocks gets a deadline, because the server may have stopped reading.
 func (p *peer) flush() error {
 	size := p.w.Pending()
-	if p.memory != nil { // Only headers pass, and a healthy server may work on each for long. The leader finds one that is frozen.
+	if p.memory != nil { // Only headers are sent, and a healthy server may spend long on each. The leader detects a frozen one.
 		return p.w.Flush()
 	}
 	if size < transport.PipelineBytes && p.w.TryFlush() {
 		return nil
 	}
-	if err := p.conn.SetWriteDeadline(time.Now().Add(allowance(size))); err != nil {
+	if err := p.conn.SetWriteDeadline(time.Now().Add(transferTimeout(size))); err != nil {
 		return err
 	}
 	if err := p.w.Flush(); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -282,23 +283,22 @@ func (p *peer) flush() error {
 	return p.conn.SetWriteDeadline(time.Time{})
 }
 
-// allowance is how long a payload may take.
-func allowance(size int) time.Duration {
-	return silence + time.Duration(size/minBytesPerSecond)*time.Second
+// transferTimeout returns the time allowed for a payload.
+func transferTimeout(size int) time.Duration {
+	return silenceTimeout + time.Duration(size/minBytesPerSecond)*time.Second
 }
 
-// listen reads until every request has its answer. patience is how long the server may say nothing before it is asked whether it
-// lives.
-func (p *peer) listen(x *exchange, patience time.Duration) error {
+// receive reads until every request has its response. timeout is the silence after which the server is pinged.
+func (p *peer) receive(x *exchange, timeout time.Duration) error {
 	if len(x.contributions) > 0 {
 		p.cfg.Faults.At(fault.Pushed, x.version-1)
 	}
-	for p.unanswered > 0 {
-		if err := p.next(patience); err != nil {
+	for p.pending > 0 {
+		if err := p.readHeader(timeout); err != nil {
 			return err
 		}
 		p.cfg.Faults.Pass()
-		if err := p.take(x, &p.received); err != nil {
+		if err := p.readResponse(x, &p.received); err != nil {
 			return err
 		}
 		if len(x.contributions) > 0 {
@@ -308,20 +308,20 @@ func (p *peer) listen(x *exchange, patience time.Duration) error {
 	return nil
 }
 
-// next reads a header into p.received. A server that is silent is asked whether it lives; a pong is no answer. With less patience than that the
-// error is errPatience: what was asked may still be answered.
-func (p *peer) next(patience time.Duration) error {
+// readHeader reads the next header other than a pong into p.received, and pings a silent server. If timeout is below
+// pingInterval, it returns errNoResponseYet instead of pinging, and the response may still arrive.
+func (p *peer) readHeader(timeout time.Duration) error {
 	silent := time.Duration(0)
 	for {
-		if err := p.await(patience); err != nil {
+		if err := p.beginWait(timeout); err != nil {
 			return err
 		}
 		if p.cfg.Faults.Drops(p.server.GetTaskId()) {
-			p.hold(patience)
+			p.hold(timeout)
 		}
 		err := p.r.Next(&p.received)
-		interrupted := p.awaited()
-		p.heard = p.heard || err == nil
+		interrupted := p.endWait()
+		p.gotFrame = p.gotFrame || err == nil
 		switch {
 		case err == nil && p.received.Type == training.FramePong:
 			if p.received.PayloadBytes > 0 {
@@ -334,16 +334,16 @@ func (p *peer) next(patience time.Duration) error {
 			return err
 		case interrupted:
 			return errInterrupted
-		case patience < quiet:
-			return errPatience
-		case p.sending.Load(): // The server may answer when it has everything, and flush sees to that.
-		case silent >= 2*silence:
+		case timeout < pingInterval:
+			return errNoResponseYet
+		case p.sending.Load(): // The server may respond only after it has read everything, and flush has a deadline.
+		case silent >= 2*silenceTimeout:
 			return errSilent
 		default:
 			if silent > 0 {
 				p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silent))
 			}
-			silent += patience
+			silent += timeout
 			ping := p.header(training.FramePing)
 			p.w.Frame(&ping, nil)
 			if err := p.flush(); err != nil {
@@ -359,14 +359,15 @@ func (p *peer) hold(timeout time.Duration) {
 	p.cfg.Faults.Hold(p.server.GetTaskId(), func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.halted || p.ctx.Err() != nil || !p.r.Idle() || time.Now().After(deadline)
+		return p.interrupted || p.ctx.Err() != nil || !p.r.Idle() || time.Now().After(deadline)
 	})
 }
 
-// limitPayload bounds how long the payload of the last header may take, unless it has arrived already: a deadline costs as much as a small frame.
+// limitPayload sets the read deadline for a payload unless data is already buffered, because setting a deadline costs
+// as much as a small frame.
 func (p *peer) limitPayload() error {
 	if !p.r.Idle() {
 		return nil
 	}
-	return p.conn.SetReadDeadline(time.Now().Add(allowance(int(p.received.PayloadBytes))))
+	return p.conn.SetReadDeadline(time.Now().Add(transferTimeout(int(p.received.PayloadBytes))))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// unconnected returns a client that reaches no server, until a minute has passed.
+// unconnected returns a client that cannot reach any server and is canceled after a minute.
 func unconnected(t *testing.T, a *weirv1.Assignment) *Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -33,7 +33,7 @@ func unconnected(t *testing.T, a *weirv1.Assignment) *Client {
 	return c
 }
 
-// pipe gives a peer a connection without any buffer, and returns the server's end.
+// pipe gives a peer an unbuffered connection, and returns the server's end.
 func pipe(t *testing.T, p *peer) net.Conn {
 	t.Helper()
 	near, far := net.Pipe()
@@ -42,7 +42,7 @@ func pipe(t *testing.T, p *peer) net.Conn {
 	go func() {
 		w := transport.NewWriter(far)
 		w.Frame(&wire.Header{Type: training.FrameChallenge}, make([]byte, wire.NonceBytes))
-		_, _ = far.Read(make([]byte, 100)) // the preface; open meets any error
+		_, _ = far.Read(make([]byte, 100)) // the preface; open reports any error
 		_ = w.Flush()
 	}()
 	if err := p.open(); err != nil {
@@ -51,21 +51,21 @@ func pipe(t *testing.T, p *peer) net.Conn {
 	return far
 }
 
-func TestAssignmentComesAfterAWaitThatCouldNotBegin(t *testing.T) {
+func TestFollowAfterFailedReadDoesNotPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := unconnected(t, withCopies(4, here, here))
 		p := c.peers[0]
 		pipe(t, p)
-		p.conn.Close() // as the goroutine does that sends, after an error
-		if p.next(quiet) == nil {
-			t.Fatal("a closed connection has a frame")
+		p.conn.Close() // as the sending goroutine does after an error
+		if p.readHeader(pingInterval) == nil {
+			t.Fatal("read a frame from a closed connection")
 		}
 		p.disconnect()
 		c.Follow(withCopies(5, here, here))
 	})
 }
 
-// Coordinators send no such assignment today, but the state has one while a training is preempted.
+// Coordinators do not send such an assignment, but the state holds one while a job is preempted.
 func TestClientWaitsWhileNoServerLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := unconnected(t, withCopies(4, here, here))
@@ -76,7 +76,7 @@ func TestClientWaitsWhileNoServerLeads(t *testing.T) {
 	})
 }
 
-// Both servers share memory with the worker. The second one leads nothing for a while, then again, and cannot be reached.
+// Both servers share memory with the worker. The second loses its partition, regains it, and is then unreachable.
 func TestRequestsStayWithTheirServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		there := []uint32{1}
@@ -85,34 +85,34 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 			c.worker.Next(&worker.Event{Kind: worker.Connected, From: task}, &c.out)
 		}
 		for _, a := range []*weirv1.Assignment{withCopies(5, here, here), withCopies(6, here, there)} {
-			if c.Follow(a); c.catchUp() != nil {
-				t.Fatal("the client has ended")
+			if c.Follow(a); c.applyAssignment() != nil {
+				t.Fatal("the client failed")
 			}
 		}
-		if err := c.tell(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FrameNewest}}); err != nil {
+		if err := c.dispatch(&worker.Event{Kind: worker.Asked, Question: worker.Question{Type: training.FrameNewest}}); err != nil {
 			t.Fatal(err)
 		}
 		p := c.parts[1].peer
-		p.again(&c.x)
-		if len(p.todo) != 1 || p.todo[0].To != otherTask {
-			t.Errorf("the second server is asked %+v", p.todo)
+		p.requeue(&c.x)
+		if len(p.queue) != 1 || p.queue[0].To != otherTask {
+			t.Errorf("requests for the second server: %+v", p.queue)
 		}
 	})
 }
 
-// What was sent before may have filled all buffers.
-func TestFewBytesHaveADeadlineToo(t *testing.T) {
+// Earlier writes may have filled the socket buffers.
+func TestSmallWriteHasDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := unconnected(t, withCopies(4, here, here)).peers[0]
 		pipe(t, p)
 		p.w.Frame(&wire.Header{Type: training.FramePull})
 		if err := p.flush(); !errors.Is(err, errStuck) {
-			t.Errorf("a write to a server that reads nothing ends with %v", err)
+			t.Errorf("write to a server that does not read: got %v, want errStuck", err)
 		}
 	})
 }
 
-func TestMalformedAnswersEndTheConnection(t *testing.T) {
+func TestMalformedResponsesAreRejected(t *testing.T) {
 	other, err := proto.Marshal(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 9}, Lineage: 1, Partitions: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -123,12 +123,12 @@ func TestMalformedAnswersEndTheConnection(t *testing.T) {
 			w := transport.NewWriter(pipe(t, p))
 			w.Frame(&wire.Header{Type: kind}, other)
 			go w.Flush()
-			err := p.next(quiet)
+			err := p.readHeader(pingInterval)
 			if err == nil {
-				err = p.refused(&p.received)
+				err = p.readRefusal(&p.received)
 			}
 			if !errors.Is(err, wire.ErrCorrupt) {
-				t.Errorf("a frame of type %d with the assignment of another training: %v", kind, err)
+				t.Errorf("frame of type %d with the assignment of another job: got %v, want ErrCorrupt", kind, err)
 			}
 		})
 	}

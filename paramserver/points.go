@@ -8,10 +8,10 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// Point tells of the training step that made a version.
+// Point is a point of the loss curve. It describes the training step that produced a version.
 type Point = server.Point
 
-// decodePoints reads the payload of training.FramePointed.
+// decodePoints decodes the payload of training.FramePointsReply.
 func decodePoints(b []byte, after uint64) ([]Point, error) {
 	if len(b)%server.PointBytes != 0 {
 		return nil, fmt.Errorf("%w: invalid metrics size: %d bytes", wire.ErrCorrupt, len(b))
@@ -28,7 +28,7 @@ func decodePoints(b []byte, after uint64) ([]Point, error) {
 	return points, nil
 }
 
-// Points returns how the loss went behind a version, as far as this lineage has come.
+// Points returns the loss curve of the current lineage after a version.
 func (c *Client) Points(after uint64) ([]Point, error) {
 	var points []Point
 	err := c.exchange(exchange{request: training.FramePoints, version: after, points: &points})

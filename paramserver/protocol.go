@@ -13,15 +13,15 @@ import (
 const (
 	proofBytes   = sha256.Size
 	maxTaskBytes = 1 << 10
-	// maxAssignmentBytes bounds a refusal: some thousand tasks.
+	// maxAssignmentBytes bounds the payload of a refusal. It fits a few thousand tasks.
 	maxAssignmentBytes = 1 << 20
 	countBytes         = 4 + 8
 	maxCountsBytes     = 1 << 20
-	// maxRowBytes bounds the rows of a table in one answer. With the dense values they fit into a frame.
+	// maxRowBytes bounds the rows in one response, so that they fit in a frame with the dense values.
 	maxRowBytes = wire.MaxPayloadBytes / 2
 )
 
-// prove shows that a task knows the secret of its gang, without showing the secret.
+// prove returns an HMAC that proves that a task has the gang's secret without revealing it.
 func prove(secret, nonce []byte, taskID string) []byte {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write(nonce)

@@ -22,34 +22,35 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// helloTimeout is how long a worker may take to say who it is.
+// helloTimeout bounds the handshake.
 const helloTimeout = 30 * time.Second
 
-// wakeBytes of payload are handled before the answers to them leave, although more frames are at hand. A worker on this machine sends
-// only headers, so they all are: it would hear nothing for as long as the server works on a whole large model, and give it up.
-const wakeBytes = 4 << 20
+// flushAfterBytes is the payload size after which responses are flushed even though more frames are buffered. A local
+// worker sends only headers, so all its frames are buffered together. Without this bound it would get no response until
+// the whole model was processed, and would time out.
+const flushAfterBytes = 4 << 20
 
 // reader handles the frames of one connection.
 type reader struct {
 	host   *host
 	conn   *conn
 	frames *transport.Reader
-	frame  server.Frame // in hand
-	woken  wakeList     // connections that got answers since the last wait
-	behind []*partition // copies that have updates to apply
+	frame  server.Frame // current frame
+	woken  wakeList     // connections with responses queued since the last flush
+	behind []*partition // copies with updates to apply
 	pushes uint64
 
-	loan    *loan              // of memory by a worker on this machine; nil without one
-	named   map[uint32]*lookup // the rows that were pulled last, by partition
-	rows    gradients          // of a push
-	control []byte             // of the next frame, which is a push; nil without one
-	decoder decoder
-	helper  helper
+	mapping  *sharedMapping     // shared memory of a local worker, or nil
+	lastPull map[uint32]*lookup // rows pulled last, by partition
+	rows     rowDecoder         // decoder for the rows of a push
+	control  []byte             // control of the next push, or nil
+	decoder  decoder
+	helper   helper
 }
 
-// attend serves a connection until it ends. An error is one that ends the server.
-func (s *host) attend(ctx context.Context, nc net.Conn) error {
-	s.visit()
+// handleConn serves a connection until it closes. It returns only errors that must stop the server.
+func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
+	s.notifyConnected()
 	err := s.serve(ctx, nc)
 	if isPermanent(err) {
 		return err
@@ -60,57 +61,57 @@ func (s *host) attend(ctx context.Context, nc net.Conn) error {
 	return nil
 }
 
-// serve handles one connection until it ends. Only a permanentError concerns the server.
+// serve runs the handshake, the reader and the writer of one connection. Only a permanentError is fatal to the server.
 func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var from io.Reader = nc
 	var sharing *shm.Receiver
 	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: s.cfg.Faults}
-	s.peers.enter(c)
-	defer s.peers.leave(c)
+	s.conns.add(c)
+	defer s.conns.remove(c)
 	if unix, ok := nc.(*net.UnixConn); ok {
 		sharing = &shm.Receiver{UnixConn: unix}
-		defer sharing.Drop() // if the worker ends before its greeting does
+		defer sharing.Drop() // in case the worker exits during the handshake
 		from = sharing
 	}
-	r := &reader{host: s, conn: c, frames: transport.NewReader(from), named: make(map[uint32]*lookup)}
-	nonce, hello, err := r.greet()
+	r := &reader{host: s, conn: c, frames: transport.NewReader(from), lastPull: make(map[uint32]*lookup)}
+	nonce, hello, err := r.handshake()
 	if err != nil {
 		return err
 	}
 	if sharing != nil {
-		if r.loan, err = newLoan(sharing); err != nil {
+		if r.mapping, err = newSharedMapping(sharing); err != nil {
 			return err
 		}
-		if r.loan != nil {
-			defer r.loan.end() // after reader and writer
-			r.frames.Share(r.loan.shared)
-			c.out.ShareRooms(r.loan.shared)
+		if r.mapping != nil {
+			defer r.mapping.unref() // after the reader and the writer have stopped
+			r.frames.Share(r.mapping.shared)
+			c.out.ShareRooms(r.mapping.shared)
 		}
 	}
 
-	// Reader and writer end each other. Both may wait for the connection, or for something that ctx ends.
-	hangUp := func() {
+	// The reader and the writer stop each other. Either may be blocked on the connection or on ctx.
+	closeConn := func() {
 		cancel()
 		_ = nc.Close() // There is nothing left to send.
 	}
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		defer hangUp()
+		defer closeConn()
 		c.write(ctx)
 	})
-	if err = r.admit(ctx, nonce, hello); err == nil {
+	if err = r.authenticate(ctx, nonce, hello); err == nil {
 		err = r.run(ctx)
 	}
-	hangUp()
+	closeConn()
 	writer.Wait()
-	c.end()
-	return errors.Join(err, s.forget(c))
+	c.shutdown()
+	return errors.Join(err, s.dropRequests(c))
 }
 
-// forget drops what a connection has asked for that has ended.
-func (s *host) forget(c *conn) (err error) {
+// dropRequests drops the waiting requests of a closed connection.
+func (s *host) dropRequests(c *conn) (err error) {
 	g := s.gang.Load()
 	if g == nil {
 		return nil
@@ -125,16 +126,16 @@ func (s *host) forget(c *conn) (err error) {
 		g.norms.core.Forget(c.peer)
 		g.norms.mu.Unlock()
 	}
-	if g.posts != nil {
-		g.posts.mu.Lock()
-		g.posts.core.Forget(c.peer)
-		g.posts.mu.Unlock()
+	if g.activations != nil {
+		g.activations.mu.Lock()
+		g.activations.core.Forget(c.peer)
+		g.activations.mu.Unlock()
 	}
 	return err
 }
 
-// greet opens the connection: it sends a challenge and returns the answer.
-func (r *reader) greet() (nonce, hello []byte, err error) {
+// handshake sends a challenge and returns the client's hello.
+func (r *reader) handshake() (nonce, hello []byte, err error) {
 	if err := r.conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, nil, err
 	}
@@ -158,9 +159,9 @@ func (r *reader) greet() (nonce, hello []byte, err error) {
 	return nonce, hello, r.conn.SetDeadline(time.Time{})
 }
 
-// admit checks that the worker belongs to the gang, as soon as this server knows the gang itself.
-func (r *reader) admit(ctx context.Context, nonce, hello []byte) error {
-	g, err := r.await(ctx)
+// authenticate waits for an assignment and verifies the hello against the gang's secret.
+func (r *reader) authenticate(ctx context.Context, nonce, hello []byte) error {
+	g, err := r.awaitGang(ctx)
 	if err != nil {
 		return err
 	}
@@ -173,15 +174,15 @@ func (r *reader) admit(ctx context.Context, nonce, hello []byte) error {
 	return err
 }
 
-// run handles frames until the connection ends.
+// run handles frames until the connection closes.
 func (r *reader) run(ctx context.Context) (err error) {
 	defer r.woken.wake()
 	r.helper.host = r.host
-	defer func() { err = r.helper.end(err) }()
-	handled := 0 // bytes since the last answers left
+	defer func() { err = r.helper.stop(err) }()
+	handled := 0 // payload bytes since the last flush
 	for {
 		if r.frames.Idle() {
-			if err := r.leave(); err != nil {
+			if err := r.flush(); err != nil {
 				return err
 			}
 		}
@@ -190,13 +191,13 @@ func (r *reader) run(ctx context.Context) (err error) {
 		}
 		r.host.cfg.Faults.Pass()
 		if faults := r.host.cfg.Faults; faults.Drops(r.frame.Task) {
-			if err := r.leave(); err != nil { // Responses to other peers must not wait.
+			if err := r.flush(); err != nil { // Responses to other peers must not wait.
 				return err
 			}
 			faults.Hold(r.frame.Task, func() bool { return ctx.Err() != nil })
 		}
-		if handled += int(r.frame.Header.PayloadBytes); handled >= wakeBytes || r.frames.Idle() {
-			if err := r.leave(); err != nil {
+		if handled += int(r.frame.Header.PayloadBytes); handled >= flushAfterBytes || r.frames.Idle() {
+			if err := r.flush(); err != nil {
 				return err
 			}
 			handled = 0
@@ -207,8 +208,9 @@ func (r *reader) run(ctx context.Context) (err error) {
 	}
 }
 
-// leave sends what follows from the frames that were handled. What nobody waits for comes afterwards.
-func (r *reader) leave() error {
+// flush sends the queued responses. It applies replicated updates only afterward, so that they do not delay the
+// acknowledgments (B2).
+func (r *reader) flush() error {
 	r.woken.wake()
 	for _, p := range r.behind {
 		if err := r.host.catchUp(p, &r.woken); err != nil {
@@ -231,7 +233,7 @@ func (r *reader) handle(ctx context.Context) error {
 		r.control = make([]byte, h.PayloadBytes)
 		return r.frames.Payload(r.control)
 	}
-	g, err := r.await(ctx)
+	g, err := r.awaitGang(ctx)
 	if err != nil {
 		return err
 	}
@@ -240,9 +242,9 @@ func (r *reader) handle(ctx context.Context) error {
 	}
 	switch h.Type {
 	case training.FrameNorm:
-		return r.askNorm(g)
+		return r.handleNorm(g)
 	case training.FramePost, training.FrameTake:
-		return r.post(g)
+		return r.handleActivation(g)
 	}
 	p, ok := g.partitions[h.Partition]
 	if !ok && g.Followed && h.Partition < g.GetPartitions() {
@@ -256,7 +258,7 @@ func (r *reader) handle(ctx context.Context) error {
 	case h.Type == training.FramePush:
 		return r.push(p, control)
 	case h.Type == training.FramePull && p.hasTables:
-		err = r.lookUp(p)
+		err = r.readLookup(p)
 	case h.Type >= training.FrameFollow && h.Type <= training.FrameWhole, h.Type == training.FrameUpdateControl:
 		return r.follow(p)
 	default:
@@ -265,36 +267,36 @@ func (r *reader) handle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.helper.has(p) {
-		r.helper.give(p, &r.frame, r.conn)
+	if r.helper.hasPending(p) {
+		r.helper.submit(p, &r.frame, r.conn)
 		return nil
 	}
 	return r.host.handle(p, &r.frame, &r.woken)
 }
 
-// refuse tells the sender of the frame in hand that a newer assignment is in force.
+// refuse rejects the current frame and returns the newer assignment.
 func (r *reader) refuse(g *gang) error {
 	r.host.metrics.refused.Inc()
 	h := &r.frame.Header
-	r.conn.send(answer{Answer: server.Answer{
+	r.conn.send(response{Answer: server.Answer{
 		Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Fence: g.fence, Partition: h.Partition}, Bytes: g.refusal,
 	}}, &r.woken)
 	return r.frames.Discard()
 }
 
-// reply answers the frame in hand without a payload.
+// reply responds to the current frame without a payload.
 func (r *reader) reply(h wire.Header) {
 	h.Request, h.Partition = r.frame.Header.Request, r.frame.Header.Partition
-	r.conn.send(answer{Answer: server.Answer{Header: h}}, &r.woken)
+	r.conn.send(response{Answer: server.Answer{Header: h}}, &r.woken)
 }
 
-// lookUp reads the keys of the rows that a worker wants.
-func (r *reader) lookUp(p *partition) error {
+// readLookup reads the row keys of a pull.
+func (r *reader) readLookup(p *partition) error {
 	h := &r.frame.Header
-	rows := r.named[h.Partition]
+	rows := r.lastPull[h.Partition]
 	if rows == nil || rows.busy.Load() {
 		rows = newLookup()
-		r.named[h.Partition] = rows
+		r.lastPull[h.Partition] = rows
 	}
 	if err := rows.read(r.frames, h, 4*p.length, r.host.spec.Tables); err != nil {
 		return err
@@ -314,21 +316,21 @@ func (r *reader) push(p *partition, control []byte) error {
 	if got := int(h.PayloadBytes); got < dense || len(tables) == 0 && got != dense {
 		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
 	}
-	if r.helper.has(p) {
-		r.helper.wait() // The gradients may be for rows that it looks up.
+	if r.helper.hasPending(p) {
+		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
 	}
 	var began time.Time
-	if r.pushes++; r.pushes%timedPush == 0 {
+	if r.pushes++; r.pushes%pushSampleInterval == 0 {
 		began = time.Now()
 	}
 	gradient, kept := r.decoder.view(r.frames, r.decoder.codec, p.length)
-	lent := gradient != nil
+	borrowed := gradient != nil
 	p.mu.Lock()
-	payload := p.core.Place(!lent)
+	payload := p.core.Place(!borrowed)
 	p.mu.Unlock()
 	r.host.cfg.Faults.At(fault.PushPlaced, h.Version)
 	var err error
-	if payload.Lent = lent; lent {
+	if payload.Lent = borrowed; borrowed {
 		payload.Dense = gradient
 	} else {
 		err = r.decoder.read(r.frames, r.decoder.codec, payload.Dense)
@@ -340,16 +342,16 @@ func (r *reader) push(p *partition, control []byte) error {
 		payload.Control, err = optim.DecodeControl(control, p.length)
 	}
 	if err != nil {
-		return err // with the connection; the buffers go with it
+		return err // The connection closes, and the buffers are garbage collected.
 	}
 	if kept {
-		payload.GiveBack = r.loan.extend()
+		payload.GiveBack = r.mapping.ref()
 	}
 	r.frame.Payload = payload
 	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
 	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
-	if began.IsZero() && gradientBytes(&payload) >= helpedBytes && r.helper.isFree() {
-		r.helper.give(p, &r.frame, r.conn)
+	if began.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
+		r.helper.submit(p, &r.frame, r.conn)
 		return nil
 	}
 	err = r.host.handle(p, &r.frame, &r.woken)
@@ -359,10 +361,10 @@ func (r *reader) push(p *partition, control []byte) error {
 	return err
 }
 
-// maxStreamBytes bounds the small payloads between servers: the largest are some ten thousand rows.
+// maxStreamBytes bounds the raw payloads between servers, the largest of which hold tens of thousands of rows.
 const maxStreamBytes = 64 << 20
 
-// follow takes a frame of a partition's primary.
+// follow handles a replication frame from a partition's primary.
 func (r *reader) follow(p *partition) (err error) {
 	h, payload := &r.frame.Header, &r.frame.Payload
 	switch h.Type {
@@ -374,7 +376,7 @@ func (r *reader) follow(p *partition) (err error) {
 		*payload, err = p.core.PlaceUpdate(h, int(h.PayloadBytes/4))
 		p.mu.Unlock()
 		if err == nil && h.Type == training.FrameRowSums {
-			r.rows.decoder, r.rows.tables, r.rows.named = new(decoder), r.host.spec.Tables, nil
+			r.rows.decoder, r.rows.tables, r.rows.pulled = new(decoder), r.host.spec.Tables, nil
 			err = r.rows.read(r.frames, h, int(h.PayloadBytes), payload.Rows)
 		} else if err == nil {
 			err = r.frames.Payload(wire.Bytes(payload.Dense))
@@ -403,33 +405,33 @@ func (r *reader) follow(p *partition) (err error) {
 		r.behind = append(r.behind, p)
 	}
 	if err == nil && r.host.cfg.Faults.Planned() {
-		err = r.leave()
+		err = r.flush()
 	}
 	return err
 }
 
-// readRows takes the gradients of the rows that a push has.
+// readRows reads the row gradients of a push.
 func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Payload) error {
-	r.rows.decoder, r.rows.tables, r.rows.named = &r.decoder, tables, nil
+	r.rows.decoder, r.rows.tables, r.rows.pulled = &r.decoder, tables, nil
 	if r.frame.Header.Flags&training.FlagNamed != 0 {
-		last := r.named[r.frame.Header.Partition]
+		last := r.lastPull[r.frame.Header.Partition]
 		if last == nil {
 			return fmt.Errorf("%w: received row gradients without a preceding pull", wire.ErrCorrupt)
 		}
-		r.rows.named, dst.Named = last.Names, &last.Lookup
+		r.rows.pulled, dst.Named = last.Names, &last.Lookup
 	}
 	return r.rows.read(r.frames, &r.frame.Header, payloadBytes, dst.Rows)
 }
 
-// await returns the gang in force once it is at least as new as the fence of the frame in hand. While it waits it lets the
-// worker know that this server lives: loading a large checkpoint takes longer than a worker is patient.
-func (r *reader) await(ctx context.Context) (*gang, error) {
+// awaitGang waits until the current gang is at least as new as the frame's fence. Meanwhile it sends pongs, because
+// restoring a large checkpoint can outlast the worker's timeout.
+func (r *reader) awaitGang(ctx context.Context) (*gang, error) {
 	s := r.host
 	if g := s.gang.Load(); g != nil && !g.fence.Less(r.frame.Header.Fence) {
 		return g, nil
 	}
 	r.woken.wake()
-	alive := time.NewTicker(quiet / 2)
+	alive := time.NewTicker(pingInterval / 2)
 	defer alive.Stop()
 	for {
 		s.mu.Lock()

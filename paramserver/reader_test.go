@@ -14,8 +14,9 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// greeted returns a worker's end of a connection without any buffer, and a channel that is closed when the server has let go of it.
-func greeted(t *testing.T, s *host) (conn net.Conn, ended chan struct{}) {
+// dialAuthenticated returns the worker's end of an unbuffered connection after the handshake, and a channel that is
+// closed when the server is done with it.
+func dialAuthenticated(t *testing.T, s *host) (conn net.Conn, ended chan struct{}) {
 	t.Helper()
 	conn, far := net.Pipe()
 	t.Cleanup(func() { conn.Close() })
@@ -42,16 +43,16 @@ func write(t *testing.T, conn net.Conn, h wire.Header, payload ...[]byte) {
 	synctest.Wait()
 }
 
-func TestReaderAndWriterEndEachOther(t *testing.T) {
+func TestReaderAndWriterStopEachOther(t *testing.T) {
 	pull := wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}, Lineage: 1}
 	for name, breakOff := range map[string]func(t *testing.T, conn net.Conn){
-		"a wrong frame comes while an answer is not read": func(t *testing.T, conn net.Conn) {
+		"an invalid frame arrives while a response is unread": func(t *testing.T, conn net.Conn) {
 			write(t, conn, pull)
 			wrong := pull
 			wrong.Partition = 9
 			write(t, conn, wrong)
 		},
-		"the worker ends while its frame waits for an assignment": func(t *testing.T, conn net.Conn) {
+		"the worker exits while its frame waits for an assignment": func(t *testing.T, conn net.Conn) {
 			early := pull
 			early.Fence.Index++
 			write(t, conn, early)
@@ -61,7 +62,7 @@ func TestReaderAndWriterEndEachOther(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, end := newTestServer(t, wide)
 			defer end()
-			conn, ended := greeted(t, s)
+			conn, ended := dialAuthenticated(t, s)
 			breakOff(t, conn)
 			select {
 			case <-ended:
@@ -72,8 +73,9 @@ func TestReaderAndWriterEndEachOther(t *testing.T) {
 	}
 }
 
-// A connection that ends withdraws its pulls from the gang in force, and then unmaps their rooms. So that gang has to stay while a partition may answer.
-func TestGangStaysInForceUntilItsPartitionsAreClosed(t *testing.T) {
+// A closing connection withdraws its pulls through the current gang and then unmaps their memory. The gang must
+// therefore stay current while any of its partitions can respond.
+func TestGangStaysCurrentUntilPartitionsClose(t *testing.T) {
 	s, end := newTestServer(t, wide)
 	defer end()
 	old := s.gang.Load()
@@ -89,27 +91,27 @@ func TestGangStaysInForceUntilItsPartitionsAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if whileClosing != old {
-		t.Error("a partition is closed while its gang is not in force")
+		t.Error("a partition was closed after its gang was replaced")
 	}
 }
 
-func TestMalformedFramesOfAPrimaryEndTheConnection(t *testing.T) {
+func TestMalformedReplicationFramesCloseConnection(t *testing.T) {
 	for name, c := range map[string]struct {
 		header wire.Header
 		bytes  int
 	}{
-		"a part of a value":        {wire.Header{Type: training.FrameSum}, 3},
-		"a table that is not here": {wire.Header{Type: training.FrameTable, Lo: 1}, 0},
-		"a size that overflows":    {wire.Header{Type: training.FrameTable, Hi: 1 << 30, Records: 1<<32 - 6}, 0},
+		"partial value":    {wire.Header{Type: training.FrameSum}, 3},
+		"unknown table":    {wire.Header{Type: training.FrameTable, Lo: 1}, 0},
+		"overflowing size": {wire.Header{Type: training.FrameTable, Hi: 1 << 30, Records: 1<<32 - 6}, 0},
 	} {
-		s, end := newTestServer(t, trainings[0])
+		s, end := newTestServer(t, testConfigs[0])
 		if err := s.assign(withCopies(4, []uint32{1, 0}, []uint32{1, 0})); err != nil {
 			t.Fatal(err)
 		}
-		nc := &script{}
-		nc.say(t, wire.Header{Type: training.FrameSnapshot, Lineage: 1}, []byte("{}"))
+		nc := &scriptedConn{}
+		nc.addFrame(t, wire.Header{Type: training.FrameSnapshot, Lineage: 1}, []byte("{}"))
 		c.header.Lineage = 1
-		nc.say(t, c.header, make([]byte, c.bytes))
+		nc.addFrame(t, c.header, make([]byte, c.bytes))
 		r := s.connect(nc)
 		r.frame.Task = otherTask
 		if err := r.run(t.Context()); errors.Is(err, io.EOF) || isPermanent(err) {
@@ -123,20 +125,20 @@ func TestOldFramesAreRefused(t *testing.T) {
 	for _, kind := range []wire.Type{training.FramePull, training.FrameTake} {
 		for name, h := range map[string]wire.Header{
 			"lineage": {Type: kind, Fence: wire.Fence{Index: 3}},
-			"fence":   {Type: kind, Fence: wire.Fence{Index: 3}, Lineage: 1}, // of a gang whose partitions have no copies
+			"fence":   {Type: kind, Fence: wire.Fence{Index: 3}, Lineage: 1}, // in a gang without replication
 		} {
-			s, end := newTestServer(t, trainings[1])
+			s, end := newTestServer(t, testConfigs[1])
 			next := testAssignment()
 			next.Fence.Index++
 			if err := s.assign(next); err != nil {
 				t.Fatal(err)
 			}
-			nc := &script{}
-			nc.say(t, h)
+			nc := &scriptedConn{}
+			nc.addFrame(t, h)
 			r := s.connect(nc)
 			err := r.run(t.Context())
 			if queue := r.conn.queue; !errors.Is(err, io.EOF) || len(queue) != 1 || queue[0].Header.Type != training.FrameRefused || len(queue[0].Bytes) == 0 {
-				t.Errorf("a frame of type %d with an old %s: %v, and the answers %+v", kind, name, err, queue)
+				t.Errorf("frame of type %d with an old %s: got %v and responses %+v", kind, name, err, queue)
 			}
 			end()
 		}

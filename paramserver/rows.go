@@ -12,39 +12,40 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// The payloads of models with sparse tables, all numbers little-endian. A model without tables has none of this.
+// Payload formats for models with embedding tables. All numbers are little-endian.
 //
-//	pull    for each table: uint64 number of keys
-//	        for each table: its keys, uint64
+//	pull    per table: number of keys, uint64
+//	        per table: keys, uint64
 //	values  dense values, float32
-//	        for each table: one row for each key that was asked for, Dimension × float32
-//	push    dense gradient, in the codec of the training
-//	        for each table: uint64 number of keys
-//	        for each table: its keys, uint64, ascending, unless training.FlagNamed is set; how often the records name each, uint32;
-//	        gradients, Dimension for each
+//	        per table: one row per requested key, Dimension × float32
+//	push    dense gradient, in the job's codec
+//	        per table: number of keys, uint64
+//	        per table: keys, uint64, ascending, unless training.FlagReuseKeys is set;
+//	                   reference counts, uint32; gradients, Dimension per key
 //
-// With training.FlagPlaced a pull and a push end with a uint64 for each table: the place of its rows in shared memory, or 0 if there are none. Then
-// the push has no gradients of rows, and the answer to the pull no rows.
+// With training.FlagSharedRows, a pull or push ends with one uint64 per table: the location of its rows in shared
+// memory, or 0 if it has none. The push then omits the row gradients, and the response to the pull omits the rows.
 //
-// Numbers of keys are believed only as far as the payload, whose length was verified, has room for them.
+// Key counts are untrusted and are checked against the payload length.
 
-// Rows are rows of a sparse table that a worker reads.
+// Rows specifies the rows of an embedding table that a worker pulls.
 type Rows struct {
 	// Keys are distinct and ascending.
 	Keys []uint64
-	// Values has room for the row of each key; a pull fills it.
+	// Values receives one row per key.
 	Values []float32
 }
 
-// lookup is a request for rows on its way through a server. The connection keeps it, since the gradients for these rows come next.
+// lookup is the server's state for a pull of rows. The connection keeps it, because the next push usually updates the
+// same rows (W4).
 type lookup struct {
 	server.Lookup
-	busy atomic.Bool // until the answer is written
+	busy atomic.Bool // until the response is written
 
 	lengths []uint64
-	places  []uint64
+	offsets []uint64
 	keys    [][]uint64
-	memory  []float32 // for rows that are sent
+	memory  []float32 // for rows that are sent in the payload
 }
 
 func newLookup() *lookup {
@@ -53,8 +54,8 @@ func newLookup() *lookup {
 	return l
 }
 
-// readLengths reads the number of keys of each table from a payload with some bytes left. size returns the bytes that some
-// rows of a table take in what follows: at least 4 for each.
+// readLengths reads each table's key count and checks the counts against the left bytes of the payload. size returns
+// the bytes that a number of a table's rows occupy, at least 4 per row.
 func readLengths(r *transport.Reader, lengths []uint64, left int, size func(table, rows int) int) error {
 	if left < 8*len(lengths) {
 		return fmt.Errorf("%w: the payload (%d bytes) is too short to hold the row counts of %d tables", wire.ErrCorrupt, left, len(lengths))
@@ -75,37 +76,38 @@ func readLengths(r *transport.Reader, lengths []uint64, left int, size func(tabl
 	return nil
 }
 
-// placeBytes is the size of the places at the end of a payload.
-func placeBytes(h *wire.Header, tables int) int {
+// offsetBytes returns the size of the shared memory locations at the end of a payload.
+func offsetBytes(h *wire.Header, tables int) int {
 	if h.Flags&training.FlagPlaced == 0 {
 		return 0
 	}
 	return 8 * tables
 }
 
-// placed returns some values that lie in shared memory.
-func placed(r *transport.Reader, place uint64, values int) ([]float32, error) {
+// sharedValues returns a range of values in shared memory.
+func sharedValues(r *transport.Reader, offset uint64, values int) ([]float32, error) {
 	if values == 0 {
 		return nil, nil
 	}
-	if place%4 != 1 { // Places count from 1.
-		return nil, fmt.Errorf("%w: rows start at the misaligned offset %d", wire.ErrCorrupt, place)
+	if offset%4 != 1 { // Locations are 1-based.
+		return nil, fmt.Errorf("%w: rows start at the misaligned offset %d", wire.ErrCorrupt, offset)
 	}
-	memory, err := r.At(place, 4*values)
+	memory, err := r.At(offset, 4*values)
 	return wire.Floats(memory), err
 }
 
-// read takes the payload of a pull. The rows go to their places, or to the room for the answer behind the dense values, if the worker names either.
+// read reads the payload of a pull, and selects the destination of the rows: their shared memory locations, the
+// response's shared buffer after the dense values, or private memory.
 func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, tables []shard.Table) error {
 	l.lengths, l.keys = sparse.Resize(l.lengths, len(tables)), sparse.Resize(l.keys, len(tables))
 	l.Names, l.Into = sparse.Resize(l.Names, len(tables)), sparse.Resize(l.Into, len(tables))
-	if err := readLengths(r, l.lengths, int(h.PayloadBytes)-placeBytes(h, len(tables)), func(_, rows int) int { return 8 * rows }); err != nil {
+	if err := readLengths(r, l.lengths, int(h.PayloadBytes)-offsetBytes(h, len(tables)), func(_, rows int) int { return 8 * rows }); err != nil {
 		return err
 	}
-	answerBytes := 0
+	responseBytes := 0
 	for i, n := range l.lengths {
-		answerBytes += int(n) * 4 * tables[i].Dimension
-		if answerBytes > maxRowBytes {
+		responseBytes += int(n) * 4 * tables[i].Dimension
+		if responseBytes > maxRowBytes {
 			return fmt.Errorf("the embedding rows requested in one pull exceed the limit of %d bytes; use smaller batches or more partitions", maxRowBytes)
 		}
 		l.keys[i] = sparse.Resize(l.keys[i], int(n))
@@ -117,82 +119,82 @@ func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, table
 		}
 	}
 	if l.Placed = h.Flags&training.FlagPlaced != 0; l.Placed {
-		return l.readPlaces(r, tables)
+		return l.readOffsets(r, tables)
 	}
-	var room []byte
+	var buffer []byte
 	if h.Room != 0 {
 		var err error
-		if room, err = r.At(h.Room, denseBytes+answerBytes); err != nil {
+		if buffer, err = r.At(h.Room, denseBytes+responseBytes); err != nil {
 			return err
 		}
-		room = room[denseBytes:]
+		buffer = buffer[denseBytes:]
 	} else {
-		l.memory = sparse.Resize(l.memory, answerBytes/4)
-		room = wire.Bytes(l.memory)
+		l.memory = sparse.Resize(l.memory, responseBytes/4)
+		buffer = wire.Bytes(l.memory)
 	}
 	for i := range l.Into {
 		size := 4 * int(l.lengths[i]) * tables[i].Dimension
-		l.Into[i], room = wire.Floats(room[:size]), room[size:]
+		l.Into[i], buffer = wire.Floats(buffer[:size]), buffer[size:]
 	}
 	return nil
 }
 
-func (l *lookup) readPlaces(r *transport.Reader, tables []shard.Table) error {
-	l.places = sparse.Resize(l.places, len(tables))
-	err := r.Part(wire.Bytes(l.places))
+func (l *lookup) readOffsets(r *transport.Reader, tables []shard.Table) error {
+	l.offsets = sparse.Resize(l.offsets, len(tables))
+	err := r.Part(wire.Bytes(l.offsets))
 	for i := 0; i < len(tables) && err == nil; i++ {
-		l.Into[i], err = placed(r, l.places[i], int(l.lengths[i])*tables[i].Dimension)
+		l.Into[i], err = sharedValues(r, l.offsets[i], int(l.lengths[i])*tables[i].Dimension)
 	}
 	return err
 }
 
-// gradients is what reads the rows of a push.
-type gradients struct {
+// rowDecoder reads the row gradients of a push.
+type rowDecoder struct {
 	decoder *decoder
 	tables  []shard.Table
-	named   []shard.Names // rows that the sender has pulled last, if it does not name them again
+	pulled  []shard.Names // rows of the last pull, if the push omits its keys
 	lengths []uint64
-	places  []uint64
+	offsets []uint64
 }
 
-// read takes what follows the dense gradient, a number of bytes. Gradients that lie in shared memory stay there.
-func (g *gradients) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
-	isPlaced := h.Flags&training.FlagPlaced != 0
+// read reads the payloadBytes that follow the dense gradient. Gradients in shared memory are not copied.
+func (g *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
+	shared := h.Flags&training.FlagPlaced != 0
 	keyBytes := 8
-	if g.named != nil {
+	if g.pulled != nil {
 		keyBytes = 0
 	}
 	codec := g.decoder.codec.ForRows()
 	g.lengths = sparse.Resize(g.lengths, len(g.tables))
 	size := func(i, rows int) int {
-		if isPlaced {
+		if shared {
 			return (keyBytes + 4) * rows
 		}
 		return (keyBytes+4)*rows + codec.Bytes(rows*g.tables[i].Dimension)
 	}
-	if err := readLengths(r, g.lengths, payloadBytes-placeBytes(h, len(g.tables)), size); err != nil {
+	if err := readLengths(r, g.lengths, payloadBytes-offsetBytes(h, len(g.tables)), size); err != nil {
 		return err
 	}
 	for i, n := range g.lengths {
 		rows, dimension := &dst[i], g.tables[i].Dimension
-		if isPlaced && 4*int(n)*dimension > maxRowBytes { // The payload does not bound them.
+		if shared && 4*int(n)*dimension > maxRowBytes { // The payload length does not bound shared rows.
 			return fmt.Errorf("%w: unexpected gradients for %d rows of table %d", wire.ErrCorrupt, n, i)
 		}
-		if g.named == nil {
+		if g.pulled == nil {
 			rows.Resize(int(n), dimension)
 			if err := r.Part(wire.Bytes(rows.Keys)); err != nil {
 				return err
 			}
 		} else {
-			if int(n) != len(g.named[i].Keys) {
-				return fmt.Errorf("%w: received gradients for %d rows of table %d, but %d were pulled", wire.ErrCorrupt, n, i, len(g.named[i].Keys))
+			if int(n) != len(g.pulled[i].Keys) {
+				return fmt.Errorf("%w: received gradients for %d rows of table %d, but %d were pulled", wire.ErrCorrupt, n, i, len(g.pulled[i].Keys))
 			}
-			rows.Take(&g.named[i], dimension)
+			rows.Take(&g.pulled[i], dimension)
 		}
 		if err := r.Part(wire.Bytes(rows.Counts)); err != nil {
 			return err
 		}
-		if isPlaced {
+		if shared {
 			continue
 		}
 		if values, _ := g.decoder.view(r, codec, len(rows.Values)); values != nil {
@@ -201,19 +203,19 @@ func (g *gradients) read(r *transport.Reader, h *wire.Header, payloadBytes int, 
 			return err
 		}
 	}
-	if isPlaced {
-		return g.readPlaces(r, dst)
+	if shared {
+		return g.readOffsets(r, dst)
 	}
 	return nil
 }
 
-func (g *gradients) readPlaces(r *transport.Reader, dst []shard.RowGradients) error {
-	g.places = sparse.Resize(g.places, len(g.tables))
-	if err := r.Part(wire.Bytes(g.places)); err != nil {
+func (g *rowDecoder) readOffsets(r *transport.Reader, dst []shard.RowGradients) error {
+	g.offsets = sparse.Resize(g.offsets, len(g.tables))
+	if err := r.Part(wire.Bytes(g.offsets)); err != nil {
 		return err
 	}
-	for i, place := range g.places {
-		values, err := placed(r, place, len(dst[i].Values))
+	for i, offset := range g.offsets {
+		values, err := sharedValues(r, offset, len(dst[i].Values))
 		if err != nil {
 			return err
 		}

@@ -16,12 +16,12 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// twoTables are tables with rows of 1 and of 3 values.
+// twoTables returns tables of dimensions 1 and 3.
 func twoTables() []shard.Table {
 	return []shard.Table{{Name: "a", Dimension: 1}, {Name: "b", Dimension: 3}}
 }
 
-// frame returns a reader that is about to read a payload.
+// frame returns a reader that is positioned at a payload, and the payload's size.
 func frame(tb testing.TB, parts ...[]byte) (*transport.Reader, int) {
 	tb.Helper()
 	var b bytes.Buffer
@@ -38,7 +38,7 @@ func frame(tb testing.TB, parts ...[]byte) (*transport.Reader, int) {
 	return r, int(h.PayloadBytes)
 }
 
-func TestRowsComeToTheirPartition(t *testing.T) {
+func TestRowsAreRoutedByKey(t *testing.T) {
 	const partitions = 3
 	var keys []uint64
 	for i := range uint64(100) {
@@ -60,21 +60,21 @@ func TestRowsComeToTheirPartition(t *testing.T) {
 	var pulled [2][]uint64
 	var pushed [2]shard.RowGradients
 	for p := range partitions {
-		s := &slice{partition: uint32(p), partitions: partitions, first: 0, end: 4, rows: make([][2]int, 2), named: make([][]uint64, 2)}
+		s := &partitionView{partition: uint32(p), partitions: partitions, first: 0, end: 4, rows: make([][2]int, 2), pulledKeys: make([][]uint64, 2)}
 		var b payload
 		r, size := frame(t, b.keys(wanted, s)...)
 		var l lookup
 		if err := l.read(r, &wire.Header{PayloadBytes: uint32(size)}, 0, twoTables()); err != nil {
 			t.Fatal(err)
 		}
-		parts, named := b.gradients(&contribution, []int{1, 3}, s)
-		if named != (p == 1) {
-			t.Errorf("partition %d: gradients for the rows that were pulled: %v, but that has left out some at both ends", p, named)
+		parts, reuseKeys := b.gradients(&contribution, []int{1, 3}, s)
+		if reuseKeys != (p == 1) {
+			t.Errorf("partition %d: keys reused: %v; want true only for partition 1, whose rows were all pulled", p, reuseKeys)
 		}
-		push := gradients{decoder: new(decoder), tables: twoTables()}
-		if named {
-			b.withoutKeys()
-			push.named = l.Names
+		push := rowDecoder{decoder: new(decoder), tables: twoTables()}
+		if reuseKeys {
+			b.omitKeys()
+			push.pulled = l.Names
 		}
 		r, size = frame(t, parts...)
 		if err := r.Part(make([]byte, 16)); err != nil {
@@ -98,7 +98,7 @@ func TestRowsComeToTheirPartition(t *testing.T) {
 	}
 	for i, want := range contribution.Tables {
 		if !slices.Equal(pulled[i], wanted[i].Keys) {
-			t.Errorf("table %d: %d keys were asked for, want %d", i, len(pulled[i]), len(wanted[i].Keys))
+			t.Errorf("table %d: got %d pulled keys, want %d", i, len(pulled[i]), len(wanted[i].Keys))
 		}
 		if got := pushed[i]; !slices.Equal(got.Keys, want.Keys) || !slices.Equal(got.Counts, want.Counts) || !slices.Equal(got.Values, want.Values) {
 			t.Errorf("table %d: the gradients of all partitions together differ from what was pushed", i)
@@ -106,16 +106,16 @@ func TestRowsComeToTheirPartition(t *testing.T) {
 	}
 }
 
-// Without its key, a row of one encoded value takes less room than any other.
+// An encoded row of dimension 1 without its key is the smallest possible row.
 func TestSmallestRowsAreRead(t *testing.T) {
 	for _, c := range []codec.Codec{codec.Float16, codec.Int8} {
 		keys, tables := make([]uint64, 100), twoTables()[:1]
 		b := payload{encoder: encoder{codec: c}}
 		rows := shard.RowGradients{Keys: keys, Counts: make([]uint32, len(keys)), Values: make([]float32, len(keys))}
-		b.gradients(&Contribution{Tables: []shard.RowGradients{rows}}, []int{1}, &slice{partitions: 1})
-		b.withoutKeys()
+		b.gradients(&Contribution{Tables: []shard.RowGradients{rows}}, []int{1}, &partitionView{partitions: 1})
+		b.omitKeys()
 		r, size := frame(t, b.parts...)
-		push := gradients{decoder: &decoder{codec: c}, tables: tables, named: []shard.Names{{Keys: keys}}}
+		push := rowDecoder{decoder: &decoder{codec: c}, tables: tables, pulled: []shard.Names{{Keys: keys}}}
 		if err := push.read(r, new(wire.Header), size, make([]shard.RowGradients, 1)); err != nil {
 			t.Errorf("%v: %v", c, err)
 		}
@@ -140,57 +140,58 @@ func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 		return h
 	}
 	keys, dimensions := []uint64{7, 8}, []int{1, 3}
-	s := &slice{partitions: 1, rows: make([][2]int, 2), named: make([][]uint64, 2)}
+	s := &partitionView{partitions: 1, rows: make([][2]int, 2), pulledKeys: make([][]uint64, 2)}
 
 	wanted := []Rows{{Keys: keys, Values: make([]float32, 2)}, {}}
-	if b.keys(wanted, s); b.placeRows(w, wanted, dimensions, s) {
-		t.Error("rows have a place although they do not lie in shared memory")
+	if b.keys(wanted, s); b.shareRows(w, wanted, dimensions, s) {
+		t.Error("rows outside shared memory were passed by location")
 	}
 	wanted[0].Values = vectors[2:4]
-	if b.keys(wanted, s); !b.placeRows(w, wanted, dimensions, s) {
-		t.Fatal("rows in shared memory have no place")
+	if b.keys(wanted, s); !b.shareRows(w, wanted, dimensions, s) {
+		t.Fatal("rows in shared memory were not passed by location")
 	}
 	var l lookup
 	if err := l.read(r, send(), 0, twoTables()); err != nil {
 		t.Fatal(err)
 	}
 	if &l.Into[0][0] != &vectors[2] || len(l.Into[0]) != 2 || len(l.Into[1]) != 0 || l.Sent() != nil {
-		t.Errorf("the server writes %d and %d values, sends %v, and not in place", len(l.Into[0]), len(l.Into[1]), l.Sent())
+		t.Errorf("the server writes %d and %d values and sends %v, want writes in place only", len(l.Into[0]), len(l.Into[1]), l.Sent())
 	}
 
 	c := Contribution{Tables: []shard.RowGradients{{Keys: keys, Counts: []uint32{1, 2}, Values: vectors[6:8]}, {}}}
-	if b.gradients(&c, dimensions, s); !b.placeGradients(w) {
-		t.Fatal("gradients in shared memory have no place")
+	if b.gradients(&c, dimensions, s); !b.shareGradients(w) {
+		t.Fatal("gradients in shared memory were not passed by location")
 	}
-	read, push, h := make([]shard.RowGradients, 2), gradients{decoder: new(decoder), tables: twoTables()}, send()
+	read, push, h := make([]shard.RowGradients, 2), rowDecoder{decoder: new(decoder), tables: twoTables()}, send()
 	if err := push.read(r, h, int(h.PayloadBytes), read); err != nil {
 		t.Fatal(err)
 	}
 	if got := read[0]; &got.Values[0] != &vectors[6] || len(got.Values) != 2 || !slices.Equal(got.Keys, keys) || !slices.Equal(got.Counts, c.Tables[0].Counts) {
-		t.Errorf("the server has %+v, and not in place", got)
+		t.Errorf("the server has %+v, want the gradients in place", got)
 	}
 }
 
-// FuzzPlacedRows lets a worker name any places: rows are refused, or lie within the memory that it shares.
+// FuzzPlacedRows passes arbitrary row locations. They must be rejected unless they are within the shared memory.
 func FuzzPlacedRows(f *testing.F) {
 	f.Add(uint8(2), uint64(1))
 	f.Add(uint8(2), uint64(0))
 	f.Add(uint8(1), uint64(2))
 	f.Add(uint8(2), uint64(61))
 	f.Add(uint8(1), uint64(math.MaxUint64-2))
-	f.Fuzz(func(t *testing.T, rows uint8, place uint64) {
+	f.Fuzz(func(t *testing.T, rows uint8, offset uint64) {
 		const sharedValues = 16
-		r, size := frame(t, wire.Bytes([]uint64{uint64(rows), 0}), make([]byte, 8*int(rows)), wire.Bytes([]uint64{place, 0}))
+		r, size := frame(t, wire.Bytes([]uint64{uint64(rows), 0}), make([]byte, 8*int(rows)), wire.Bytes([]uint64{offset, 0}))
 		r.Share(transport.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
 		var l lookup
 		err := l.read(r, &wire.Header{Flags: training.FlagPlaced, PayloadBytes: uint32(size)}, 0, twoTables())
-		if fits := rows == 0 || place%4 == 1 && place/4+uint64(rows) <= sharedValues; fits != (err == nil) {
-			t.Errorf("%d rows at place %d: %v", rows, place, err)
+		if fits := rows == 0 || offset%4 == 1 && offset/4+uint64(rows) <= sharedValues; fits != (err == nil) {
+			t.Errorf("%d rows at location %d: %v", rows, offset, err)
 		}
 	})
 }
 
-// FuzzRows reads anything as a pull and as a push: no panic, and no memory beyond a few times what has arrived.
+// FuzzRows decodes arbitrary bytes as a pull and as a push. Decoding must not panic, and the rows must account for
+// exactly the input's size.
 func FuzzRows(f *testing.F) {
 	le := binary.LittleEndian
 	f.Add([]byte{})
@@ -207,14 +208,14 @@ func FuzzRows(f *testing.F) {
 				t.Errorf("%d keys in %d bytes", n, len(data))
 			}
 		}
-		read, push := make([]shard.RowGradients, 2), gradients{decoder: new(decoder), tables: twoTables()}
+		read, push := make([]shard.RowGradients, 2), rowDecoder{decoder: new(decoder), tables: twoTables()}
 		r, size = frame(t, data)
 		if err := push.read(r, new(wire.Header), size, read); err == nil {
 			if n := 16*len(read[0].Keys) + 24*len(read[1].Keys); 16+n != len(data) {
 				t.Errorf("rows of %d bytes in %d", n, len(data))
 			}
 		}
-		push.named = []shard.Names{{Keys: make([]uint64, 1)}, {}}
+		push.pulled = []shard.Names{{Keys: make([]uint64, 1)}, {}}
 		r, size = frame(t, data)
 		if err := push.read(r, new(wire.Header), size, read); err == nil && len(data) != 16+4+4 {
 			t.Errorf("the gradient of one value in %d bytes", len(data))

@@ -1,14 +1,14 @@
 // Package paramserver implements the parameter server: Run is the server process, and Client is used by workers.
-// Packages training/server and training/worker decide what becomes of a frame; this package moves bytes, keeps to the
-// newest assignment and writes checkpoints.
+// Packages training/server and training/worker implement the protocol; this package performs the I/O, applies
+// assignments and writes checkpoints.
 //
-// Run owns these goroutines: one obeys the coordinators, and one watches memory. Each incoming connection has a reader, a writer and at times
-// a helper. Each connection to another server has a writer and a listener. Each checkpoint or snapshot of a partition has one more.
-// The goroutine that brings the last contribution to a training step computes the update. Reading never waits for writing, so neither side
-// can block the other.
+// Run owns these goroutines: one executes the coordinators' orders, and one watches memory. Each incoming connection
+// has a reader, a writer and sometimes a helper. Each connection to another server has a writer and a reader. Each
+// checkpoint or snapshot of a partition has one more. The goroutine that delivers the last contribution to a training
+// step computes the update. Reading never waits for writing, so the two ends of a connection cannot deadlock.
 //
-// Locks are taken in this order: conn.writing or sibling.writing; then one of partition.mu, norms.mu and activations.mu; then one of the
-// others. Only the two writing locks are held while a socket blocks.
+// Lock order: conn.writing or serverLink.writing; then one of partition.mu, norms.mu and activations.mu; then any one
+// other lock. Only the two writing locks are held during blocking I/O.
 package paramserver
 
 import (
@@ -34,35 +34,36 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// Config is what a server needs from its process.
+// Config configures a server.
 type Config struct {
-	// Listener accepts the workers' connections; see link.Listen. Run closes it.
+	// Listener accepts the workers' connections; see transport.Listen. Run closes it.
 	Listener net.Listener
 	Store    blob.Store
 	TaskID   string
-	// Folder takes the rows of tables that memory has no room for; it should be on a local disk. Empty means the system's folder for
-	// temporary files.
+	// Folder is the directory for embedding rows that are spilled to disk. It should be local. Empty means the system's
+	// temporary directory.
 	Folder string
-	// Dial opens connections to other servers; nil means link.Dial.
+	// Dial opens connections to other servers; nil means transport.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Faults are planned for this process; nil means none.
+	// Faults has the faults to inject into this process; nil means none.
 	Faults *fault.Plan
 	Logger *slog.Logger
-	// Registry takes the series of this server; nil means none.
+	// Registry receives the server's metrics; nil disables them.
 	Registry prometheus.Registerer
 }
 
-// Session is the connection to the coordinators that Run uses; *control.Session is one.
+// Session is the connection to the coordinators that Run uses: it receives orders and sends reports. Tell is best
+// effort, and Deliver blocks until the report is accepted.
 type Session interface {
 	Orders() <-chan *weirv1.TaskOrder
 	Tell(report *weirv1.TaskReport)
 	Deliver(ctx context.Context, report *weirv1.TaskReport) error
 }
 
-// errStopped ends a server that was told to stop.
+// errStopped ends Run after a stop order.
 var errStopped = errors.New("stop requested")
 
-// permanentError is one that a new process would meet again.
+// permanentError is an error that restarting the process would not fix.
 type permanentError struct{ error }
 
 func (e permanentError) Unwrap() error { return e.error }
@@ -72,8 +73,8 @@ func isPermanent(err error) bool {
 	return errors.As(err, &p)
 }
 
-// Run serves the partitions that the coordinators assign to this task. It returns nil when they tell it to stop, and an
-// error when ctx ends or the task cannot go on; the latter was delivered to them before.
+// Run serves the partitions that the coordinators assign to this task. It returns nil after a stop order, and an error
+// if ctx is canceled or the task fails. It reports a failure to the coordinators before it returns.
 func Run(ctx context.Context, cfg Config, session Session) error {
 	if cfg.Dial == nil {
 		cfg.Dial = transport.Dial
@@ -87,11 +88,11 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 		cfg.Logger.Warn("cannot write a checkpoint part to the blob store; retrying", "pause", pause, "err", err)
 	}
 	s.checkpoints.Written = func(version uint64) { cfg.Faults.At(fault.ChunkWritten, version) }
-	s.measureTables(cfg.Registry)
+	s.registerTableGauges(cfg.Registry)
 	s.group, s.ctx = errgroup.WithContext(ctx)
-	s.group.Go(s.obeyOrders)
+	s.group.Go(s.runOrders)
 	s.group.Go(s.watchMemory)
-	s.group.Go(func() error { return transport.Accept(s.ctx, cfg.Listener, s.attend) })
+	s.group.Go(func() error { return transport.Accept(s.ctx, cfg.Listener, s.handleConn) })
 	err = s.group.Wait()
 	switch {
 	case errors.Is(err, errStopped):
@@ -100,7 +101,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 		return context.Cause(ctx)
 	}
 	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err)}
-	var v verdict
+	var v partitionError
 	if errors.As(err, &v) {
 		failure.Partition, failure.Fence = &v.partition, v.fence
 	}
@@ -110,14 +111,14 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 func newHost(cfg Config, session Session) *host {
 	s := &host{
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
-		visited: make(chan struct{}, 1),
+		connected: make(chan struct{}, 1),
 	}
-	s.siblings = newSiblings(s)
-	s.send = s.siblings.send
+	s.links = newServerLinks(s)
+	s.send = s.links.send
 	return s
 }
 
-// host is the state of Run: the process that has partitions.
+// host is the state of a running parameter server.
 type host struct {
 	cfg       Config
 	session   Session
@@ -125,35 +126,36 @@ type host struct {
 	fallbacks *transport.Fallbacks // of connections to other servers
 	// checkpoints writes all partitions.
 	checkpoints *checkpoint.Writer
-	// group owns every goroutine, and ctx ends them. It is a field like the group: a checkpoint is written by a goroutine that
-	// outlives the connection whose frame began it.
+	// group owns every goroutine, and ctx cancels them. ctx is a field because a checkpoint write outlives the
+	// connection whose frame started it.
 	group *errgroup.Group
 	ctx   context.Context
-	// spec is set by the first order and constant from the first assignment on; earlier is the model that the training goes on from, if there is
-	// one.
-	spec    *training.Spec
-	earlier *warmstart.Model
-	// undescribed is set until a worker has described the tensors of the model; only obeyOrders uses it. visited gets a value when a worker connects.
-	undescribed *undescribed
-	visited     chan struct{}
+	// spec is set by the first order and is constant after the first assignment. warmStart is the model to start from,
+	// if any.
+	spec      *training.Spec
+	warmStart *warmstart.Model
+	// deferred is set until a worker has stored the model description; only runOrders uses it. connected signals that a
+	// worker has connected.
+	deferred  *deferredOrders
+	connected chan struct{}
 
-	peers    peers     // connections of workers and other servers
-	siblings *siblings // connections to other servers
-	send     func(task string, h *wire.Header, parts ...[]byte)
+	conns connRegistry // incoming connections from workers and other servers
+	links *serverLinks // outgoing connections to other servers
+	send  func(task string, h *wire.Header, parts ...[]byte)
 
-	latest atomic.Pointer[weirv1.Assignment] // newest that has come, in force or not
-	// committed is the newest checkpoint that this server knows to be committed; nil if none.
+	latest atomic.Pointer[weirv1.Assignment] // latest received, whether applied or not
+	// committed is the latest checkpoint known to be committed, or nil.
 	committed atomic.Pointer[weirv1.Checkpoint]
 
-	gang    atomic.Pointer[gang] // newest one whose partitions are ready; nil before the first and during a restore
+	gang    atomic.Pointer[gang] // latest gang whose partitions are ready; nil before the first and during a restore
 	mu      sync.Mutex           // guards changed
 	changed chan struct{}        // closed and replaced when gang changes
 }
 
-// newSpec returns an error that a new process would meet again, or that of the store. The second result is the model that the training goes on
-// from, if there is one.
+// newSpec decodes a task spec, and opens the model for a warm start if there is one. Invalid settings yield a
+// permanentError, and store errors do not.
 func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*training.Spec, *warmstart.Model, error) {
-	config, err := settingsOf(ctx, store, spec)
+	config, err := trainConfigOf(ctx, store, spec)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -163,7 +165,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	} else if err != nil {
 		return nil, nil, err
 	}
-	if err := takeDescription(ctx, store, spec, &config); err != nil {
+	if err := applyDescription(ctx, store, spec, &config); err != nil {
 		return nil, nil, err
 	}
 	t, err := training.Describe(config, spec.GetSeed(), before.Updates())
@@ -173,15 +175,15 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	return t, before, nil
 }
 
-// obeyOrders does what the coordinators say until they tell the task to stop.
-func (s *host) obeyOrders() error {
+// runOrders executes the coordinators' orders until a stop order arrives.
+func (s *host) runOrders() error {
 	for {
 		select {
 		case order := <-s.session.Orders():
-			if err := s.obey(order); err != nil {
+			if err := s.handleOrder(order); err != nil {
 				return err
 			}
-		case <-s.visited:
+		case <-s.connected:
 			if err := s.resume(); err != nil {
 				return err
 			}
@@ -191,12 +193,12 @@ func (s *host) obeyOrders() error {
 	}
 }
 
-// learnTraining takes the spec of the task, or keeps it until the model is described.
-func (s *host) learnTraining(spec *weirv1.TaskSpec) error {
+// setSpec applies the task spec, or defers it until the model description exists.
+func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 	t, before, err := newSpec(s.ctx, s.cfg.Store, spec)
 	if errors.Is(err, errUndescribed) {
-		if s.undescribed == nil {
-			s.undescribed = &undescribed{spec: spec}
+		if s.deferred == nil {
+			s.deferred = &deferredOrders{spec: spec}
 		}
 		return nil
 	}
@@ -206,11 +208,11 @@ func (s *host) learnTraining(spec *weirv1.TaskSpec) error {
 	for i := range t.Tables {
 		t.Tables[i].OpenFile = s.openTableFile
 	}
-	s.spec, s.earlier, s.undescribed = t, before, nil
+	s.spec, s.warmStart, s.deferred = t, before, nil
 	return nil
 }
 
-func (s *host) obey(order *weirv1.TaskOrder) error {
+func (s *host) handleOrder(order *weirv1.TaskOrder) error {
 	switch order := order.GetOrder().(type) {
 	case *weirv1.TaskOrder_Spec:
 		if s.spec != nil {
@@ -224,19 +226,19 @@ func (s *host) obey(order *weirv1.TaskOrder) error {
 		if err := store.CompleteTask(s.ctx, order.Spec); err != nil {
 			return err
 		}
-		return s.learnTraining(order.Spec)
+		return s.setSpec(order.Spec)
 	case *weirv1.TaskOrder_Assignment:
 		return s.assign(order.Assignment)
 	case *weirv1.TaskOrder_Checkpoint:
-		s.learn(order.Checkpoint)
+		s.noteCommitted(order.Checkpoint)
 	case *weirv1.TaskOrder_Stop:
 		return errStopped
 	}
 	return nil
 }
 
-// inForce returns the gang in force, or a given one while there is none.
-func (s *host) inForce(otherwise *gang) *gang {
+// currentGang returns the current gang, or the given one if there is none.
+func (s *host) currentGang(otherwise *gang) *gang {
 	if g := s.gang.Load(); g != nil {
 		return g
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// session gives a server its orders and keeps whatever it delivers.
+// session is a fake Session that queues orders and delivered reports.
 type session struct {
 	orders    chan *weirv1.TaskOrder
 	delivered chan *weirv1.TaskReport
@@ -40,12 +40,12 @@ func (s session) assign(a *weirv1.Assignment) {
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}}
 }
 
-// servers are running servers and the first assignment to them.
+// servers is a set of running servers and their first assignment.
 type servers struct {
 	assignment *weirv1.Assignment
 	sessions   []session
-	ended      []chan error // each gets what Run returned
-	kill       []func()     // ends one at once
+	ended      []chan error // each receives the result of Run
+	kill       []func()     // each stops one server immediately
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dimensions []int // of the model's tables
 	fallbacks  *transport.Fallbacks
@@ -64,7 +64,7 @@ func spec(tb testing.TB, units int) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{Config: string(config), Seed: 1}
 }
 
-// start runs a server on each listener. They have the training's spec and no assignment yet.
+// start runs a server on each listener, with the spec but without an assignment.
 func start(tb testing.TB, spec *weirv1.TaskSpec, store blob.Store, replicas, partitions int, listeners ...net.Listener) *servers {
 	s := &servers{assignment: &weirv1.Assignment{
 		Training: "run/train", Fence: &weirv1.Fence{Index: 1}, Lineage: 1,
@@ -88,7 +88,7 @@ func start(tb testing.TB, spec *weirv1.TaskSpec, store blob.Store, replicas, par
 	return s
 }
 
-// assign puts an assignment into force everywhere.
+// assign sends an assignment to all servers.
 func (s *servers) assign(a *weirv1.Assignment) {
 	for _, session := range s.sessions {
 		session.assign(a)
@@ -102,7 +102,7 @@ func (s *servers) next() *weirv1.Assignment {
 	return a
 }
 
-// stop ends servers that still run.
+// stop stops the servers that are still running.
 func (s *servers) stop(tb testing.TB) {
 	for i, session := range s.sessions {
 		if s.kill[i] == nil {
@@ -115,13 +115,13 @@ func (s *servers) stop(tb testing.TB) {
 	}
 }
 
-// connection is a client with the end of its context.
+// connection is a client with the cancel function of its context.
 type connection struct {
 	*paramserver.Client
-	cancel context.CancelFunc // makes a call that is under way return
+	cancel context.CancelFunc // aborts a call in progress
 }
 
-// disconnect ends a client whose last call has returned.
+// disconnect closes a client whose last call has returned.
 func (c connection) disconnect() {
 	c.cancel()
 	c.Close()

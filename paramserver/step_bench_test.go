@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// BenchmarkStep pushes a gradient and pulls the next version over TCP on loopback: all of a training step but the gradient.
-// Bytes count both directions.
+// BenchmarkStep measures one push and pull over loopback TCP, which is a training step without the gradient
+// computation. Bytes count both directions.
 func BenchmarkStep(b *testing.B) {
 	for _, units := range []int{100, 10_000, 1_000_000} {
 		for _, numServers := range []int{1, 2} {
@@ -20,7 +20,7 @@ func BenchmarkStep(b *testing.B) {
 	}
 }
 
-// BenchmarkStreamedStep does the same where only HTTP/2 passes.
+// BenchmarkStreamedStep is BenchmarkStep over the gRPC fallback.
 func BenchmarkStreamedStep(b *testing.B) {
 	for _, units := range []int{100, 10_000, 1_000_000} {
 		b.Run(fmt.Sprintf("parameters=%d", 7*units+2), func(b *testing.B) { benchmarkStep(b, units, 1, onlyHTTP2(dialTCP, true)) })

@@ -22,11 +22,11 @@ import (
 	"github.com/weir-ml/weir/internal/transport"
 )
 
-// proxies forward HTTP/2, and nothing else, to whatever address is dialled.
+// proxies forwards only HTTP/2 to each dialed address.
 type proxies struct {
 	mu        sync.Mutex // guards the fields below
 	addresses map[string]string
-	conns     []net.Conn // of workers, in the order of their dials
+	conns     []net.Conn // the workers' connections, in dial order
 }
 
 func (p *proxies) dial(t *testing.T) func(ctx context.Context, address string) (net.Conn, error) {
@@ -70,11 +70,11 @@ func startProxy(t *testing.T, target string) string {
 func TestTrainingThroughProxyForHTTP2(t *testing.T) {
 	var p proxies
 	if proxied, all := trainRows(t, p.dial(t)), trainRows(t, dialTCP); !slices.Equal(proxied, all) {
-		t.Error("rows differ between a training through a proxy and one without")
+		t.Error("rows differ with and without a proxy")
 	}
 }
 
-// TestBrokenStreamIsResumed breaks the connection to a proxy while a worker waits for another one.
+// The connection to the proxy breaks while one worker waits for another.
 func TestBrokenStreamIsResumed(t *testing.T) {
 	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
@@ -87,10 +87,10 @@ func TestBrokenStreamIsResumed(t *testing.T) {
 	s.fallbacks = transport.NewFallbacks(slog.New(slog.NewTextHandler(&log, nil)))
 	var p proxies
 	s.dial = p.dial(t)
-	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer first.disconnect()
 	s.dial = dialTCP
-	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer second.disconnect()
 
 	a, b := make([]float32, numParameters), make([]float32, numParameters)
@@ -120,7 +120,7 @@ func TestBrokenStreamIsResumed(t *testing.T) {
 			t.Fatalf("version %d differs between the workers, or %v", step+1, err)
 		}
 	}
-	// Frames were tried twice, a stream once; then only streams.
+	// Raw frames are tried twice and gRPC once; later connections use only gRPC.
 	if len(p.conns) != 3+4 {
 		t.Errorf("%d connections, want 3 and 4 more", len(p.conns))
 	}
@@ -129,8 +129,8 @@ func TestBrokenStreamIsResumed(t *testing.T) {
 	}
 }
 
-// gate forwards a TLS connection to a server if it says that it will carry HTTP/2, as a firewall does that looks into handshakes.
-func gate(t *testing.T, target string) (address string, refused *atomic.Int32) {
+// startFirewall forwards a TLS connection only if it offers HTTP/2 through ALPN, like an inspecting firewall.
+func startFirewall(t *testing.T, target string) (address string, refused *atomic.Int32) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -170,10 +170,10 @@ func gate(t *testing.T, target string) (address string, refused *atomic.Int32) {
 	return listener.Addr().String(), refused
 }
 
-// readClientHello returns the application protocols that a client offers, and the bytes in which it does.
+// readClientHello returns the bytes that it consumed and the ALPN protocols that the client offers.
 func readClientHello(conn net.Conn) (seen []byte, protocols []string) {
 	var copied bytes.Buffer
-	// The handshake ends without an answer.
+	// The handshake is aborted without a response.
 	_ = tls.Server(readOnly{conn, io.TeeReader(conn, &copied)}, &tls.Config{
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			protocols = hello.SupportedProtos
@@ -192,7 +192,7 @@ func (r readOnly) Read(b []byte) (int, error) { return r.Reader.Read(b) }
 
 func (r readOnly) Write(b []byte) (int, error) { return len(b), nil }
 
-func TestFirewallThatLetsOnlyHTTP2Through(t *testing.T) {
+func TestFallbackThroughHTTP2OnlyFirewall(t *testing.T) {
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -203,12 +203,12 @@ func TestFirewallThatLetsOnlyHTTP2Through(t *testing.T) {
 	}
 	s := start(t, spec(t, numUnits), nil, 1, 3, listener)
 	defer s.stop(t)
-	address, refused := gate(t, listener.Addr().String())
+	address, refused := startFirewall(t, listener.Addr().String())
 	member := s.assignment.GetServers()[0]
 	member.Address, member.Certificate = address, listener.Certificate()
 	s.assign(s.assignment)
 	s.dial = dialTCP
-	client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer client.disconnect()
 	for step := range uint64(3) {
 		if _, err := client.Step(step, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
@@ -220,11 +220,11 @@ func TestFirewallThatLetsOnlyHTTP2Through(t *testing.T) {
 	}
 }
 
-// gatedConn is a connection through a network that loses everything but HTTP/2. A loud one says so.
+// gatedConn drops all traffic except HTTP/2: with an error if failFast is set, and silently otherwise.
 type gatedConn struct {
 	net.Conn
-	loud  bool
-	state *atomic.Int32 // 0 before the first write, 1 if that was HTTP/2, 2 otherwise
+	failFast bool
+	state    *atomic.Int32 // 0 before the first write, 1 if that was HTTP/2, 2 otherwise
 }
 
 func (c gatedConn) Write(b []byte) (int, error) {
@@ -237,26 +237,26 @@ func (c gatedConn) Write(b []byte) (int, error) {
 	switch {
 	case c.state.Load() == 1:
 		return c.Conn.Write(b)
-	case c.loud:
+	case c.failFast:
 		return 0, errors.Join(net.ErrClosed, c.Close())
 	}
 	return len(b), nil
 }
 
-// onlyHTTP2 makes connections of dial lose all else.
-func onlyHTTP2(dial func(context.Context, string) (net.Conn, error), loud bool) func(context.Context, string) (net.Conn, error) {
+// onlyHTTP2 wraps dial with gatedConn.
+func onlyHTTP2(dial func(context.Context, string) (net.Conn, error), failFast bool) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
-		return gatedConn{conn, loud, new(atomic.Int32)}, nil
+		return gatedConn{conn, failFast, new(atomic.Int32)}, nil
 	}
 }
 
-// TestStreamWaitsForHours has a worker that waits for another one, where frames disappear without a sign. All the while both sides
-// ask each other whether they live.
-func TestStreamWaitsForHours(t *testing.T) {
+// One worker waits for another on a network that silently drops raw frames. Both ends of the stream send keepalives the
+// whole time.
+func TestIdleStreamStaysAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 2, nil)
 		defer s.stop(t)
@@ -265,7 +265,7 @@ func TestStreamWaitsForHours(t *testing.T) {
 		open := s.dial
 		s.dial = onlyHTTP2(open, false)
 		began := time.Now()
-		first := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer first.disconnect()
 		if _, err := first.Newest(); err != nil {
 			t.Fatal(err)
@@ -274,7 +274,7 @@ func TestStreamWaitsForHours(t *testing.T) {
 			t.Errorf("two servers were reached after %v", took)
 		}
 		s.dial = open
-		second := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer second.disconnect()
 		late := make(chan error, 1)
 		time.AfterFunc(3*time.Hour, func() {
@@ -290,8 +290,8 @@ func TestStreamWaitsForHours(t *testing.T) {
 	})
 }
 
-// TestOneBrokenConnectionIsNoReasonForGRPC breaks the first connection to a server that lives.
-func TestOneBrokenConnectionIsNoReasonForGRPC(t *testing.T) {
+// The first connection to a healthy server breaks.
+func TestOneBrokenConnectionDoesNotTriggerFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := inMemory(t, 1, nil)
 		defer s.stop(t)
@@ -306,7 +306,7 @@ func TestOneBrokenConnectionIsNoReasonForGRPC(t *testing.T) {
 			}
 			return conn, err
 		}
-		client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		if _, err := client.Newest(); err != nil {
 			t.Error(err)

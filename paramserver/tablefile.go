@@ -9,15 +9,15 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// tableFile holds rows that memory has no room for. It has no name, so it disappears with the process. The first failure ends the
-// server: the partitions go back to the last checkpoint, on a disk that works.
+// tableFile holds the rows that are spilled to disk. It is unlinked, so it disappears with the process. The first I/O
+// error stops the server, and the job recovers as from any lost server (S9).
 type tableFile struct {
 	*os.File
-	end    func(error)
+	fail   func(error)
 	faults *fault.Plan
 }
 
-// openTableFile is shard.Table.OpenFile.
+// openTableFile implements shard.Table.OpenFile.
 func (s *host) openTableFile() (shard.File, error) {
 	if s.cfg.Folder != "" {
 		if err := os.MkdirAll(s.cfg.Folder, 0o700); err != nil {
@@ -39,7 +39,7 @@ func (s *host) openTableFile() (shard.File, error) {
 func (f tableFile) ReadAt(b []byte, at int64) (int, error) {
 	n, err := f.File.ReadAt(b, at)
 	if err != nil {
-		f.end(err)
+		f.fail(err)
 	}
 	return n, err
 }
@@ -51,7 +51,7 @@ func (f tableFile) WriteAt(b []byte, at int64) (int, error) {
 		f.faults.At(fault.RowsSpilled, fault.Whenever)
 	}
 	if err != nil {
-		f.end(err)
+		f.fail(err)
 	}
 	return n, err
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-func TestBrokenTableFileEndsTheServer(t *testing.T) {
+func TestTableFileErrorStopsServer(t *testing.T) {
 	s := &host{cfg: Config{Folder: filepath.Join(t.TempDir(), "tables")}}
 	s.group, s.ctx = errgroup.WithContext(context.Background())
 	f, err := s.openTableFile()
@@ -31,6 +31,6 @@ func TestBrokenTableFileEndsTheServer(t *testing.T) {
 	}
 	<-s.ctx.Done()
 	if err := s.group.Wait(); err == nil || isPermanent(err) || !strings.Contains(err.Error(), "embedding table on disk") {
-		t.Errorf("the server ends with %v, want an error that another process may be spared", err)
+		t.Errorf("server error is %v, want a retryable disk error", err)
 	}
 }

@@ -20,9 +20,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// TestUnixAndTCPWorkersReadTheSame trains with a worker that shares memory with the servers and one that comes by TCP. Between two
-// steps the first one's connections break.
-func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
+// One worker uses shared memory and the other TCP. The first one's connections break after every step.
+func TestUnixAndTCPWorkersAgree(t *testing.T) {
 	var listeners []net.Listener
 	for range 2 {
 		listener, err := transport.Listen("127.0.0.1:0")
@@ -35,7 +34,7 @@ func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 	defer s.stop(t)
 	s.assign(s.assignment)
 
-	var mu sync.Mutex // guards unix: a connection that broke is opened again by a goroutine of its own
+	var mu sync.Mutex // guards unix, because reconnects run on other goroutines
 	var unix []net.Conn
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := transport.Dial(ctx, address)
@@ -47,10 +46,10 @@ func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 		unix = append(unix, conn)
 		return conn, err
 	}
-	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer first.disconnect()
 	s.dial = dialTCP
-	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer second.disconnect()
 
 	a, b, before := make([]float32, numParameters), make([]float32, numParameters), make([]float32, numParameters)
@@ -86,9 +85,8 @@ func TestUnixAndTCPWorkersReadTheSame(t *testing.T) {
 	}
 }
 
-// TestServersOutliveBrokenGreetings ends connections with a part of the server's challenge unread, as a worker does that is killed
-// while it connects.
-func TestServersOutliveBrokenGreetings(t *testing.T) {
+// The test closes connections with the challenge partly unread, like a worker that is killed while it connects.
+func TestServerSurvivesAbortedHandshakes(t *testing.T) {
 	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +101,7 @@ func TestServersOutliveBrokenGreetings(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, ok := conn.(*net.TCPConn); ok { // There the worker speaks first.
+			if _, ok := conn.(*net.TCPConn); ok { // Over TCP the worker sends first.
 				if _, err := conn.Write([]byte("W")); err != nil {
 					t.Fatal(err)
 				}
@@ -115,15 +113,15 @@ func TestServersOutliveBrokenGreetings(t *testing.T) {
 			}
 		}
 	}
-	client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer client.disconnect()
 	if _, err := client.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestVectorsAreUsedInPlace trains with a worker whose gradient and parameters the servers reach, and whose memory changes as soon as
-// it may. Once its connections break: then the servers keep that memory, and it goes on with other memory in the same place.
+// The servers access the worker's gradient and parameters directly, and the worker overwrites them as early as allowed.
+// When its connection breaks, the worker must continue with new memory at the same addresses (W3).
 func TestVectorsAreUsedInPlace(t *testing.T) {
 	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
@@ -138,7 +136,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 		return conn, err
 	}
 	const steps, broken = 6, 3
-	first := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer first.disconnect()
 	vectors := first.Vectors(numParameters, numParameters) // parameters and gradient
 	if _, err := first.Pull(0, vectors[0]); err != nil {
@@ -147,7 +145,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 	want := slices.Clone(vectors[0])
 
 	s.dial = dialTCP
-	second := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer second.disconnect()
 	ended := make(chan error, 1)
 	go func() {
@@ -185,8 +183,8 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 	}
 }
 
-// TestWorkersOfOtherMachinesSpeakTLS listens where other machines could come from.
-func TestWorkersOfOtherMachinesSpeakTLS(t *testing.T) {
+// The server listens on all interfaces, which enables TLS.
+func TestRemoteWorkersUseTLS(t *testing.T) {
 	listener, err := transport.Listen("0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
@@ -201,7 +199,7 @@ func TestWorkersOfOtherMachinesSpeakTLS(t *testing.T) {
 	member.Address, member.Certificate = net.JoinHostPort("127.0.0.1", port), listener.Certificate()
 	s.assign(s.assignment)
 	s.dial = dialTCP
-	client := s.connect(t, s.assignment, numParameters, noAccusation(t))
+	client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer client.disconnect()
 	if _, err := client.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
 		t.Error(err)
@@ -209,30 +207,30 @@ func TestWorkersOfOtherMachinesSpeakTLS(t *testing.T) {
 
 	forged := proto.CloneOf(s.assignment)
 	forged.Servers[0].Certificate[0]++
-	accused := make(chan string, 1)
-	deceived := s.connect(t, forged, numParameters, func(_, reason string) {
+	reported := make(chan string, 1)
+	mismatched := s.connect(t, forged, numParameters, func(_, reason string) {
 		select {
-		case accused <- reason:
+		case reported <- reason:
 		default:
 		}
 	})
-	defer deceived.disconnect()
+	defer mismatched.disconnect()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := deceived.Newest()
+		_, err := mismatched.Newest()
 		ended <- err
 	}()
-	if reason := <-accused; !strings.Contains(reason, "certificate does not match") {
-		t.Errorf("a server with another certificate is accused: %s", reason)
+	if reason := <-reported; !strings.Contains(reason, "certificate does not match") {
+		t.Errorf("wrong reason for a mismatched certificate: %s", reason)
 	}
-	deceived.cancel()
+	mismatched.cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("a server with another certificate was trusted: %v", err)
 	}
 }
 
-// trainRows makes some versions of a table of 16 factors with two workers, the first of which comes by dial, and returns the last
-// one. The workers name other rows in every step, and sometimes push for others than they have pulled.
+// trainRows trains a table with 16 factors with two workers, the first of which connects with dial, and returns the
+// final rows. The workers pull different rows in each step, and sometimes push other rows than they pulled.
 func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net.Conn, error)) []float32 {
 	const dimension, numRows, steps = 17, 200, 12
 	config, err := json.Marshal(map[string]any{
@@ -257,13 +255,13 @@ func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net
 		keys[i] = uint64(i) << 56
 	}
 	// rows returns the keys that a worker reads in a step.
-	rows := func(replica int, step uint64) (some []uint64) {
+	rows := func(replica int, step uint64) (nonempty []uint64) {
 		for i, key := range keys {
 			if (i+replica)%int(step%3+1) == 0 {
-				some = append(some, key)
+				nonempty = append(nonempty, key)
 			}
 		}
-		return some
+		return nonempty
 	}
 	var last [2][]float32
 	var running sync.WaitGroup
@@ -272,38 +270,38 @@ func trainRows(t *testing.T, dial func(ctx context.Context, address string) (net
 		if replica == 1 {
 			s.dial = dialTCP
 		}
-		client := s.connect(t, s.assignment, 1, noAccusation(t))
+		client := s.connect(t, s.assignment, 1, failOnSuspicion(t))
 		defer client.disconnect()
 		running.Go(func() {
 			parameters := make([]float32, 1)
-			named := paramserver.Rows{Keys: rows(replica, 0), Values: make([]float32, numRows*dimension)}
-			if _, err := client.Pull(0, parameters, named); err != nil {
+			reuseKeys := paramserver.Rows{Keys: rows(replica, 0), Values: make([]float32, numRows*dimension)}
+			if _, err := client.Pull(0, parameters, reuseKeys); err != nil {
 				t.Error(err)
 			}
 			for step := range uint64(steps) {
 				var g shard.RowGradients
 				if step%4 == 3 {
-					named.Keys = named.Keys[1:]
+					reuseKeys.Keys = reuseKeys.Keys[1:]
 				}
-				g.Resize(len(named.Keys), dimension)
-				copy(g.Keys, named.Keys)
+				g.Resize(len(reuseKeys.Keys), dimension)
+				copy(g.Keys, reuseKeys.Keys)
 				for i := range g.Counts {
 					g.Counts[i] = 1
 				}
 				for i := range g.Values {
-					g.Values[i] = float32(replica+1)*named.Values[i] + float32(i%7)
+					g.Values[i] = float32(replica+1)*reuseKeys.Values[i] + float32(i%7)
 				}
 				c := gradient(replica, replica+1, 1)
 				c[0].Gradient, c[0].Tables = c[0].Gradient[:1], []shard.RowGradients{g}
-				named.Keys = rows(replica, step+1)
+				reuseKeys.Keys = rows(replica, step+1)
 				if step == steps-1 {
-					named.Keys = keys
+					reuseKeys.Keys = keys
 				}
-				if _, err := client.Step(step, c, false, parameters, named); err != nil {
+				if _, err := client.Step(step, c, false, parameters, reuseKeys); err != nil {
 					t.Error(err)
 				}
 			}
-			last[replica] = named.Values
+			last[replica] = reuseKeys.Values
 		})
 	}
 	running.Wait()
@@ -317,8 +315,8 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-func TestSharedMemoryChangesNoRow(t *testing.T) {
+func TestSharedMemoryAndTCPRowsAgree(t *testing.T) {
 	if unix, all := trainRows(t, transport.Dial), trainRows(t, dialTCP); !slices.Equal(unix, all) {
-		t.Error("rows differ between a training with shared memory and one without")
+		t.Error("rows differ with and without shared memory")
 	}
 }

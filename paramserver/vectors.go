@@ -5,38 +5,39 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
-// vectors is memory of a worker that servers on its machine read and write in place.
+// vectors is worker memory that local servers read and write in place.
 type vectors struct{ memory *shm.Memory }
 
-// Vectors returns room for vectors of some lengths, all 0, which is valid until Close. What is pushed from there or pulled to there, rows
-// too, is not copied on its way to servers on this machine. Such a gradient must stay as it is until Step has returned; Contribute is not for
-// it. Vectors is called before anything else, if at all.
+// Vectors allocates zeroed vectors of the given lengths, valid until Close. Pushes from them and pulls into them,
+// including rows, are zero-copy with servers on this machine. Such a gradient must not change until Step returns, so it
+// cannot be used with Contribute. Vectors must be called before any other method, if at all.
 func (c *Client) Vectors(lengths ...int) [][]float32 {
-	const page = 4096 // no two vectors share one
+	const page = 4096 // Each vector starts on a new page.
 	size := func(length int) int { return (4*length + page - 1) &^ (page - 1) }
 	total := 0
 	for _, n := range lengths {
 		total += size(n)
 	}
-	var room []byte
+	var buffer []byte
 	if memory, err := shm.New(total); err == nil {
-		room = memory.Bytes()
+		buffer = memory.Bytes()
 		c.vectors = &vectors{memory: memory}
 		for _, p := range c.peers {
 			p.vectors = c.vectors
 		}
 	} else {
-		room = wire.Bytes(make([]float32, total/4)) // Then it is copied.
+		buffer = wire.Bytes(make([]float32, total/4)) // Fall back to private memory, which is copied.
 	}
 	made := make([][]float32, len(lengths))
 	for i, n := range lengths {
-		made[i] = wire.Floats(room[:4*n])[:n:n]
-		room = room[size(n):]
+		made[i] = wire.Floats(buffer[:4*n])[:n:n]
+		buffer = buffer[size(n):]
 	}
 	return made
 }
 
-// SharedMemory is where the vectors lie, for other processes of this machine that compute with them; nil if none can see them.
+// SharedMemory returns the memory of the vectors, so that other local processes can map it. It returns nil if they are
+// not shared.
 func (c *Client) SharedMemory() *shm.Memory {
 	if c.vectors == nil {
 		return nil
@@ -44,10 +45,12 @@ func (c *Client) SharedMemory() *shm.Memory {
 	return c.vectors.memory
 }
 
-// Moves is how often that memory was replaced, at the same addresses: other processes have to map it again.
+// Moves returns how often that memory was replaced at the same addresses. Other processes must remap it after each
+// move.
 func (c *Client) Moves() int { return c.moves }
 
-// move leaves all shared memory to the servers that have it, one of which may still use it (W3). What is in it stays where this process sees it.
+// move abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory with
+// the same contents at the same addresses.
 func (c *Client) move() error {
 	for _, p := range c.peers {
 		if p.memory != nil {
@@ -64,6 +67,6 @@ func (c *Client) move() error {
 
 func (v *vectors) close() {
 	if v != nil {
-		_ = v.memory.Close() // Servers have mappings of their own.
+		_ = v.memory.Close() // The servers have separate mappings.
 	}
 }

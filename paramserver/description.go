@@ -11,20 +11,21 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// The tensors of a model that a program computes are known when some worker has its description. Until then a server keeps what it is told
-// to do. A worker connects only after that, so each connection is a reason to look for the description.
+// The tensors of a user program's model are unknown until a worker stores their description. Until then a server defers
+// its orders. Workers connect only afterward, so each new connection triggers a check for the description.
 
-// errUndescribed says that no worker has described the model yet.
+// errUndescribed reports that no worker has stored the model description yet.
 var errUndescribed = errors.New("the training code has not registered the model's parameters yet")
 
-// undescribed is what a server cannot do yet.
-type undescribed struct {
+// deferredOrders holds the orders that wait for the model description.
+type deferredOrders struct {
 	spec       *weirv1.TaskSpec
 	assignment *weirv1.Assignment // nil if there is none
 }
 
-// settingsOf returns those of a training. Where scripts train, they say some of them.
-func settingsOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (config workflow.TrainConfig, err error) {
+// trainConfigOf returns the settings of a training job. For a script with a custom loop, some come from the model
+// description.
+func trainConfigOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (config workflow.TrainConfig, err error) {
 	if workflow.TraitsOf(spec.GetOperator()).CustomLoop {
 		if config, err = modelspec.Loop(ctx, store, spec); errors.Is(err, blob.ErrNotFound) {
 			return config, errUndescribed
@@ -37,8 +38,8 @@ func settingsOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (c
 	return config, nil
 }
 
-// takeDescription puts into the settings what a program has said of its model, if one computes it.
-func takeDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec, config *workflow.TrainConfig) error {
+// applyDescription adds a user program's model description to config, if there is such a program.
+func applyDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec, config *workflow.TrainConfig) error {
 	if config.Model.Program == nil || config.Model.Program.Layout != nil {
 		return nil
 	}
@@ -56,28 +57,28 @@ func takeDescription(ctx context.Context, store blob.Store, spec *weirv1.TaskSpe
 	return nil
 }
 
-// visit notes that a worker has connected.
-func (s *host) visit() {
+// notifyConnected signals that a worker has connected.
+func (s *host) notifyConnected() {
 	select {
-	case s.visited <- struct{}{}:
-	default: // The server will look anyway.
+	case s.connected <- struct{}{}:
+	default: // A check is already pending.
 	}
 }
 
-// resume looks for the description of the model, if the server waits for it.
+// resume retries the orders that wait for the model description.
 func (s *host) resume() error {
-	waiting := s.undescribed
+	waiting := s.deferred
 	if waiting == nil {
 		return nil
 	}
-	if err := s.learnTraining(waiting.spec); err != nil || s.undescribed != nil || waiting.assignment == nil {
+	if err := s.setSpec(waiting.spec); err != nil || s.deferred != nil || waiting.assignment == nil {
 		return err
 	}
 	return s.assign(waiting.assignment)
 }
 
-// newborn returns the model of a program as it is at version 0.
-func (s *host) newborn() (*model.Model, error) {
+// initialModel returns a user program's model at version 0.
+func (s *host) initialModel() (*model.Model, error) {
 	start, err := modelspec.ReadStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
 	if err != nil {
 		return nil, err

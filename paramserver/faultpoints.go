@@ -9,11 +9,11 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// handleWatched is handle for a server that may fail on purpose: it stops at all points of a frame's way.
-func (s *host) handleWatched(p *partition, f *server.Frame, woken *wakeList) error {
+// handleWithFaults is handle with fault injection points at every stage of a frame.
+func (s *host) handleWithFaults(p *partition, f *server.Frame, woken *wakeList) error {
 	h, faults := f.Header, s.cfg.Faults
-	out := s.out()
-	defer putBack(out)
+	out := s.getOut()
+	defer putOut(out)
 	if h.Type == training.FramePull && !p.hasTables {
 		faults.At(fault.PullReceived, h.Version)
 	}
@@ -37,10 +37,10 @@ func (s *host) handleWatched(p *partition, f *server.Frame, woken *wakeList) err
 	default:
 		faults.At(fault.PushCounted, h.Version)
 	}
-	return s.conclude(p, g, out, woken, err)
+	return s.finishCall(p, g, out, woken, err)
 }
 
-// reachApplied is called when a partition has made a version: with its last contribution, or with the norm.
+// reachApplied passes the fault points after a partition has produced a version.
 func (s *host) reachApplied(p *partition, version uint64) {
 	if p.hasTables {
 		s.cfg.Faults.At(fault.RowsChanged, version)
@@ -48,7 +48,7 @@ func (s *host) reachApplied(p *partition, version uint64) {
 	s.cfg.Faults.At(fault.Applied, version)
 }
 
-// reachPulled is called when answers are on their way. A pull may have waited for the call that answers it.
+// reachPulled passes the fault points after a pull's response is sent. The pull may have arrived in an earlier call.
 func (s *host) reachPulled(p *partition, out *server.Out, woken *wakeList) {
 	i := slices.IndexFunc(out.Answers, func(a server.Answer) bool { return a.Header.Type == training.FrameValues })
 	if i < 0 {
@@ -75,7 +75,7 @@ func completes(core *server.Partition, h *wire.Header) bool {
 	return len(missing) > 0
 }
 
-// published returns the version that a call has published.
+// published returns the version that a call has published, if any.
 func published(out *server.Out) (version uint64, ok bool) {
 	for i := range out.Events {
 		if out.Events[i].Kind == server.Published {
@@ -85,8 +85,8 @@ func published(out *server.Out) (version uint64, ok bool) {
 	return 0, false
 }
 
-// passes returns the point that a server reaches when a frame has left for another one.
-func passes(h *wire.Header) fault.Point {
+// faultPointAfter returns the fault point that is reached once a frame is sent to another server.
+func faultPointAfter(h *wire.Header) fault.Point {
 	switch h.Type {
 	case training.FrameSum, training.FrameRowSums:
 		return fault.UpdateHalfSent

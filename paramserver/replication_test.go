@@ -18,18 +18,18 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// flock is some servers whose partitions have copies, and who decides about these.
-type flock struct {
+// replicaSet is a set of servers with replicated partitions, and a fake coordinator.
+type replicaSet struct {
 	*servers
-	store  blob.Store
-	now    *weirv1.Assignment
-	copies []training.Copies // as they are wished for
-	told   []training.Copies // as the servers know them
-	alive  []training.Server
+	store   blob.Store
+	current *weirv1.Assignment
+	copies  []training.Copies // desired copy lists
+	sent    []training.Copies // copy lists that the servers have received
+	alive   []training.Server
 }
 
-// newFlock starts servers; the first ones have the partitions.
-func newFlock(t *testing.T, sp *weirv1.TaskSpec, size, first int) *flock {
+// newReplicaSet starts size servers and places the partitions on the first ones.
+func newReplicaSet(t *testing.T, sp *weirv1.TaskSpec, size, first int) *replicaSet {
 	t.Helper()
 	network := memnet.New()
 	var listeners []net.Listener
@@ -44,10 +44,10 @@ func newFlock(t *testing.T, sp *weirv1.TaskSpec, size, first int) *flock {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &flock{servers: start(t, sp, store, 2, 6, listeners...), copies: make([]training.Copies, 6), told: make([]training.Copies, 6)}
+	f := &replicaSet{servers: start(t, sp, store, 2, 6, listeners...), copies: make([]training.Copies, 6), sent: make([]training.Copies, 6)}
 	f.dial, f.store = network.Dial, store
-	f.now = proto.CloneOf(f.assignment)
-	f.now.Fence.Index = 0
+	f.current = proto.CloneOf(f.assignment)
+	f.current.Fence.Index = 0
 	for i := range first {
 		f.alive = append(f.alive, training.Server{Task: f.task(i), Node: fmt.Sprint(i)})
 	}
@@ -55,12 +55,12 @@ func newFlock(t *testing.T, sp *weirv1.TaskSpec, size, first int) *flock {
 	return f
 }
 
-func (f *flock) task(i int) string { return f.assignment.Servers[i].TaskId }
+func (f *replicaSet) task(i int) string { return f.assignment.Servers[i].TaskId }
 
-// arrange commits the next copies, and tells all servers. It reports false if nothing changes.
-func (f *flock) arrange() bool {
+// arrange sends the next assignment to all servers. It returns false if nothing changes.
+func (f *replicaSet) arrange() bool {
 	next := training.Arrange(f.copies, f.alive, 2)
-	a := proto.CloneOf(f.now)
+	a := proto.CloneOf(f.current)
 	a.Fence.Index++
 	a.Servers, a.Copies = nil, nil
 	place := make(map[string]uint32)
@@ -77,7 +77,7 @@ func (f *flock) arrange() bool {
 	}
 	changed := false
 	for p := range next {
-		if !slices.Equal(next[p].Listed, f.told[p].Listed) || next[p].Joining != f.told[p].Joining {
+		if !slices.Equal(next[p].Listed, f.sent[p].Listed) || next[p].Joining != f.sent[p].Joining {
 			next[p].Fence, changed = training.FenceOf(a.Fence), true
 		}
 		c := &weirv1.Copies{Fence: &weirv1.Fence{Index: next[p].Fence.Index}}
@@ -92,7 +92,7 @@ func (f *flock) arrange() bool {
 	if !changed {
 		return false
 	}
-	f.now, f.copies, f.told = a, next, slices.Clone(next)
+	f.current, f.copies, f.sent = a, next, slices.Clone(next)
 	for i, session := range f.sessions {
 		if f.kill[i] != nil && slices.ContainsFunc(f.alive, func(s training.Server) bool { return s.Task == f.task(i) }) {
 			session.assign(a)
@@ -101,8 +101,8 @@ func (f *flock) arrange() bool {
 	return true
 }
 
-// lose ends a server, and takes it off all lists.
-func (f *flock) lose(i int) {
+// lose kills a server and removes it from all copy lists.
+func (f *replicaSet) lose(i int) {
 	f.kill[i]()
 	<-f.ended[i]
 	f.kill[i] = nil
@@ -117,8 +117,8 @@ func (f *flock) lose(i int) {
 	f.arrange()
 }
 
-// hear takes the reports of all servers until nothing is said any more, and lists the copies that have joined.
-func (f *flock) hear(t *testing.T) (joined int) {
+// applyReports applies the servers' copy reports until there are no more, and returns the number of joins.
+func (f *replicaSet) applyReports(t *testing.T) (joined int) {
 	t.Helper()
 	for {
 		synctest.Wait()
@@ -167,19 +167,19 @@ func clipped(t *testing.T) *weirv1.TaskSpec {
 	return sp
 }
 
-// TestNothingIsLostWithAServer trains while servers are lost one after the other and new ones take their place. With a norm over all partitions
-// these wait for each other.
-func TestNothingIsLostWithAServer(t *testing.T) {
+// Servers are killed and replaced one after another during training. With clipping, the partitions also depend on each
+// other for the norm.
+func TestFailoverLosesNoUpdate(t *testing.T) {
 	for name, sp := range map[string]*weirv1.TaskSpec{"plain": spec(t, numUnits), "clipped": clipped(t)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFlock(t, sp, 5, 3)
+				f := newReplicaSet(t, sp, 5, 3)
 				defer f.stop(t)
 				values, want := make([]float32, numParameters), make([]float32, numParameters)
 				step := uint64(0)
 				train := func(steps int) {
 					t.Helper()
-					client := f.connect(t, f.now, numParameters, func(task, reason string) {})
+					client := f.connect(t, f.current, numParameters, func(task, reason string) {})
 					defer client.disconnect()
 					if newest, err := client.Newest(); err != nil || newest != step {
 						t.Fatalf("the newest version is %d, want %d: %v", newest, step, err)
@@ -207,8 +207,8 @@ func TestNothingIsLostWithAServer(t *testing.T) {
 					train(2)
 					f.alive = append(f.alive, training.Server{Task: f.task(next), Node: fmt.Sprint(next)})
 					f.arrange()
-					for rounds := 0; rounds < 30 && (f.hear(t) > 0 || rounds < 3); rounds++ {
-						train(1) // A copy has to see that the version before is needed no more.
+					for rounds := 0; rounds < 30 && (f.applyReports(t) > 0 || rounds < 3); rounds++ {
+						train(1) // A copy can join only once the version before its snapshot is retired.
 					}
 					for p, c := range f.copies {
 						if len(c.Listed) != 2 {
@@ -221,25 +221,25 @@ func TestNothingIsLostWithAServer(t *testing.T) {
 	}
 }
 
-// distantConn hears everything some time after it has arrived.
-type distantConn struct{ net.Conn }
+// slowConn delays every read.
+type slowConn struct{ net.Conn }
 
-func (c distantConn) Read(b []byte) (int, error) {
+func (c slowConn) Read(b []byte) (int, error) {
 	defer time.Sleep(10 * time.Millisecond)
 	return c.Conn.Read(b)
 }
 
-// A copy whose answers take longer than a training step never holds the newest version when its primary hears of it.
-func TestDistantCopyJoins(t *testing.T) {
+// A copy whose round trip exceeds a training step is always behind when its acknowledgment arrives.
+func TestHighLatencyCopyJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFlock(t, spec(t, numUnits), 2, 1)
+		f := newReplicaSet(t, spec(t, numUnits), 2, 1)
 		defer f.stop(t)
 		near := f.dial
-		client := f.connect(t, f.now, numParameters, noAccusation(t))
+		client := f.connect(t, f.current, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		f.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := near(ctx, address)
-			return distantConn{conn}, err
+			return slowConn{conn}, err
 		}
 		f.alive = append(f.alive, training.Server{Task: f.task(1), Node: "1"})
 		f.arrange()
@@ -248,7 +248,7 @@ func TestDistantCopyJoins(t *testing.T) {
 			if _, err := client.Step(step, gradient(0, 2, 4), false, values); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Millisecond) // to compute
+			time.Sleep(time.Millisecond) // simulated computation
 			if len(f.sessions[0].delivered) > 0 {
 				if report := (<-f.sessions[0].delivered).GetCopy(); report.GetTaskId() != f.task(1) || report.GetLost() != "" {
 					t.Errorf("the primary reports %v", report)

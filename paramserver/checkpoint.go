@@ -15,16 +15,16 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// startWriting brings the version that was frozen last into the blob store, in the background.
+// startWriting writes the latest frozen version to the blob store in the background.
 func (s *host) startWriting(g *gang, p *partition) {
 	p.mu.Lock()
 	f := p.core.Frozen()
-	if f == nil || f == p.writing { // The events of two versions may both come after the second one. A version is read only once.
+	if f == nil || f == p.writing { // Two Froze events may both find the later snapshot, which can be read only once.
 		p.mu.Unlock()
 		return
 	}
 	if p.cancel != nil {
-		p.cancel() // What was being written before can no longer be the newest checkpoint.
+		p.cancel() // The previous write is superseded.
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	p.writing, p.cancel = f, cancel
@@ -32,33 +32,33 @@ func (s *host) startWriting(g *gang, p *partition) {
 	s.group.Go(func() error {
 		defer cancel()
 		defer p.thaw(f)
-		s.write(ctx, g.Assignment, p, f)
+		s.writePart(ctx, g.Assignment, p, f)
 		return nil
 	})
 }
 
-// thaw is called when a version is written, or will not be. Workers may still read its parameters.
+// thaw releases a snapshot after it was written or abandoned. Workers may still read its parameters.
 func (p *partition) thaw(f *server.Frozen) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f.Thaw()
 }
 
-// learn notes a committed checkpoint, with which the next one shares what has not changed. Only obeyOrders calls it.
-func (s *host) learn(c *weirv1.Checkpoint) {
+// noteCommitted records a committed checkpoint, which is the base of the next incremental one. Only runOrders calls it.
+func (s *host) noteCommitted(c *weirv1.Checkpoint) {
 	if c.GetVersion() > s.committed.Load().GetVersion() {
 		s.committed.Store(c)
 	}
 	s.cfg.Faults.At(fault.CheckpointLearned, c.GetVersion())
 	if g := s.gang.Load(); g != nil {
 		for _, p := range g.partitions {
-			p.forgetFrozen(c.GetVersion())
+			p.releaseFrozen(c.GetVersion())
 		}
 	}
 }
 
-// forgetFrozen lets go of a version that a committed checkpoint has made useless.
-func (p *partition) forgetFrozen(committed uint64) {
+// releaseFrozen releases the frozen version if a committed checkpoint covers it.
+func (p *partition) releaseFrozen(committed uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.core.Committed(committed)
@@ -68,9 +68,9 @@ func (p *partition) forgetFrozen(committed uint64) {
 	}
 }
 
-// write brings a frozen partition into the blob store and tells the coordinators. What the store does not take is tried again until ctx
-// ends: training goes on without a checkpoint, but its last version needs one.
-func (s *host) write(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
+// writePart writes a frozen partition to the blob store and reports it to the coordinators. It retries store errors
+// until ctx is canceled: training can continue without a checkpoint, but cannot finish without one.
+func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
 	began := time.Now()
 	_, first, _ := shard.Cut(s.spec.Division.Ends(), int(a.GetPartitions()), int(p.index))
 	live := p.live(f.Frozen)
@@ -80,21 +80,21 @@ func (s *host) write(ctx context.Context, a *weirv1.Assignment, p *partition, f 
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
 	}, s.committed.Load().GetManifest())
 	if err == nil {
-		err = ctx.Err() // A part without values may be done although it is of no more use.
+		err = ctx.Err() // An empty part may succeed even after cancellation.
 	}
 	if err == nil {
-		p.saved(f, live.Tables)
+		p.recordSaved(f, live.Tables)
 		s.metrics.checkpointWrite.Observe(time.Since(began).Seconds())
 		s.cfg.Faults.At(fault.PartWritten, f.Version)
-		err = s.report(ctx, a, &part)
+		err = s.reportPart(ctx, a, &part)
 	}
 	if err != nil && ctx.Err() == nil {
 		s.cfg.Logger.Warn("cannot write checkpoint part", "partition", p.index, "version", f.Version, "err", err)
 	}
 }
 
-// report tells the coordinators of a part that is written.
-func (s *host) report(ctx context.Context, a *weirv1.Assignment, part *checkpoint.Part) error {
+// reportPart reports a written part to the coordinators.
+func (s *host) reportPart(ctx context.Context, a *weirv1.Assignment, part *checkpoint.Part) error {
 	encoded, err := json.Marshal(part)
 	if err != nil {
 		return fmt.Errorf("encode part: %w", err)
@@ -106,10 +106,10 @@ func (s *host) report(ctx context.Context, a *weirv1.Assignment, part *checkpoin
 	return err
 }
 
-// errThawed ends the writing of a version that is of no more use.
+// errThawed aborts the write of a snapshot that was released.
 var errThawed = errors.New("the snapshot is no longer needed")
 
-// live reads a frozen version, with the partition locked for one piece at a time.
+// live returns a reader for a frozen version, which locks the partition for one piece at a time.
 func (p *partition) live(f *shard.Frozen) *checkpoint.Live {
 	live := &checkpoint.Live{Slots: f.Slots(), Values: p.length, Read: func(dst []float32, slot, first int) error {
 		p.mu.Lock()
@@ -149,8 +149,9 @@ func (p *partition) liveTable(f *shard.Frozen, table int) checkpoint.LiveTable {
 	}
 }
 
-// saved keeps the chunks of a version that is written, for the next one. If that is frozen already, it counts on those from before.
-func (p *partition) saved(f *server.Frozen, tables []checkpoint.LiveTable) {
+// recordSaved keeps the chunks of a written version for the next incremental checkpoint. If that one is already frozen,
+// its dirty tracking refers to the earlier chunks, which therefore stay.
+func (p *partition) recordSaved(f *server.Frozen, tables []checkpoint.LiveTable) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.core.Frozen() != f {

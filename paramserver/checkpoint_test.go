@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// TestCheckpointsHaveTheRowsThatChanged changes one row of a table of several chunks before each checkpoint. Some checkpoints are never committed.
-func TestCheckpointsHaveTheRowsThatChanged(t *testing.T) {
+// One row of a table with several chunks changes before each checkpoint. Some checkpoints are never committed.
+func TestIncrementalCheckpointsIncludeChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const dimension = 65
 		numRows := 4 * checkpoint.ChunkRows(dimension)
@@ -43,7 +43,7 @@ func TestCheckpointsHaveTheRowsThatChanged(t *testing.T) {
 		defer s.stop(t)
 		s.dial, s.dimensions = network.Dial, []int{dimension}
 		s.assign(s.assignment)
-		client := s.connect(t, s.assignment, 1, noAccusation(t))
+		client := s.connect(t, s.assignment, 1, failOnSuspicion(t))
 		defer client.disconnect()
 
 		all := paramserver.Rows{Values: make([]float32, numRows*dimension)}
@@ -76,7 +76,7 @@ func TestCheckpointsHaveTheRowsThatChanged(t *testing.T) {
 				saved = append(saved, rows.Values...)
 			}
 			if !slices.Equal(saved, all.Values) {
-				t.Fatalf("the checkpoint of version %d has other rows than the worker has read", m.Version)
+				t.Fatalf("rows in the checkpoint of version %d differ from those pulled", m.Version)
 			}
 			if step%3 == 2 {
 				continue

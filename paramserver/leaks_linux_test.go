@@ -18,10 +18,10 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// belongings are what a process has that the garbage collector does not take.
-type belongings struct{ goroutines, files, mappings int }
+// resources counts what a process can leak despite garbage collection.
+type resources struct{ goroutines, files, mappings int }
 
-func belongingsNow(t *testing.T) belongings {
+func countResources(t *testing.T) resources {
 	t.Helper()
 	files, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -31,14 +31,14 @@ func belongingsNow(t *testing.T) belongings {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return belongings{runtime.NumGoroutine(), len(files), bytes.Count(maps, []byte("memfd:weir"))}
+	return resources{runtime.NumGoroutine(), len(files), bytes.Count(maps, []byte("memfd:weir"))}
 }
 
-func (b belongings) atMost(c belongings) bool {
+func (b resources) atMost(c resources) bool {
 	return b.goroutines <= c.goroutines && b.files <= c.files && b.mappings <= c.mappings
 }
 
-// breakingConn ends in the middle of what is written to it.
+// breakingConn closes in the middle of a write.
 type breakingConn struct {
 	net.Conn
 	left int // bytes
@@ -55,15 +55,15 @@ func (c *breakingConn) Write(b []byte) (int, error) {
 	return n, net.ErrClosed
 }
 
-// fullConn is that of a worker that reads some bytes and then nothing, so that the server cannot write any more.
-type fullConn struct {
+// stalledConn stops reading after some bytes, so that the server's writes block.
+type stalledConn struct {
 	net.Conn
 	left  int
 	once  sync.Once
 	ended chan struct{}
 }
 
-func (c *fullConn) Read(b []byte) (int, error) {
+func (c *stalledConn) Read(b []byte) (int, error) {
 	if c.left == 0 {
 		<-c.ended
 		return 0, net.ErrClosed
@@ -73,15 +73,15 @@ func (c *fullConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *fullConn) Close() error {
+func (c *stalledConn) Close() error {
 	c.once.Do(func() { close(c.ended) })
 	return c.Conn.Close()
 }
 
-// TestBrokenConnectionsLeaveNothing ends connections in all places where a dying worker may end them. Afterwards the server works, and has no
-// more than before.
-func TestBrokenConnectionsLeaveNothing(t *testing.T) {
-	const units = 100_000 // enough that no answer fits into a socket
+// The test breaks connections at every stage at which a worker may die. Afterward the server must work and must have
+// leaked nothing.
+func TestBrokenConnectionsLeakNothing(t *testing.T) {
+	const units = 100_000 // large enough that no response fits in a socket buffer
 	listener, err := transport.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -92,11 +92,11 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	parameters := make([]float32, 7*units+2)
 	c := []paramserver.Contribution{{Subtree: shard.Subtree{Lo: 0, Hi: 1}, Records: 1, Gradient: make([]float32, len(parameters))}}
 	step := uint64(0)
-	// train makes a step by a client of its own.
+	// train runs one step with a new client.
 	train := func(dial func(ctx context.Context, address string) (net.Conn, error)) {
 		t.Helper()
 		s.dial = dial
-		client := s.connect(t, s.assignment, len(parameters), noAccusation(t))
+		client := s.connect(t, s.assignment, len(parameters), failOnSuspicion(t))
 		defer client.disconnect()
 		if _, err := client.Step(step, c, false, parameters); err != nil {
 			t.Fatal(err)
@@ -105,7 +105,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	}
 	train(transport.Dial)
 	train(dialTCP)
-	before := belongingsNow(t)
+	before := countResources(t)
 
 	var hello bytes.Buffer
 	w := transport.NewWriter(&hello)
@@ -113,7 +113,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	for _, size := range []int{1, 50, hello.Len()} { // with memory, and without the secret
+	for _, size := range []int{1, 50, hello.Len()} { // with shared memory, and without the secret
 		conn, err := transport.Dial(t.Context(), listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -140,23 +140,23 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	}
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dialTCP(ctx, address)
-		return &fullConn{Conn: conn, left: 500, ended: make(chan struct{})}, err
+		return &stalledConn{Conn: conn, left: 500, ended: make(chan struct{})}, err
 	}
-	deaf := s.connect(t, s.assignment, len(parameters), func(string, string) {})
-	time.AfterFunc(50*time.Millisecond, deaf.cancel)
-	if _, err := deaf.Pull(step, parameters); err == nil {
-		t.Error("a worker that reads nothing has read a version")
+	stalled := s.connect(t, s.assignment, len(parameters), func(string, string) {})
+	time.AfterFunc(50*time.Millisecond, stalled.cancel)
+	if _, err := stalled.Pull(step, parameters); err == nil {
+		t.Error("Pull succeeded on a stalled connection")
 	}
-	deaf.disconnect()
+	stalled.disconnect()
 
 	train(transport.Dial)
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
-		after := belongingsNow(t)
+		after := countResources(t)
 		if after.atMost(before) {
 			break
 		}
 		if time.Since(began) > 10*time.Second {
-			t.Fatalf("%+v are left, there were %+v", after, before)
+			t.Fatalf("leak: got %+v, want at most %+v", after, before)
 		}
 	}
 }
