@@ -44,7 +44,7 @@ type ClientConfig struct {
 	// First and Last are the range of shards that this worker runs. Its parameter slices cover only these shards, and
 	// it pulls no values from the other partitions.
 	First, Last int
-	// Dimensions has the number of values in a row of each sparse table.
+	// Dimensions has the number of values in a row of each embedding table.
 	Dimensions []int
 	// Codec compresses the gradients. With a lossy codec, each contribution must cover a single replica (C5).
 	Codec codec.Codec
@@ -100,9 +100,9 @@ type Contribution struct {
 	Records  int
 	Loss     float64
 	Gradient []float32
-	// Tables has one entry for each sparse table.
+	// Tables has one entry for each embedding table.
 	Tables []shard.RowGradients
-	// Control is nil unless the training has the rule edition.TensorControl, which implies that its servers support it.
+	// Control is nil unless the job has the rule edition.TensorControl, which implies that its servers support it.
 	Control *optim.Control
 }
 

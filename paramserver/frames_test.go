@@ -179,19 +179,19 @@ func FuzzRequestFrame(f *testing.F) {
 		defer end()
 		nc := &scriptedConn{}
 		h := wire.Header{Fence: wire.Fence{Index: 3}, Lineage: 1}
-		ask := func(kind wire.Type, partition uint32) wire.Header {
+		newRequest := func(kind wire.Type, partition uint32) wire.Header {
 			h := h
 			h.Request++
 			h.Type, h.Partition = kind, partition
 			return h
 		}
 		if len(s.spec.Tables) > 0 { // A push may reuse these keys.
-			nc.addFrame(t, ask(training.FramePull, partition%2), wire.Bytes([]uint64{1, uint64(partition%2) << 63}))
+			nc.addFrame(t, newRequest(training.FramePull, partition%2), wire.Bytes([]uint64{1, uint64(partition%2) << 63}))
 		}
-		frame := ask(wire.Type(kind), partition)
+		frame := newRequest(wire.Type(kind), partition)
 		frame.Flags, frame.Version, frame.Lo, frame.Hi, frame.Records, frame.Loss = flags, version, lo, hi, records, loss
 		nc.addFrame(t, frame, payload)
-		last := ask(training.FrameNewest, 1)
+		last := newRequest(training.FrameNewest, 1)
 		last.Request = 99
 		nc.addFrame(t, last)
 		r := s.connect(nc)

@@ -46,7 +46,7 @@ func TestHelperPreservesPartitionOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r.helper.submitted == 0 {
-		t.Error("nobody helped")
+		t.Error("the helper was not used")
 	}
 	r.conn.mu.Lock()
 	defer r.conn.mu.Unlock()

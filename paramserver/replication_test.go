@@ -122,7 +122,7 @@ func (f *replicaSet) applyReports(t *testing.T) (joined int) {
 	t.Helper()
 	for {
 		synctest.Wait()
-		heard := false
+		applied := false
 		for _, session := range f.sessions {
 			for len(session.delivered) > 0 {
 				report := (<-session.delivered).GetCopy()
@@ -142,10 +142,10 @@ func (f *replicaSet) applyReports(t *testing.T) (joined int) {
 				if c.Joining == report.TaskId {
 					c.Joining = ""
 				}
-				heard = true
+				applied = true
 			}
 		}
-		if !heard {
+		if !applied {
 			return joined
 		}
 		f.arrange()

@@ -30,17 +30,17 @@ type Snapshot struct {
 
 // snapshotHead is the metadata of a snapshot.
 type snapshotHead struct {
-	Skipped uint64   `json:"skipped,omitempty"`
-	Chain   [32]byte `json:"chain"`
-	Marks   []uint64 `json:"marks,omitempty"`
-	Counts  []byte   `json:"counts,omitempty"`
-	Points  []byte   `json:"points,omitempty"`
-	Wish    uint64   `json:"wish,omitempty"`
-	Wished  bool     `json:"wished,omitempty"` // the copy may be promoted before the checkpoint of this version is written (B5)
-	Origin  uint64   `json:"origin,omitempty"`
+	Skipped       uint64   `json:"skipped,omitempty"`
+	Chain         [32]byte `json:"chain"`
+	Marks         []uint64 `json:"marks,omitempty"`
+	Counts        []byte   `json:"counts,omitempty"`
+	Points        []byte   `json:"points,omitempty"`
+	CheckpointAt  uint64   `json:"wish,omitempty"`
+	CheckpointDue bool     `json:"wished,omitempty"` // the copy may be promoted before the checkpoint of this version is written (B5)
+	Origin        uint64   `json:"origin,omitempty"`
 
-	Missed map[int]uint64 `json:"missed,omitempty"`
-	Begun  shard.Learned  `json:"begun,omitzero"`
+	Missed  map[int]uint64 `json:"missed,omitempty"`
+	Partial shard.Learned  `json:"begun,omitzero"`
 	// NormVersion and NormPart are the results of Partition.Norm, which the copy resends if it is promoted (P4).
 	NormVersion uint64 `json:"norm_version,omitempty"`
 	NormPart    uint64 `json:"norm_part,omitempty"` // float64 bits, because JSON cannot represent NaN
@@ -58,8 +58,8 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
 	head, err := json.Marshal(snapshotHead{
-		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Begun: f.Begun, Missed: f.Missed,
-		Wish: p.checkpointAt, Wished: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Begun, Missed: f.Missed,
+		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.Wished(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
@@ -177,11 +177,11 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.needsSnapshot, p.session = false, f.Header.Digest
 	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
 	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	initial.Skipped, initial.Chain, initial.Marks, initial.Begun, initial.Wished = head.Skipped, head.Chain, head.Marks, head.Begun, head.Wished
+	initial.Skipped, initial.Chain, initial.Marks, initial.Begun, initial.Wished = head.Skipped, head.Chain, head.Marks, head.Partial, head.CheckpointDue
 	initial.Missed = head.Missed
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
-	p.checkpointAt, p.origin, p.points, p.counts = head.Wish, head.Origin, nil, make(Counts)
+	p.checkpointAt, p.origin, p.points, p.counts = head.CheckpointAt, head.Origin, nil, make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
 		p.points = append(p.points, DecodePoint(b))

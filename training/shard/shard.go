@@ -49,7 +49,7 @@ type Config struct {
 	// Replicas is the number of logical workers, R.
 	Replicas  int
 	Optimizer optim.Optimizer
-	// Tables are the sparse tables of the model, if it has any.
+	// Tables are the embedding tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
 	// Async selects ssp or async mode, in which Push replaces Add, Reduce and Apply.

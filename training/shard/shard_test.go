@@ -90,21 +90,21 @@ func TestWindowHoldsTwoVersionsUntilNextStepBegins(t *testing.T) {
 func TestCheckpointRequestMustCoverReplica0(t *testing.T) {
 	p := newPartition(t, testConfig(t, 4, 8))
 	for step, test := range []struct {
-		asking Subtree
-		want   bool
+		requester Subtree
+		want      bool
 	}{{Subtree{0, 1}, true}, {Subtree{1, 2}, false}, {Subtree{2, 4}, false}} {
 		for _, replicas := range []Subtree{{0, 1}, {1, 2}, {2, 4}} {
 			gradient := p.Buffer()
 			clear(gradient)
 			if _, err := p.Add(Contribution{
-				Name: Name{Subtree: replicas, Records: 1}, Step: uint64(step), Gradient: gradient, Freeze: replicas == test.asking,
+				Name: Name{Subtree: replicas, Records: 1}, Step: uint64(step), Gradient: gradient, Freeze: replicas == test.requester,
 			}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		u := p.Reduce()
 		if u.Freeze != test.want {
-			t.Errorf("%v requested a checkpoint: got Freeze %t, want %t", test.asking, u.Freeze, test.want)
+			t.Errorf("%v requested a checkpoint: got Freeze %t, want %t", test.requester, u.Freeze, test.want)
 		}
 		mustApply(t, p, u)
 	}
