@@ -13,8 +13,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// start compiles steps and begins a run of them.
-func start(t interface {
+// startRun compiles a workflow with the given steps and starts a run of it.
+func startRun(t interface {
 	Helper()
 	Fatal(...any)
 }, steps string,
@@ -29,7 +29,7 @@ func start(t interface {
 	return run
 }
 
-// states writes the run and its steps as "running: a succeeded, b queued".
+// states formats the states of a run and its steps, as in "running: a succeeded, b queued".
 func states(run *weirv1.Run) string {
 	steps := make([]string, len(run.Steps))
 	for i, step := range run.Steps {
@@ -56,14 +56,14 @@ func TestAdvance(t *testing.T) {
 		step   string
 		reason string
 	}{
-		{"steps without needs begin at once", nil, "running: a queued, b waiting, c waiting, d queued", "a", ""},
+		{"steps without needs begin at once", nil, "steps without dependencies are queued immediately", "a", ""},
 		{
-			"a step begins when its condition is true",
+			"a step is queued when its condition is true",
 			[]func(*weirv1.Run) error{succeed("a", good)},
 			"running: a succeeded, b queued, c waiting, d queued", "b", "",
 		},
 		{
-			"a false condition skips what is behind it, and the run succeeds",
+			"a false condition skips the dependents, and the run succeeds",
 			[]func(*weirv1.Run) error{succeed("a", map[string]string{"accuracy": "0.91"}), succeed("d", nil)},
 			"succeeded: a succeeded, b skipped, c skipped, d succeeded", "b", "accuracy 0.91 >= least 0.95 is false",
 		},
@@ -90,7 +90,7 @@ func TestAdvance(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			run := start(t, steps)
+			run := startRun(t, steps)
 			for _, event := range test.events {
 				if err := event(run); err != nil {
 					t.Fatal(err)
@@ -100,7 +100,7 @@ func TestAdvance(t *testing.T) {
 			if got := states(run); got != test.want {
 				t.Errorf("got  %s\nwant %s", got, test.want)
 			}
-			if step, err := find(run, test.step); err != nil || step.Reason != test.reason {
+			if step, err := findStep(run, test.step); err != nil || step.Reason != test.reason {
 				t.Errorf("reason of %s is %q, want %q", test.step, step.GetReason(), test.reason)
 			}
 		})
@@ -116,7 +116,7 @@ func TestReferencesAreResolvedWhenTheStepIsQueued(t *testing.T) {
 		{`command: [echo], environment: {N: "${steps.a.number}"}`, `{"command":["echo"],"environment":{"N":"12345678901234567890"}}`},
 		{`command: [echo, "${steps.a.list}"]`, `command[1] must be a string, got a list`},
 	} {
-		run := start(t, "  a: {operator: command, with: {command: [ls]}}\n  b: {operator: command, after: [a], with: {"+test.setting+"}}\n")
+		run := startRun(t, "  a: {operator: command, with: {command: [ls]}}\n  b: {operator: command, after: [a], with: {"+test.setting+"}}\n")
 		outputs := map[string]string{"number": "12345678901234567890", "text": `"x & \"y\""`, "list": "[1, 2]", "odd": `"${steps.a.text} $${"`}
 		if err := SucceedStep(run, "a", outputs, epoch); err != nil {
 			t.Fatal(err)
@@ -132,7 +132,7 @@ func TestReferencesAreResolvedWhenTheStepIsQueued(t *testing.T) {
 	}
 }
 
-// TestOutputsOfCommandsAreChecked holds that a step is not queued with settings that its operator cannot use.
+// A step must not be queued with settings that its operator cannot use.
 func TestOutputsOfCommandsAreChecked(t *testing.T) {
 	for _, test := range []struct{ setting, output, want string }{
 		{"epochs", `5`, ""},
@@ -165,7 +165,7 @@ steps:
 			}
 		}
 		Proceed(run, epoch)
-		train, err := find(run, "train")
+		train, err := findStep(run, "train")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,32 +175,32 @@ steps:
 	}
 }
 
-// TestEveryRunEnds drives random workflows through random events. Whatever happens, only legal edges are taken, what has
-// ended stays, there is nothing to add to what Advance has found, and the run ends.
+// TestEveryRunEnds applies random events to random workflows. Only legal transitions may occur, final states must not
+// change, Proceed must be idempotent, and the run must end.
 func TestEveryRunEnds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		run := start(t, drawSteps(t))
+		run := startRun(t, drawSteps(t))
 		now := epoch
 		for events := 0; !RunEnded(run.State); events++ {
 			if events > 200 {
-				t.Fatalf("no end after %d events: %s", events, states(run))
+				t.Fatalf("the run has not ended after %d events: %s", events, states(run))
 			}
 			now = now.Add(time.Second)
 			before := proto.CloneOf(run)
-			happen(t, run, now)
+			applyRandomEvent(t, run, now)
 			Proceed(run, now)
 			checkChange(t, before, run)
 			again := proto.CloneOf(run)
 			Proceed(again, now.Add(time.Hour))
 			if !proto.Equal(run, again) {
-				t.Fatalf("a second look went on from %s to %s", states(run), states(again))
+				t.Fatalf("a second Proceed changed %s to %s", states(run), states(again))
 			}
 		}
 		checkEnd(t, run)
 	})
 }
 
-// drawSteps returns up to 8 steps, each of which may refer to any before it.
+// drawSteps returns up to 8 steps, each of which may reference any earlier one.
 func drawSteps(t *rapid.T) string {
 	var text strings.Builder
 	for i := range rapid.IntRange(1, 8).Draw(t, "steps") {
@@ -220,8 +220,8 @@ func drawSteps(t *rapid.T) string {
 	return text.String()
 }
 
-// happen lets one of the steps that can move do so.
-func happen(t *rapid.T, run *weirv1.Run, now time.Time) {
+// applyRandomEvent cancels the run, or starts, fails or completes one of its active steps.
+func applyRandomEvent(t *rapid.T, run *weirv1.Run, now time.Time) {
 	var active []string
 	for _, step := range run.Steps {
 		if step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING {
@@ -229,7 +229,7 @@ func happen(t *rapid.T, run *weirv1.Run, now time.Time) {
 		}
 	}
 	if len(active) == 0 {
-		t.Fatalf("nothing can happen any more: %s", states(run))
+		t.Fatalf("the run is stuck: %s", states(run))
 	}
 	name := rapid.SampledFrom(active).Draw(t, "step")
 	var err error
@@ -240,7 +240,7 @@ func happen(t *rapid.T, run *weirv1.Run, now time.Time) {
 		permanent := rapid.Bool().Draw(t, "permanent")
 		err = FailStep(run, name, &weirv1.Failure{Step: name, Task: &weirv1.Task{Exit: &weirv1.Exit{Permanent: permanent}}}, now)
 	case 3, 4, 5, 6, 7:
-		_ = StartStep(run, name, now) // Refused if it runs already.
+		_ = StartStep(run, name, now) // This fails if the step is already running.
 	default:
 		err = SucceedStep(run, name, map[string]string{"x": fmt.Sprint(rapid.IntRange(0, 9).Draw(t, "x"))}, now)
 	}
@@ -259,7 +259,7 @@ func checkChange(t *rapid.T, before, after *weirv1.Run) {
 			t.Fatalf("%s went from %s to %s", step.Name, stateName(old.State), stateName(step.State))
 		}
 		for _, name := range step.Needs {
-			needed, err := find(after, name)
+			needed, err := findStep(after, name)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -274,12 +274,12 @@ func checkChange(t *rapid.T, before, after *weirv1.Run) {
 	}
 }
 
-// reachable follows legal edges; one event and Advance may take a step along two of them.
+// reachable reports whether at most two legal transitions lead to a state. One event and Advance can cause two.
 func reachable(from, to weirv1.StepState) bool {
-	if from == to || slices.Contains(stepEdges[from], to) {
+	if from == to || slices.Contains(stepTransitions[from], to) {
 		return true
 	}
-	return slices.ContainsFunc(stepEdges[from], func(via weirv1.StepState) bool { return slices.Contains(stepEdges[via], to) })
+	return slices.ContainsFunc(stepTransitions[from], func(via weirv1.StepState) bool { return slices.Contains(stepTransitions[via], to) })
 }
 
 func checkEnd(t *rapid.T, run *weirv1.Run) {
@@ -291,13 +291,13 @@ func checkEnd(t *rapid.T, run *weirv1.Run) {
 		bad = bad || step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
 	}
 	if succeeded := run.State == weirv1.RunState_RUN_STATE_SUCCEEDED; succeeded == bad || run.EndedAt == nil {
-		t.Fatalf("wrong end: %s", states(run))
+		t.Fatalf("wrong final state: %s", states(run))
 	}
 }
 
-// TestSurvivorsRunAfterFailures drives random workflows in which steps outlive failures and runs go on after them. Every run ends, and what
-// shall always run did so, unless what it reads is missing.
-func TestSurvivorsRunAfterFailures(t *testing.T) {
+// TestHandlersRunAfterFailures applies random events to random workflows with failure handlers and "on_failure:
+// continue". Every run must end, and every step with "when: always" must run.
+func TestHandlersRunAfterFailures(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var text strings.Builder
 		for i := range rapid.IntRange(1, 8).Draw(t, "steps") {
@@ -310,13 +310,13 @@ func TestSurvivorsRunAfterFailures(t *testing.T) {
 			when := rapid.SampledFrom([]string{"true", "true", "true", "always", "failed", "false"}).Draw(t, "when")
 			fmt.Fprintf(&text, "  s%d: {operator: command, when: %q, after: [%s], with: {command: [x]}}\n", i, when, strings.Join(after, ", "))
 		}
-		run := start(t, text.String())
+		run := startRun(t, text.String())
 		run.GoesOn = rapid.Bool().Draw(t, "goes on")
 		cancelled := false
 		for events := 0; !RunEnded(run.State); events++ {
 			active := slices.DeleteFunc(slices.Clone(run.Steps), func(s *weirv1.Step) bool { return s.State != weirv1.StepState_STEP_STATE_QUEUED })
 			if events > 50 || len(active) == 0 {
-				t.Fatalf("no end: %s", states(run))
+				t.Fatalf("the run does not end: %s", states(run))
 			}
 			step := active[rapid.IntRange(0, len(active)-1).Draw(t, "step")]
 			var err error
@@ -338,7 +338,7 @@ func TestSurvivorsRunAfterFailures(t *testing.T) {
 		for _, step := range run.Steps {
 			failed = failed || step.State == weirv1.StepState_STEP_STATE_FAILED
 			if step.When == "always" && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED && step.State != weirv1.StepState_STEP_STATE_FAILED {
-				t.Fatalf("%s shall always run: %s", step.Name, states(run))
+				t.Fatalf("%s has 'when: always' but did not run: %s", step.Name, states(run))
 			}
 		}
 		want := weirv1.RunState_RUN_STATE_SUCCEEDED
@@ -349,7 +349,7 @@ func TestSurvivorsRunAfterFailures(t *testing.T) {
 			want = weirv1.RunState_RUN_STATE_CANCELLED
 		}
 		if run.State != want {
-			t.Fatalf("wrong end: %s", states(run))
+			t.Fatalf("wrong final state: %s", states(run))
 		}
 	})
 }

@@ -61,9 +61,9 @@ func (t Type) respell(n *node, path []string) []string {
 	return path
 }
 
-// asWritten rewrites the problem of a rule, which uses preferred names, with the names that n, a value of type t, uses.
-// It covers the settings of every mapping on the path to the setting that the problem is about.
-func (t Type) asWritten(n *node, path, problem string) string {
+// respellProblem rewrites the message of a rule, which uses preferred names, with the names that n, a value of type t,
+// uses. It covers the settings of every mapping on the path to the offending setting.
+func (t Type) respellProblem(n *node, path, problem string) string {
 	problem = wording.Display(problem)
 	for name := range strings.SplitSeq(path+".", ".") {
 		for _, s := range t.Settings {
@@ -100,9 +100,9 @@ func stepWithoutAliases(step *node) *node {
 	if step == nil {
 		return nil
 	}
-	step = stepType.withoutAliases(step).with("with", settingsOfStep(step).withoutAliases(step.get("with")))
-	for _, inner := range step.get("steps").fieldsOf() {
-		step = step.with("steps", step.get("steps").with(inner.name, stepWithoutAliases(inner.value)))
+	step = stepType.withoutAliases(step).withField("with", settingsOfStep(step).withoutAliases(step.get("with")))
+	for _, inner := range step.get("steps").fieldsOrNil() {
+		step = step.withField("steps", step.get("steps").withField(inner.name, stepWithoutAliases(inner.value)))
 	}
 	return step
 }
@@ -119,10 +119,10 @@ var storedPaths = sync.OnceValue(func() map[string]string {
 			visit(s.Type, s.Name+".")
 		}
 	}
-	for _, operator := range operators {
-		visit(operator.Settings, "")
+	for _, op := range operators {
+		visit(op.Settings, "")
 	}
-	paths[searchType.Settings[0].Alias] = searchType.Settings[0].Name // compileRuns stores it outside of search.
+	paths[searchType.Settings[0].Alias] = searchType.Settings[0].Name // compileChildRuns stores it outside of search.
 	return paths
 })
 

@@ -9,24 +9,24 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Large values lie in the blob store, and files of steps always do. Something small stands for them in the state, see package object:
-// this package passes it on.
+// Files and large outputs are kept in the blob store. The replicated state holds only a small reference to them (see
+// package cas), which this package passes on without resolving it.
 
-// keptApart reports whether n stands for something in the blob store.
-func (n *node) keptApart() bool {
+// isBlobRef reports whether n is a reference to a file or value in the blob store.
+func (n *node) isBlobRef() bool {
 	return n.form == formMapping && n.get("bytes") != nil && (n.get("$object") != nil || n.get("$file") != nil)
 }
 
-// LookedAt returns the names that the conditions and loops of a run mention, in order. Outputs of these names have to be in the state as
-// they are.
+// LookedAt returns, sorted, the names that appear in the conditions and loops of a run. Outputs with these names must
+// be stored inline in the replicated state, because Advance cannot read the blob store.
 func LookedAt(run *weirv1.Run) []string {
 	var names []string
 	for _, step := range run.Steps {
-		names = append(names, words(step.When)...)
+		names = append(names, conditionWords(step.When)...)
 		if step.Children == nil {
 			continue
 		}
-		found, _ := references(step.Config) // Compile has checked it
+		found, _ := references(step.Config) // Compile has checked them.
 		for _, r := range found {
 			names = append(names, r.path...)
 		}
@@ -35,13 +35,14 @@ func LookedAt(run *weirv1.Run) []string {
 	return slices.Compact(names)
 }
 
-// words returns what may be a name in a condition: more than the outputs in it does no harm.
-func words(condition string) []string {
+// conditionWords splits a condition into possible names. It may return more than the names of outputs, which is
+// harmless.
+func conditionWords(condition string) []string {
 	return strings.FieldsFunc(condition, func(r rune) bool { return strings.ContainsRune(" \t\n.,()[]<>=!\"'`+*/%&|?:", r) })
 }
 
-// LookedAtThrough returns the names of the outputs in a child run from which it computes results with one of the names
-// that its parent looks at.
+// LookedAtThrough returns the names of the step outputs from which a child run derives those of its results that are
+// named in byParent, the result of LookedAt for its parent.
 func LookedAtThrough(child *weirv1.Run, byParent []string) (names []string) {
 	for _, result := range sortedKeys(child.Results) {
 		if slices.Contains(byParent, result[strings.LastIndexByte(result, '.')+1:]) {
@@ -54,38 +55,39 @@ func LookedAtThrough(child *weirv1.Run, byParent []string) (names []string) {
 	return names
 }
 
-// MaxInlineBytes bounds the outputs of a step that conditions and loops can look at, because they are stored in the
+// MaxInlineBytes bounds the outputs of a step that conditions and loops can read, because they are stored in the
 // replicated state.
 const MaxInlineBytes = 1 << 20
 
 // IsStored reports whether a JSON value, or a part of it, is a reference to a value in the blob store.
 func IsStored(value string) bool { return strings.Contains(value, `{"$object":`) }
 
-func errTooLarge(what string) error {
+func errTooLarge(target string) error {
 	return fmt.Errorf("%s: the value is too large for a loop or condition (the limit is %d MiB per step); "+
-		"output a smaller value for it", what, MaxInlineBytes>>20)
+		"output a smaller value for it", target, MaxInlineBytes>>20)
 }
 
-// inlineValues are the values of a run as a condition sees them. It would take a reference for the value itself.
-type inlineValues struct{ *outlook }
+// inlineValues is the environment of a condition. It rejects values in the blob store, since the condition would
+// otherwise compare the reference instead of the value.
+type inlineValues struct{ *planner }
 
 func (v inlineValues) lookup(path []string) (string, error) {
-	value, err := v.outlook.lookup(path)
+	value, err := v.planner.lookup(path)
 	if err == nil && hasFlowRule(v.run) && IsStored(value) {
 		return "", errTooLarge(strings.Join(path, "."))
 	}
 	return value, err
 }
 
-// checkLoopValues refuses a loop over a list that is in the blob store. Its items may be there.
+// checkLoopValues rejects a loop over a list that is in the blob store. Individual items may be stored there.
 func checkLoopValues(config string) error {
-	var b body
+	var b childSettings
 	if json.Unmarshal([]byte(config), &b) != nil {
-		return nil // places reports it.
+		return nil // childSlots reports the error.
 	}
 	each := decodedOrNil(string(b.Each))
 	lists := []any{each}
-	for _, d := range named(each) {
+	for _, d := range dimensionsOf(each) {
 		lists = append(lists, d.Values)
 	}
 	for _, list := range lists {

@@ -13,58 +13,62 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// checker compares nodes with types and returns JSON values in which every default is filled in.
+// checker validates nodes against types, and converts them to JSON values with all defaults filled in.
 type checker struct {
+	// report receives each problem.
 	report func(at span, format string, args ...any)
-	// refer says what the names of a reference mean, and reports if there is no such thing. With it, texts in the result still
-	// hold references to steps and are escaped otherwise; without it nothing is a reference, and every text is taken and given
-	// as it is.
+	// refer resolves a reference, or reports that its target does not exist. If it is set, strings in the result keep
+	// their references to steps, and any literal "${" is escaped. If it is nil, strings have no references and pass
+	// through unchanged.
 	refer func(path []string, at span) (referent, bool)
-	// guess is called when a setting gets a value in place of one that is known later.
-	guess func()
-	// names finds what a name means. Without it each one is taken for right.
+	// onPlaceholder is called when a setting gets a placeholder for a value that is known only later.
+	onPlaceholder func()
+	// names resolves names such as clicks@3. If it is nil, every name is accepted.
 	names Names
-	// late checks settings that were checked before, now that references to steps are replaced. It looks at nothing but
-	// what is there: what a later release adds must not change the state of a run on some coordinators only.
-	late bool
-	// written lets a list or mapping become a text where the setting takes it as JSON.
-	written bool
-	// writesNull does the same for null.
-	writesNull bool
-	// since is the newest edition that brought a setting which was seen.
-	since edition.Edition
-	// uses is told which settings have nothing but the value of an input, unless it is nil.
-	uses func(input string, t Type)
+	// recheck is set when compiled settings are checked again, after their references were resolved. That check runs in
+	// the replicated state machine, so it must give the same result in every release: it adds no defaults and ignores
+	// unknown fields, aliases and newer choices.
+	recheck bool
+	// encodeCollections converts a list or mapping to a JSON string if the setting allows that; see Type.JSON.
+	encodeCollections bool
+	// encodeNull does the same for null.
+	encodeNull bool
+	// minEdition is the oldest edition that supports all settings and values seen so far.
+	minEdition edition.Edition
+	// onInput, if set, is called for each setting whose whole value is a reference to an input.
+	onInput func(input string, t Type)
 }
 
-// place is where a value belongs: the path of the setting for messages, and the place of its name in the file.
-type place struct {
+// location identifies the setting that is being checked: its path for messages, and the position of its key. early is
+// set within a setting that cannot come from a step; see Setting.Early.
+type location struct {
 	path  string
 	at    span
 	early bool
 }
 
-func (p place) field(name string, at span, early bool) place {
+// field returns the location of a field within p.
+func (p location) field(name string, at span, early bool) location {
 	path := name
 	if p.path != "" {
 		path = p.path + "." + name
 	}
-	return place{path, at, early || p.early}
+	return location{path, at, early || p.early}
 }
 
-// value checks n against t. ok is false after an error that was reported.
-func (c *checker) value(t Type, n *node, p place) (value any, ok bool) {
+// check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
+func (c *checker) check(t Type, n *node, p location) (value any, ok bool) {
 	if n.value == invalid {
 		return nil, false
 	}
 	if t.Kind == Any {
-		return nil, true // Has rules of its own, which the caller knows.
+		return nil, true // The caller validates such a setting itself.
 	}
-	if c.late && n.keptApart() {
-		return n.value, true // Whoever reads the value finds out whether it fits.
+	if c.recheck && n.isBlobRef() {
+		return n.value, true // The task validates the value when it loads it.
 	}
 	if t.All != "" && n.form != formMapping && n.form != formList && n.form != formNull {
-		value, ok := c.value(*t.Items, n, p)
+		value, ok := c.check(*t.Items, n, p)
 		return map[string]any{t.All: value}, ok
 	}
 	n, deferred := c.resolve(t, n, p)
@@ -74,12 +78,12 @@ func (c *checker) value(t Type, n *node, p place) (value any, ok bool) {
 	if deferred {
 		return n.value, true
 	}
-	if value, ok, is := c.named(t, n, p); is {
+	if value, ok, is := c.resolveName(t, n, p); is {
 		return value, ok
 	}
 	switch t.Kind {
 	case JSON:
-		return c.free(t, n, p)
+		return c.anyJSON(t, n, p)
 	case Object:
 		return c.object(t, n, p)
 	case List:
@@ -93,17 +97,17 @@ func (c *checker) value(t Type, n *node, p place) (value any, ok bool) {
 	case Duration:
 		return c.duration(t, n, p)
 	case Dataset, Records, Model:
-		if t.Kind == Records && n.form == formText && (n.given || c.refer == nil) {
-			return n.value, true // A table.
+		if t.Kind == Records && n.form == formString && (n.literal || c.refer == nil) {
+			return n.value, true // The path of a table.
 		}
-		if t.Kind == Records && n.form == formText {
-			return c.refusePath(n, p)
+		if t.Kind == Records && n.form == formString {
+			return c.rejectPath(n, p)
 		}
-		if t.Kind == Model && !c.late && CheckBase(n.plainName()) == "" {
-			c.report(n.at, "%s must include a version; write %s@latest, or use a version number or an alias", p.path, n.plainName())
+		if t.Kind == Model && !c.recheck && CheckBase(n.stringValue()) == "" {
+			c.report(n.at, "%s must include a version; write %s@latest, or use a version number or an alias", p.path, n.stringValue())
 			return nil, false
 		}
-		if c.refer != nil && !n.given || n.form != formMapping {
+		if c.refer != nil && !n.literal || n.form != formMapping {
 			return c.mismatch(t, n, p)
 		}
 		return n.value, true
@@ -122,28 +126,29 @@ func (c *checker) value(t Type, n *node, p place) (value any, ok bool) {
 	return c.number(t, n, p)
 }
 
-func (c *checker) mismatch(t Type, n *node, p place) (any, bool) {
-	want := t.want()
-	if c.late && t.Kind == Object { // This text enters the replicated state, which has no aliases.
-		want = "a mapping with " + enumerate(t.names())
+// mismatch reports that n is not of type t.
+func (c *checker) mismatch(t Type, n *node, p location) (any, bool) {
+	want := t.expectation()
+	if c.recheck && t.Kind == Object { // This text enters the replicated state, which has no aliases.
+		want = "a mapping with " + commaList(t.names())
 	}
-	if c.late && t.Kind == Model { // A command has handed something on.
+	if c.recheck && t.Kind == Model { // The value is an output of a command.
 		want = "a model that Weir has trained, or a file that a command hands on by its setting files"
 	}
-	c.report(n.place(p), "%s must be %s, got %s", p.path, want, n)
+	c.report(n.spanOf(p), "%s must be %s, got %s", p.path, want, n)
 	return nil, false
 }
 
-// place is where to point for a node: an empty value has no place but that of its name.
-func (n *node) place(p place) span {
+// spanOf returns the position to report for n. An empty value has none, so that of its key is used.
+func (n *node) spanOf(p location) span {
 	if n.form == formNull {
 		return p.at
 	}
 	return n.at
 }
 
-// want completes "must be …".
-func (t Type) want() string {
+// expectation describes the valid values, to complete "must be …".
+func (t Type) expectation() string {
 	switch t.Kind {
 	case Integer:
 		return "an integer"
@@ -156,10 +161,10 @@ func (t Type) want() string {
 	case Share:
 		return "a share such as 0.1, or true for all"
 	case Object:
-		return "a mapping with " + enumerate(t.preferredNames())
+		return "a mapping with " + commaList(t.preferredNames())
 	case Map:
 		if t.All != "" {
-			return article(t.Items.Kind) + " or a mapping"
+			return withArticle(t.Items.Kind) + " or a mapping"
 		}
 		return "a mapping"
 	case Size:
@@ -168,17 +173,17 @@ func (t Type) want() string {
 		return "a duration such as 90s, 30m, 12h or 7d"
 	case Text:
 		if len(t.Choices) > 0 {
-			return enumerateOr(t.Choices)
+			return orList(t.Choices)
 		}
 	case Dataset:
 		return "a reference to a dataset"
 	case Records, Model:
-		return fmt.Sprintf("a reference to %s, or the name of one such as clicks@3", article(t.Kind))
+		return fmt.Sprintf("a reference to %s, or the name of one such as clicks@3", withArticle(t.Kind))
 	}
-	return article(t.Kind)
+	return withArticle(t.Kind)
 }
 
-func article(kind Kind) string {
+func withArticle(kind Kind) string {
 	if kind == Any {
 		return "an output of a command"
 	}
@@ -188,45 +193,45 @@ func article(kind Kind) string {
 	return "a " + string(kind)
 }
 
-func enumerateOr(names []string) string {
+func orList(names []string) string {
 	if len(names) == 1 {
 		return names[0]
 	}
 	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }
 
-func (c *checker) object(t Type, n *node, p place) (any, bool) {
+func (c *checker) object(t Type, n *node, p location) (any, bool) {
 	if n.form != formMapping && n.form != formNull {
 		return c.mismatch(t, n, p)
 	}
 	values, ok := make(map[string]any), true
-	var almost []string // settings that are there under a wrong name
+	var misspelled []string // settings for which a misspelled key was found, and which are therefore not reported as missing
 	for _, f := range n.fields {
 		setting := t.lookup(f.name)
-		if c.late {
-			setting = t.setting(f.name) // Releases without aliases must reach the same state.
+		if c.recheck {
+			setting = t.settingNamed(f.name) // Releases without aliases must reach the same state.
 		}
 		if setting == nil && t.Free && strings.HasPrefix(f.name, freePrefix) {
 			continue
 		}
-		if setting == nil && c.late {
+		if setting == nil && c.recheck {
 			values[f.name] = f.value.value
 			continue
 		}
 		if setting == nil {
-			meant := t.closest(f.name)
-			c.report(f.at, "unknown field %q%s", f.name, cmp.Or(t.Hints[f.name], suggest(cmp.Or(meant, f.name), t.preferredNames())))
-			almost = append(almost, meant)
+			intended := t.closest(f.name)
+			c.report(f.at, "unknown field %q%s", f.name, cmp.Or(t.Hints[f.name], suggest(cmp.Or(intended, f.name), t.preferredNames())))
+			misspelled = append(misspelled, intended)
 			ok = false
 			continue
 		}
-		if !c.late && f.name != setting.spelling(n) {
+		if !c.recheck && f.name != setting.spelling(n) {
 			c.report(f.at, "%s and %s are the same setting; remove %[2]s", setting.Alias, setting.Name)
 			ok = false
 			continue
 		}
-		c.since = max(c.since, setting.Since)
-		value, valid := c.value(setting.Type, f.value, p.field(f.name, f.at, setting.Early))
+		c.minEdition = max(c.minEdition, setting.Since)
+		value, valid := c.check(setting.Type, f.value, p.field(f.name, f.at, setting.Early))
 		if !valid {
 			ok = false
 			continue
@@ -242,82 +247,82 @@ func (c *checker) object(t Type, n *node, p place) (any, bool) {
 	}
 	for _, setting := range t.Settings {
 		switch {
-		case c.late || setting.spelling(n) != "" || slices.Contains(almost, setting.PreferredName()):
+		case c.recheck || setting.spelling(n) != "" || slices.Contains(misspelled, setting.PreferredName()):
 		case setting.Required:
-			what := firstSentence(setting.Doc)
+			target := firstSentence(setting.Doc)
 			if len(setting.Type.Choices) > 0 {
-				what += " (" + enumerateOr(setting.Type.Choices) + ")"
+				target += " (" + orList(setting.Type.Choices) + ")"
 			}
-			c.report(p.at, "the field %q is missing: %s", setting.PreferredName(), what)
+			c.report(p.at, "the field %q is missing: %s", setting.PreferredName(), target)
 			ok = false
 		case setting.Default != nil:
 			values[setting.Name] = setting.Default
-		case setting.Type.Kind == Object && !setting.Optional && !setting.Type.demands():
-			values[setting.Name], _ = c.object(setting.Type, &node{}, p) // Its fields have defaults of their own.
+		case setting.Type.Kind == Object && !setting.Optional && !setting.Type.hasRequired():
+			values[setting.Name], _ = c.object(setting.Type, &node{}, p) // Its fields have defaults.
 		}
 	}
 	return values, ok
 }
 
-func (c *checker) list(t Type, n *node, p place) (any, bool) {
+func (c *checker) list(t Type, n *node, p location) (any, bool) {
 	if n.form != formList {
 		return c.mismatch(t, n, p)
 	}
-	if !c.count(t, len(n.items), n, p) {
+	if !c.checkLength(t, len(n.items), n, p) {
 		return nil, false
 	}
 	values, ok := make([]any, 0, len(n.items)), true
 	for i, item := range n.items {
-		value, valid := c.value(*t.Items, item, place{fmt.Sprintf("%s[%d]", p.path, i), item.at, p.early})
+		value, valid := c.check(*t.Items, item, location{fmt.Sprintf("%s[%d]", p.path, i), item.at, p.early})
 		ok = ok && valid
 		values = append(values, value)
 	}
 	return values, ok
 }
 
-func (c *checker) mapping(t Type, n *node, p place) (any, bool) {
+func (c *checker) mapping(t Type, n *node, p location) (any, bool) {
 	if n.form != formMapping {
 		return c.mismatch(t, n, p)
 	}
-	if !c.count(t, len(n.fields), n, p) {
+	if !c.checkLength(t, len(n.fields), n, p) {
 		return nil, false
 	}
 	values, ok := make(map[string]any), true
 	for _, f := range n.fields {
-		value, valid := c.value(*t.Items, f.value, p.field(f.name, f.at, false))
+		value, valid := c.check(*t.Items, f.value, p.field(f.name, f.at, false))
 		ok = ok && valid
 		values[f.name] = value
 	}
 	return values, ok
 }
 
-// free takes whatever there is, with references in place of any part of it.
-func (c *checker) free(t Type, n *node, p place) (any, bool) {
+// anyJSON accepts any value. References may appear at every level.
+func (c *checker) anyJSON(t Type, n *node, p location) (any, bool) {
 	switch n.form {
 	case formList:
 		return c.list(Type{Kind: List, Items: &t}, n, p)
 	case formMapping:
 		return c.mapping(Type{Kind: Map, Items: &t}, n, p)
-	case formText:
+	case formString:
 		return c.text(Type{Kind: Text}, n, p)
 	}
 	return n.value, true
 }
 
-func (c *checker) count(t Type, count int, n *node, p place) bool {
+func (c *checker) checkLength(t Type, count int, n *node, p location) bool {
 	switch {
 	case count < t.AtLeast:
-		c.report(n.place(p), "%s is too short: %d entries, at least %d are needed", p.path, count, t.AtLeast)
+		c.report(n.spanOf(p), "%s is too short: %d entries, at least %d are needed", p.path, count, t.AtLeast)
 	case t.AtMost > 0 && count > t.AtMost:
-		c.report(n.place(p), "%s is too long: %d entries, at most %d are allowed", p.path, count, t.AtMost)
+		c.report(n.spanOf(p), "%s is too long: %d entries, at most %d are allowed", p.path, count, t.AtMost)
 	default:
 		return true
 	}
 	return false
 }
 
-func (c *checker) text(t Type, n *node, p place) (any, bool) {
-	if c.late && t.since != nil {
+func (c *checker) text(t Type, n *node, p location) (any, bool) {
+	if c.recheck && t.since != nil {
 		// Earlier releases reject a newer choice here, and the state must not differ; see SplitConfig.Robust.
 		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool { return t.since(choice) > edition.First })
 	}
@@ -326,45 +331,45 @@ func (c *checker) text(t Type, n *node, p place) (any, bool) {
 	switch {
 	case isText:
 	case free && t.Kind == Text && (n.form == formBoolean || n.form == formInteger || n.form == formNumber):
-		text = n.text // Where any text will do, 8080 and true are text as well.
-	case t.JSON && c.written && (n.form == formList || n.form == formMapping || n.form == formNull && c.writesNull):
-		text = encode(n.value)
+		text = n.text // A free-form string also accepts scalars such as 8080 and true.
+	case t.JSON && c.encodeCollections && (n.form == formList || n.form == formMapping || n.form == formNull && c.encodeNull):
+		text = encodeJSON(n.value)
 	default:
 		return c.mismatch(t, n, p)
 	}
 	plain := text
 	switch {
 	case c.refer == nil:
-	case n.given:
+	case n.literal:
 		text = escape(text)
 	default:
 		plain = unescape(text)
 	}
 	if len(t.Choices) > 0 && !slices.Contains(t.Choices, plain) {
-		c.report(n.at, "%s must be %s, got %q", p.path, t.want(), shorten(plain))
+		c.report(n.at, "%s must be %s, got %q", p.path, t.expectation(), shorten(plain))
 		return nil, false
 	}
-	if t.since != nil && !c.late {
-		c.since = max(c.since, t.since(plain))
+	if t.since != nil && !c.recheck {
+		c.minEdition = max(c.minEdition, t.since(plain))
 	}
 	if t.Pattern != "" && !compiledPattern(t.Pattern).MatchString(plain) {
 		c.report(n.at, "%s must be %s, got %q", p.path, t.Form, shorten(plain))
 		return nil, false
 	}
-	if t.Kind == File && c.refer != nil && !n.given {
-		return c.refusePath(n, p)
+	if t.Kind == File && c.refer != nil && !n.literal {
+		return c.rejectPath(n, p)
 	}
 	return text, true
 }
 
-// refusePath is for the path of a file that a spec has in the place where it is read.
-func (c *checker) refusePath(n *node, p place) (any, bool) {
+// rejectPath reports a file path that is written directly in a setting instead of being declared as an input.
+func (c *checker) rejectPath(n *node, p location) (any, bool) {
 	c.report(n.at, "%s must reference an input of type 'file', so that the run records the file's content; declare the file under 'inputs' and write ${inputs.NAME}", p.path)
 	return nil, false
 }
 
-// patterns are those of the tables that were needed, compiled: that takes longer than all other checks together.
-var patterns sync.Map // from text to *regexp.Regexp
+// patterns caches compiled regular expressions, because compiling them takes longer than all other checks together.
+var patterns sync.Map // from string to *regexp.Regexp
 
 func compiledPattern(pattern string) *regexp.Regexp {
 	if known, ok := patterns.Load(pattern); ok {
@@ -377,7 +382,7 @@ func compiledPattern(pattern string) *regexp.Regexp {
 
 var octal = regexp.MustCompile(`^[-+]?0[0-9]+$`)
 
-func (c *checker) number(t Type, n *node, p place) (any, bool) {
+func (c *checker) number(t Type, n *node, p location) (any, bool) {
 	var x float64
 	switch value := n.value.(type) {
 	case int64:
@@ -396,10 +401,10 @@ func (c *checker) number(t Type, n *node, p place) (any, bool) {
 		c.report(n.at, "%s is ambiguous: some YAML parsers read it as octal; remove the leading 0, or write 0o for octal", n.text)
 		return nil, false
 	}
-	if t.ZeroSince != 0 && c.late {
+	if t.ZeroSince != 0 && c.recheck {
 		t.Range.AboveLow = true
 	} else if x == 0 {
-		c.since = max(c.since, t.ZeroSince)
+		c.minEdition = max(c.minEdition, t.ZeroSince)
 	}
 	if !t.Range.contains(x) {
 		c.report(n.at, "%s must be %s, got %s", p.path, t.Range, n)
@@ -408,8 +413,8 @@ func (c *checker) number(t Type, n *node, p place) (any, bool) {
 	return n.value, true
 }
 
-// units of sizes, longest first.
-var units = []struct {
+// sizeUnits are the suffixes of sizes. "B" is last, because the others also end in it.
+var sizeUnits = []struct {
 	name  string
 	bytes float64
 }{
@@ -425,10 +430,10 @@ var units = []struct {
 	{"B", 1},
 }
 
-// ParseSize returns how many bytes a text such as "256MiB" means.
+// ParseSize returns the number of bytes in a size such as "256MiB".
 func ParseSize(text string) (bytes float64, ok bool) {
 	factor := 1.0
-	for _, unit := range units {
+	for _, unit := range sizeUnits {
 		if rest, found := strings.CutSuffix(text, unit.name); found {
 			text, factor = strings.TrimSpace(rest), unit.bytes
 			break
@@ -438,8 +443,8 @@ func ParseSize(text string) (bytes float64, ok bool) {
 	return x * factor, err == nil && x >= 0 && x*factor < 1<<62
 }
 
-// size returns bytes as int64.
-func (c *checker) size(t Type, n *node, p place) (any, bool) {
+// size checks a setting of kind Size and returns its bytes as an int64.
+func (c *checker) size(t Type, n *node, p location) (any, bool) {
 	bytes, ok := ParseSize(n.text)
 	if !ok || n.form == formList || n.form == formMapping {
 		return c.mismatch(t, n, p)
@@ -451,31 +456,31 @@ func (c *checker) size(t Type, n *node, p place) (any, bool) {
 	return int64(bytes), true
 }
 
-// duration returns milliseconds as int64. The second check finds what the first one has returned.
-func (c *checker) duration(t Type, n *node, p place) (any, bool) {
-	if c.late && n.form == formInteger {
+// duration checks a setting of kind Duration and returns its milliseconds as an int64, which a recheck accepts.
+func (c *checker) duration(t Type, n *node, p location) (any, bool) {
+	if c.recheck && n.form == formInteger {
 		return c.number(t, n, p)
 	}
 	d, err := c.parseDuration(n.text)
-	if err != nil || n.form != formText && !(n.form == formInteger && d == 0) {
+	if err != nil || n.form != formString && !(n.form == formInteger && d == 0) {
 		return c.mismatch(t, n, p)
 	}
 	if ms := float64(d.Milliseconds()); !t.Range.contains(ms) {
-		c.report(n.at, "%s must be %s, got %s", p.path, durations(t.Range), n.text)
+		c.report(n.at, "%s must be %s, got %s", p.path, describeDurations(t.Range), n.text)
 		return nil, false
 	}
 	return d.Milliseconds(), true
 }
 
-// parseDuration also reads days, as in 7d and 1d12h: each has 24 hours.
+// parseDuration calls ParseDuration, and records the edition that a duration in days requires.
 func (c *checker) parseDuration(text string) (time.Duration, error) {
 	if strings.Contains(text, "d") {
-		c.since = max(c.since, edition.Trials)
+		c.minEdition = max(c.minEdition, edition.Trials)
 	}
 	return ParseDuration(text)
 }
 
-// ParseDuration is time.ParseDuration, which also knows days: "1d12h".
+// ParseDuration is like time.ParseDuration, but also accepts days of 24 hours, as in "1d12h".
 func ParseDuration(text string) (time.Duration, error) {
 	number, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
@@ -493,8 +498,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return d + more, err
 }
 
-// durations completes "must be …" for a range of milliseconds.
-func durations(r Range) string {
+// describeDurations describes a range of milliseconds, to complete "must be …".
+func describeDurations(r Range) string {
 	low := (time.Duration(r.Low) * time.Millisecond).String()
 	if r.HasHigh {
 		return "from " + low + " to " + (time.Duration(r.High) * time.Millisecond).String()

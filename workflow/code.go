@@ -10,22 +10,23 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// CodeFolder returns the folder whose files a command sees, by its path from that of the spec which a person submitted: empty for that
-// one, or NoCode. body says where the workflow of the command stands, see Children.body, and code is the command's setting.
+// CodeFolder returns the code directory of a step, relative to the directory of the submitted spec. It is "" for that
+// directory itself, and NoCode if the step has none. body locates the step's workflow (see Children.body), and code is
+// the step's "code" setting.
 func CodeFolder(body, code string) string {
 	if code == NoCode {
 		return NoCode
 	}
 	file, _, _ := strings.Cut(body, "#")
-	if folder := beside(file, code); folder != "." {
-		return folder
+	if dir := resolvePath(file, code); dir != "." {
+		return dir
 	}
 	return ""
 }
 
-// beside returns the path of what a workflow names by a path from its own folder. A registered workflow has all that it was registered with
-// below its name, also what lay outside of its folder: train@3/../lib is not the lib of whoever uses train@3.
-func beside(file, name string) string {
+// resolvePath resolves name relative to the directory of a workflow file. Everything that a registered workflow was
+// registered with stays below its name, even files outside its directory: train@3/../lib is not the caller's lib.
+func resolvePath(file, name string) string {
 	registered, within, _ := strings.Cut(file, "/")
 	if !isRegistered(registered) {
 		return path.Join(path.Dir(file), name)
@@ -36,45 +37,46 @@ func beside(file, name string) string {
 	return registered
 }
 
-// CodeFolders returns these folders for all commands of a spec and the workflows that it names, in order. A folder that only an input
-// tells is not among them.
+// CodeFolders returns, sorted, the code directories of all steps in a spec and in the workflows that it references. It
+// omits directories that depend on an input.
 func CodeFolders(source string, workflows map[string]string) []string {
-	folders := commandFolders("", parseDocument(newProblems("", source)).get("steps"))
+	dirs := codeDirs("", parseDocument(newReporter("", source)).get("steps"))
 	for name, text := range workflows {
-		folders = append(folders, commandFolders(name, parseDocument(newProblems("", text)).get("steps"))...)
+		dirs = append(dirs, codeDirs(name, parseDocument(newReporter("", text)).get("steps"))...)
 	}
-	slices.Sort(folders)
-	return slices.Compact(folders)
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }
 
-// ChangedCode returns the steps of a run whose commands would see other files than those of another run did.
+// ChangedCode returns the steps of run whose code differs from that in the earlier run from.
 func ChangedCode(run, from *weirv1.Run) (changed []string) {
-	if !run.OwnFolders || !from.OwnFolders { // Commands see what lies where their agent was started.
+	if !run.OwnFolders || !from.OwnFolders { // Commands ran in the agent's working directory, whose content is unknown.
 		return nil
 	}
 	before, after := codeDigests(from), codeDigests(run)
-	steps := parseDocument(newProblems("", run.Spec)).get("steps")
+	steps := parseDocument(newReporter("", run.Spec)).get("steps")
 	for _, step := range run.Steps {
-		folders := foldersOfStep("", steps.get(step.Name))
-		if code, runs := CodeOf(step); runs { // An input may have told the folder.
-			folders = []string{CodeFolder(run.Body, code)}
+		dirs := codeDirsOfStep("", steps.get(step.Name))
+		if code, runs := CodeOf(step); runs { // The directory may come from an input.
+			dirs = []string{CodeFolder(run.Body, code)}
 		}
-		if step.Children != nil && step.Children.Body != "" && !strings.HasPrefix(step.Children.Body, "#") { // in a file, which may name others
-			folders = append(folders, CodeFolders("", run.Workflows)...)
+		if step.Children != nil && step.Children.Body != "" && !strings.HasPrefix(step.Children.Body, "#") { // A workflow file may reference others.
+			dirs = append(dirs, CodeFolders("", run.Workflows)...)
 		}
-		if slices.ContainsFunc(folders, func(folder string) bool { return before[folder] != after[folder] }) {
+		if slices.ContainsFunc(dirs, func(dir string) bool { return before[dir] != after[dir] }) {
 			changed = append(changed, step.Name)
 		}
 	}
 	return changed
 }
 
-// CodeOf returns the setting "code" of a step that runs a program of somebody's own: a command, or a training whose model is one.
+// CodeOf returns the "code" setting of a step, and whether the step runs user code: a command, a custom training loop
+// or a custom model.
 func CodeOf(step *weirv1.Step) (code string, runs bool) {
 	switch step.GetOperator() {
 	case "command":
 		var config CommandConfig
-		_ = json.Unmarshal([]byte(step.GetConfig()), &config) // Settings that are no command are refused when it shall run.
+		_ = json.Unmarshal([]byte(step.GetConfig()), &config) // Invalid settings are reported when the step runs.
 		return config.Code, true
 	case "replicate":
 		var config ReplicateConfig
@@ -87,7 +89,7 @@ func CodeOf(step *weirv1.Step) (code string, runs bool) {
 	return "", false
 }
 
-// programOf returns what computes the model of a training. It is empty for a model of layers.
+// programOf returns the custom model of a training job, or the zero Program if there is none.
 func programOf(step *weirv1.Step) model.Program {
 	var config struct {
 		Model model.Program `json:"model"`
@@ -98,11 +100,11 @@ func programOf(step *weirv1.Step) model.Program {
 	return config.Model
 }
 
-// ClassOf returns the Python class that computes the model of a training, such as net:Net, or nothing.
+// ClassOf returns the Python class of a training job's model, such as net:Net, or "".
 func ClassOf(step *weirv1.Step) string { return programOf(step).Class }
 
-// countPython returns in how many processes PyTorch computes beside each worker of a step.
-func countPython(step *weirv1.Step) int {
+// pythonProcesses returns the number of PyTorch processes that each worker of a step starts.
+func pythonProcesses(step *weirv1.Step) int {
 	if programOf(step).Class != "" {
 		return 1
 	}
@@ -115,43 +117,43 @@ func countPython(step *weirv1.Step) int {
 
 func codeDigests(run *weirv1.Run) map[string]string {
 	digests := make(map[string]string, len(run.Code))
-	for _, folder := range run.Code {
-		digests[folder.GetName()] = folder.GetContent().GetDigest()
+	for _, dir := range run.Code {
+		digests[dir.GetName()] = dir.GetContent().GetDigest()
 	}
 	return digests
 }
 
-func commandFolders(file string, steps *node) (folders []string) {
+func codeDirs(file string, steps *node) (dirs []string) {
 	if steps == nil {
 		return nil
 	}
 	for _, f := range steps.fields {
-		folders = append(folders, foldersOfStep(file, f.value)...)
+		dirs = append(dirs, codeDirsOfStep(file, f.value)...)
 	}
-	return folders
+	return dirs
 }
 
-// foldersOfStep returns those of a step and of the steps within it.
-func foldersOfStep(file string, step *node) []string {
-	folders := commandFolders(file, step.get("steps"))
+// codeDirsOfStep returns the code directories of a step and of its nested steps.
+func codeDirsOfStep(file string, step *node) []string {
+	dirs := codeDirs(file, step.get("steps"))
 	with := step.get("with")
-	switch operator := step.get("operator"); {
-	case operator == nil:
-		return folders
-	case operator.value == "train":
+	switch op := step.get("operator"); {
+	case op == nil:
+		return dirs
+	case op.value == "train":
 		with = with.get("model")
 		if with.get("class") == nil && with.get("command") == nil {
-			return folders
+			return dirs
 		}
-	case operator.value != "command" && operator.value != "replicate":
-		return folders
+	case op.value != "command" && op.value != "replicate":
+		return dirs
 	}
 	code := ""
 	if n := with.get("code"); n != nil {
 		code, _ = n.value.(string)
 	}
-	if folder := CodeFolder(file, code); folder != NoCode && !strings.Contains(code, "${") {
-		folders = append(folders, folder)
+	if dir := CodeFolder(file, code); dir != NoCode && !strings.Contains(code, "${") {
+		dirs = append(dirs, dir)
 	}
-	return folders
+	return dirs
 }

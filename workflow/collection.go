@@ -7,30 +7,30 @@ import (
 	"strings"
 )
 
-// collectionFor reads a JSON string such as "[no, yes]" as YAML if the setting behind a path takes a list or mapping.
-// It returns all other values as they are, so a setting that takes a string keeps brackets.
+// collectionFor reads a JSON string such as "[no, yes]" as YAML if the setting at path takes a list or mapping. It
+// returns all other values unchanged, so a setting that takes a string keeps its brackets.
 func collectionFor(root *node, path []string, value string) (string, error) {
 	var text string
 	if json.Unmarshal([]byte(value), &text) != nil || !strings.HasPrefix(text, "[") && !strings.HasPrefix(text, "{") {
 		return value, nil
 	}
-	written := root.behind(path)
+	written := root.atPath(path)
 	if (written == nil || written.form < formList) && !slices.Contains([]Kind{List, Map, Object, Any}, kindOfSetting(root, path)) {
 		return value, nil
 	}
-	p := newProblems("", text)
+	p := newReporter("", text)
 	n := parseDocument(p)
 	if n == nil || n.form < formList || p.err() != nil {
 		return "", fmt.Errorf("%q is not a valid list or mapping; write it as in a workflow, such as [a, b] or {name: sgd}", shorten(text))
 	}
-	return encode(n.asWritten()), nil
+	return encodeJSON(n.jsonValue()), nil
 }
 
-// kindOfSetting returns the kind of the setting behind a path from pathOfSetting, or "" if it is not known.
+// kindOfSetting returns the kind of the setting at a path from pathOfSetting, or "" if it is unknown.
 func kindOfSetting(root *node, path []string) Kind {
 	step := root
 	for len(path) > 2 && path[0] == "steps" {
-		step, path = step.behind(path[:2]), path[2:]
+		step, path = step.atPath(path[:2]), path[2:]
 	}
 	t := stepType
 	if path[0] == "with" {
@@ -42,17 +42,17 @@ func kindOfSetting(root *node, path []string) Kind {
 	return t.Kind
 }
 
-// settingsOfStep returns the type of a step's "with"; the zero Type if the step does not name one of Weir's operators.
+// settingsOfStep returns the type of a step's "with", or the zero Type if the step does not name a built-in operator.
 func settingsOfStep(step *node) Type {
 	if name := step.get("operator"); name != nil {
-		if operator := operatorNamed(name.text); operator != nil {
-			return operator.Settings
+		if op := operatorNamed(name.text); op != nil {
+			return op.Settings
 		}
 	}
 	return Type{}
 }
 
-// member returns the type of a field or item; the zero Type if it is not known.
+// member returns the type of a field or item, or the zero Type if it is unknown.
 func (t Type) member(name string) Type {
 	if setting := t.lookup(name); setting != nil {
 		return setting.Type
@@ -63,20 +63,20 @@ func (t Type) member(name string) Type {
 	return Type{}
 }
 
-// asWritten returns a node as a JSON value in which numbers keep their spelling. One that JSON cannot spell, such as
+// jsonValue returns n as a JSON value in which numbers keep their spelling. A number that is not valid JSON, such as
 // 010, becomes a string.
-func (n *node) asWritten() any {
+func (n *node) jsonValue() any {
 	switch n.form {
 	case formList:
 		items := make([]any, len(n.items))
 		for i, item := range n.items {
-			items[i] = item.asWritten()
+			items[i] = item.jsonValue()
 		}
 		return items
 	case formMapping:
 		fields := make(map[string]any)
 		for _, f := range n.fields {
-			fields[f.name] = f.value.asWritten()
+			fields[f.name] = f.value.jsonValue()
 		}
 		return fields
 	case formInteger, formNumber:
@@ -88,10 +88,10 @@ func (n *node) asWritten() any {
 	return n.value
 }
 
-// replaceCollection returns what a file may look like with a value in place of the list or mapping behind a path. The
-// caller verifies each candidate.
+// replaceCollection returns candidate sources in which value replaces the list or mapping at path. The caller verifies
+// each candidate.
 func replaceCollection(source string, root *node, path []string, value string) []string {
-	fields := root.behind(path[:len(path)-1]).fieldsOf()
+	fields := root.atPath(path[:len(path)-1]).fieldsOrNil()
 	i := slices.IndexFunc(fields, func(f field) bool { return f.name == path[len(path)-1] })
 	if i < 0 || fields[i].value.form < formList {
 		return nil
@@ -104,7 +104,7 @@ func replaceCollection(source string, root *node, path []string, value string) [
 	keyEnd := min(key.column-1+key.width, len(line))
 	head := strings.Join(append(slices.Clone(lines[:key.line-1]), string(line[:keyEnd])), "\n")
 	rest := []rune(source[len(head):])
-	head += ": " + inYAML(value)
+	head += ": " + toFlowYAML(value)
 
 	end := key.line // The lines of a block are indented further than its key, except for the dashes of a list.
 	for j := end; j < len(lines); j++ {
@@ -120,7 +120,7 @@ func replaceCollection(source string, root *node, path []string, value string) [
 	return []string{head + string(rest[endOfBrackets(rest):]), strings.Join(append([]string{head}, lines[end:]...), "\n")}
 }
 
-// endOfBrackets returns the position behind the bracket that closes the first one in a text, or the end of the text.
+// endOfBrackets returns the offset after the bracket that closes the first opening one, or len(text).
 func endOfBrackets(text []rune) int {
 	depth := 0
 	for i := 0; i < len(text); i++ {

@@ -9,10 +9,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// CheckColumns finds names of columns that a table does not have, where the spec writes them. columns returns those of a file; without any
-// nothing is known of them, and the step will tell. The error is of type Problems.
+// CheckColumns reports references to columns that a table does not have. columns returns the column names of a file, or
+// nil if they are unknown; the step then checks them at run time. The error is of type Problems.
 func (w *Workflow) CheckColumns(columns func(file string) []string) error {
-	p := &problems{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
 	for _, step := range w.steps {
 		if step.Operator == "check" || step.Operator == "transform" {
 			checkTableColumns(p, step, w.document.root.get("steps").get(step.Name).get("with"), columns)
@@ -28,8 +28,8 @@ func (w *Workflow) CheckColumns(columns func(file string) []string) error {
 			Categories  []string
 			Missing     map[string]string
 		}
-		// Settings that another step gives are texts in place of lists: such a step is left alone.
-		if json.Unmarshal([]byte(step.Config), &settings) != nil || !namesColumns(settings.Data) || settings.Read != nil {
+		// Decoding fails if a list is still a reference to another step. Such a step is not checked.
+		if json.Unmarshal([]byte(step.Config), &settings) != nil || !hasFixedColumns(settings.Data) || settings.Read != nil {
 			continue
 		}
 		known := settings.Header
@@ -42,7 +42,7 @@ func (w *Workflow) CheckColumns(columns func(file string) []string) error {
 		with := w.document.root.get("steps").get(step.Name).get("with")
 		check := func(n *node, column string) {
 			found, _ := references(column)
-			// Of a column with vectors, a name such as pixels7 is one of their values.
+			// A name such as pixels7 can be an element of a vector column.
 			vector := strings.TrimRight(column, "0123456789")
 			if n != nil && len(found) == 0 && !slices.Contains(known, column) && !slices.Contains(known, vector) {
 				p.report(n.at, "%s has no column %q%s", path.Base(settings.Data), column, suggest(column, known))
@@ -68,8 +68,8 @@ func (w *Workflow) CheckColumns(columns func(file string) []string) error {
 	return p.err()
 }
 
-// namesColumns reports whether the first bytes of a file say which columns all its records have.
-func namesColumns(file string) bool {
+// hasFixedColumns reports whether the format of a file declares the columns of all its records in one place.
+func hasFixedColumns(file string) bool {
 	name := strings.ToLower(file)
 	for _, ending := range []string{".gz", ".zst", ".bz2"} {
 		name = strings.TrimSuffix(name, ending)
@@ -77,10 +77,10 @@ func namesColumns(file string) bool {
 	return slices.Contains([]string{".csv", ".tsv", ".parquet"}, path.Ext(name))
 }
 
-// Warnings tells what is allowed and most likely a mistake.
+// Warnings returns the constructs that are valid but probably mistakes.
 func (w *Workflow) Warnings() []Problem {
-	p := &problems{file: w.document.file, source: w.document.source, lines: w.document.lines}
-	for _, f := range w.document.root.get("inputs").fieldsOf() {
+	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	for _, f := range w.document.root.get("inputs").fieldsOrNil() {
 		if !w.document.root.mentions("inputs." + f.name) {
 			p.report(f.at, "input %s is never used, so its value has no effect; reference it as ${inputs.%s}", f.name, f.name)
 		}
@@ -99,21 +99,21 @@ func (w *Workflow) Warnings() []Problem {
 const UnusedGPUs = "resources.gpus: the train operator uses only CPUs, so the GPUs are reserved but unused; " +
 	"remove 'gpus', or train in a command step (docs/guides/distributed-scripts.md)"
 
-// checkGPUs finds train steps that reserve GPUs. Only a model that is a command of its own can use them.
-func (n *node) checkGPUs(p *problems) {
-	for _, step := range n.fieldsOf() {
+// warnOfGPUs warns if a train step reserves GPUs. Only a model plugin can use them.
+func (n *node) checkGPUs(p *reporter) {
+	for _, step := range n.fieldsOrNil() {
 		step.value.get("steps").checkGPUs(p)
-		operator, gpus := step.value.get("operator"), step.value.get("resources").get("gpus")
-		if operator != nil && operator.text == "train" && gpus != nil && gpus.form == formInteger && gpus.text != "0" &&
+		op, gpus := step.value.get("operator"), step.value.get("resources").get("gpus")
+		if op != nil && op.text == "train" && gpus != nil && gpus.form == formInteger && gpus.text != "0" &&
 			step.value.get("with").get("model").get("command") == nil {
 			p.report(gpus.at, "%s", UnusedGPUs)
 		}
 	}
 }
 
-// checkBest finds loops that choose the worst of their runs, in steps and those within them.
-func (n *node) checkBest(p *problems) {
-	for _, step := range n.fieldsOf() {
+// checkBest warns of loops, at any depth, whose "best" would select the worst run.
+func (n *node) checkBest(p *reporter) {
+	for _, step := range n.fieldsOrNil() {
 		step.value.get("steps").checkBest(p)
 		best := step.value.get("best")
 		if best == nil {
@@ -121,19 +121,19 @@ func (n *node) checkBest(p *problems) {
 		}
 		order, output, _ := strings.Cut(best.text, " ")
 		metric := output[strings.LastIndex(output, ".")+1:]
-		if inner := step.value.get("steps").get(strings.TrimSuffix(output, ".score")); metric == "score" && inner.get("operator").equal(&node{form: formText, text: "train"}) {
+		if inner := step.value.get("steps").get(strings.TrimSuffix(output, ".score")); metric == "score" && inner.get("operator").equal(&node{form: formString, text: "train"}) {
 			metric = scoreOf(inner.get("with"))
 		}
 		switch {
-		case order == highestOf && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
+		case order == highest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
 			p.report(best.at, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, lowest, output)
 		case order == lowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
-			p.report(best.at, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, highestOf, output)
+			p.report(best.at, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, highest, output)
 		}
 	}
 }
 
-// scoreOf returns what the output score of a training is, as far as its settings tell.
+// scoreOf returns the metric behind the output "score" of a train step, as far as its settings determine it.
 func scoreOf(training *node) string {
 	if score := training.get("score"); score != nil {
 		return score.text
@@ -141,18 +141,18 @@ func scoreOf(training *node) string {
 	if loss := training.get("model").get("loss"); loss != nil && loss.text == "ranking" {
 		return "auc"
 	}
-	return "log_loss" // or rmse, which is the better the lower it is, too
+	return "log_loss" // or rmse; lower is better for both
 }
 
-// fieldsOf returns the fields of a mapping, also if there is none.
-func (n *node) fieldsOf() []field {
+// fieldsOrNil returns the fields of a mapping. n may be nil.
+func (n *node) fieldsOrNil() []field {
 	if n == nil {
 		return nil
 	}
 	return n.fields
 }
 
-// mentions reports whether any text within n has a name in it, which may go on with a point but not with another letter.
+// mentions reports whether any string within n contains name, not followed by a letter, digit or underscore.
 func (n *node) mentions(name string) bool {
 	text := n.text
 	for i := strings.Index(text, name); i >= 0; i = strings.Index(text, name) {

@@ -35,7 +35,7 @@ func TestCheckColumns(t *testing.T) {
 	var asked []string
 	err = w.CheckColumns(func(file string) []string { asked = append(asked, file); return header })
 	if err == nil || !slices.Equal(asked, []string{"flowers.csv.gz"}) {
-		t.Fatalf("%v; asked for %v", err, asked)
+		t.Fatalf("got %v after reading the columns of %v", err, asked)
 	}
 	for _, want := range []string{
 		`flowers.yaml:13:14: flowers.csv.gz has no column "kid" (did you mean "kind"?)`,
@@ -65,8 +65,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// What is good when it is low must not be chosen by its height.
-func TestWarningsOfTheWorstRun(t *testing.T) {
+// A loop must not maximize a metric for which lower is better, or vice versa.
+func TestWarnsIfBestSelectsWorstRun(t *testing.T) {
 	for best, worst := range map[string]bool{
 		"highest evaluate.accuracy": false, "lowest evaluate.accuracy": true,
 		"highest evaluate.log_loss": true, "lowest evaluate.log_loss": false,

@@ -10,8 +10,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// FuzzCompile feeds anything to Compile. It never panics, every problem has a place in the file, and the run of whatever
-// it accepts can begin.
+// FuzzCompile checks that Compile never panics, that every problem has a position in the file, and that a run of every
+// accepted spec can start.
 func FuzzCompile(f *testing.F) {
 	for _, path := range []string{"../examples/digits/digits.yaml", "../examples/hello/hello.yaml"} {
 		source, err := os.ReadFile(path)
@@ -35,7 +35,7 @@ func FuzzCompile(f *testing.F) {
 			run := &weirv1.Run{State: weirv1.RunState_RUN_STATE_PENDING, Steps: w.Steps(), Inputs: w.Values()}
 			Proceed(run, epoch)
 			if run.State != weirv1.RunState_RUN_STATE_RUNNING && run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-				t.Fatalf("accepted, but the run begins as %s: %v", states(run), run.Failure)
+				t.Fatalf("the spec is accepted, but the run starts as %s: %v", states(run), run.Failure)
 			}
 			return
 		}
@@ -44,15 +44,16 @@ func FuzzCompile(f *testing.F) {
 			t.Fatalf("%T without problems: %v", err, err)
 		}
 		for _, problem := range found {
-			if lines := len(newProblems("", source).lines); problem.Line < 1 || problem.Line > lines || problem.Column < 1 {
-				t.Fatalf("place %d:%d in a file of %d lines: %s", problem.Line, problem.Column, lines, problem.Message)
+			if lines := len(newReporter("", source).lines); problem.Line < 1 || problem.Line > lines || problem.Column < 1 {
+				t.Fatalf("position %d:%d in a file of %d lines: %s", problem.Line, problem.Column, lines, problem.Message)
 			}
 		}
 	})
 }
 
-// TestHostileSizes holds that a short text cannot cost much: each of these once took minutes, or the whole process.
-func TestHostileSizes(t *testing.T) {
+// TestPathologicalInputsAreRejected covers short inputs that would take minutes or crash the process without the
+// limits.
+func TestPathologicalInputsAreRejected(t *testing.T) {
 	laughs := "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
 	for i := 1; i < 9; i++ {
 		laughs += fmt.Sprintf("a%d: &a%d [%s]\n", i, i, strings.Repeat(fmt.Sprintf("*a%d, ", i-1), 9))
@@ -63,17 +64,17 @@ func TestHostileSizes(t *testing.T) {
 	const when, command = "when: '%s true', with: {command: [a]}", "with: {command: ['%s']}"
 	for _, test := range []struct{ name, source, want string }{
 		{"a large file", strings.Repeat("#\n", maxSourceBytes), "the limit is 262144"},
-		{"many signs", "[" + strings.Repeat(",", maxTokens), "YAML tokens"},
-		{"brackets in brackets", strings.Repeat("[", maxTokens), "levels deep"},
+		{"many tokens", "[" + strings.Repeat(",", maxTokens), "YAML tokens"},
+		{"nested brackets", strings.Repeat("[", maxTokens), "levels deep"},
 		{"lists of lists", strings.Repeat("- ", maxTokens-1) + "a", "levels deep"},
 		{"mappings of mappings", strings.Repeat("{a: ", maxTokens/4), "levels deep"},
-		{"many names", manyNames(3000), "more problems"},
+		{"many unknown fields", manyNames(3000), "more problems"},
 		{"aliases of aliases", laughs, "after YAML aliases are expanded"},
 		{"many steps", "steps:\n" + manyNames(1000), "steps; the limit is 256"},
 		{"brackets in a condition", inStep(when, strings.Repeat("(", 200_000)), "bytes; the limit is 1000"},
 		{"negations in a condition", inStep(when, strings.Repeat("!", maxConditionBytes-10)), "exceeds"},
-		{"references in a text", inStep(command, strings.Repeat("${inputs.a}", 20_000)), "references in one string"},
-		{"openings without ends", inStep(command, strings.Repeat("${", 100_000)), `without "}"`},
+		{"references in a string", inStep(command, strings.Repeat("${inputs.a}", 20_000)), "references in one string"},
+		{"unclosed references", inStep(command, strings.Repeat("${", 100_000)), `without "}"`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := Compile("spec.yaml", test.source, Options{})

@@ -18,39 +18,39 @@ import (
 	"github.com/expr-lang/expr/types"
 )
 
-// conditionFunctions are the functions that a condition may call. None of them depends on anything but its arguments:
-// every coordinator has to come to the same answer at any time.
+// conditionFunctions are the functions that a condition may call. All are pure, because every coordinator must get the
+// same result whenever it applies the log.
 var conditionFunctions = []string{"abs", "ceil", "floor", "round", "min", "max", "lower", "upper", "trim", "int", "float", "string"}
 
-// Limits of a condition. Its parser recurses without a bound of its own.
+// Limits of a condition. The parser of package expr does not bound its recursion.
 const (
 	maxConditionBytes = 1000
 	maxConditionNodes = 200
 )
 
-// Words of a condition that ask for what became of the steps before, and not for a value.
+// Keywords that make a step a failure handler.
 const (
-	wordAlways = "always"
-	wordFailed = "failed"
+	keywordAlways = "always"
+	keywordFailed = "failed"
 )
 
-// conditionReference is a steps.STEP.OUTPUT, inputs.NAME or each.NAME in a condition.
+// conditionReference is an occurrence of steps.STEP.OUTPUT, inputs.NAME or each.NAME in a condition.
 type conditionReference struct {
 	// start and end are offsets in runes.
 	start, end int
 	path       []string
-	// ends are the offsets behind each name.
+	// ends holds the offset after each name.
 	ends []int
 }
 
-// cut leaves the first names of a reference, if it has more.
-func (r *conditionReference) cut(names int) {
+// truncate shortens a reference to at most the given number of names.
+func (r *conditionReference) truncate(names int) {
 	if names < len(r.path) {
 		r.path, r.end = r.path[:names], r.ends[names-1]
 	}
 }
 
-// conditionError is an error with its place in the condition.
+// conditionError is an error with its position in the condition.
 type conditionError struct {
 	// start and end are offsets in runes.
 	start, end int
@@ -59,7 +59,7 @@ type conditionError struct {
 
 func (e *conditionError) Error() string { return e.message }
 
-// compileCondition checks a condition against env, which holds values or their types.
+// compileCondition type-checks a condition against env, which holds either values or their types.
 func compileCondition(source string, env any) (evaluate func(env any) (bool, error), err error) {
 	options := []expr.Option{expr.Env(env), expr.MaxNodes(maxConditionNodes), expr.DisableAllBuiltins()}
 	if _, typed := env.(types.Map); typed {
@@ -85,13 +85,13 @@ func compileCondition(source string, env any) (evaluate func(env any) (bool, err
 	}, nil
 }
 
-// locate keeps the message and the place of an error of package expr, and leaves its picture of the source.
+// locate converts an error of package expr to a conditionError, dropping its excerpt of the source.
 func locate(err error, source string) error {
 	var located *file.Error
 	if !errors.As(err, &located) {
-		return &conditionError{0, len([]rune(source)), plainWords(err.Error())}
+		return &conditionError{0, len([]rune(source)), rewordExprError(err.Error())}
 	}
-	return &conditionError{located.From, located.To, plainWords(located.Message)}
+	return &conditionError{located.From, located.To, rewordExprError(located.Message)}
 }
 
 var (
@@ -100,16 +100,17 @@ var (
 	tokens      = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
 )
 
-// plainWords says what package expr says without the names of Go types and token kinds.
-func plainWords(message string) string {
+// rewordExprError replaces the names of Go types and token kinds in a message of package expr.
+func rewordExprError(message string) string {
 	message = goTypes.ReplaceAllStringFunc(message, func(name string) string { return goTypeNames[name] })
 	message = strings.ReplaceAll(message, "unexpected token EOF", "it ends too early")
 	return tokens.ReplaceAllString(message, "$1")
 }
 
-// conditionReferences finds what a condition refers to, in the order of the text. length says how many of the names behind each
-// other are those of a value; the rest are of fields in it. survives reports whether the condition asks for always or failed.
-func conditionReferences(source string, length func(path []string) int) (found []conditionReference, survives bool, err error) {
+// conditionReferences returns the references in a condition, in source order. length returns how many leading names of
+// a path identify a value; the rest select fields within it. isHandler reports whether the condition uses the keyword
+// always or failed.
+func conditionReferences(source string, length func(path []string) int) (found []conditionReference, isHandler bool, err error) {
 	if len(source) > maxConditionBytes {
 		return nil, false, &conditionError{0, 1, fmt.Sprintf("it has %d bytes; a condition may have %d", len(source), maxConditionBytes)}
 	}
@@ -139,29 +140,31 @@ func conditionReferences(source string, length func(path []string) int) (found [
 	}
 	slices.SortFunc(finder.found, func(a, b conditionReference) int { return cmp.Compare(a.start, b.start) })
 	for i := range finder.found {
-		finder.found[i].cut(length(finder.found[i].path))
+		finder.found[i].truncate(length(finder.found[i].path))
 	}
-	return finder.found, finder.survives, nil
+	return finder.found, finder.isHandler, nil
 }
 
+// notation completes the advice for a bare "inputs" or "steps".
 var notation = map[string]string{
 	"inputs": ".NAME",
 	"steps":  `.STEP.OUTPUT, or steps["a-b"].OUTPUT where a name has a "-"`,
 }
 
-// referenceFinder collects the references of a syntax tree. It sees children before their parents.
+// referenceFinder collects the references in a syntax tree. It visits children before their parents.
 type referenceFinder struct {
 	source []rune
 	found  []conditionReference
-	// roots are the nodes "steps", "inputs" and "each"; inside tells which of them begin a whole reference.
+	// roots are the identifiers "steps", "inputs" and "each". inside marks those that begin a complete reference.
 	roots  []ast.Node
 	inside map[ast.Node]bool
-	// whole has the index in found of a reference that a longer one may contain: steps.a.b of steps.a.b.c.
+	// whole maps a reference to its index in found, so that a longer one can replace it: steps.a.b.c replaces
+	// steps.a.b.
 	whole map[ast.Node]int
-	// survives tells that the condition asks for what became of other steps.
-	survives bool
-	// loop is a node whose cost is not that of reading it. Conditions are evaluated by the replicated state machine, which
-	// must not wait for one.
+	// isHandler is set if the condition uses the keyword always or failed.
+	isHandler bool
+	// loop is a predicate or range, whose cost is not bounded by the length of the source. These are rejected, because
+	// the replicated state machine evaluates conditions and must not stall.
 	loop ast.Node
 }
 
@@ -171,8 +174,8 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 		switch n.Value {
 		case "steps", "inputs", "each":
 			f.roots = append(f.roots, n)
-		case wordAlways, wordFailed:
-			f.survives = true
+		case keywordAlways, keywordFailed:
+			f.isHandler = true
 		}
 	case *ast.PredicateNode:
 		f.loop = n
@@ -190,7 +193,7 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 		}
 		at, longer := f.whole[n.Node]
 		if !longer {
-			if !refersTo(path) {
+			if !isReferencePath(path) {
 				return
 			}
 			at = len(f.found)
@@ -202,7 +205,7 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 	}
 }
 
-// memberPath returns the names of a chain such as steps.a.b with its first node and the offset behind its last name.
+// memberPath returns the names of a chain such as steps.a.b, its first node, and the offset after its last name.
 func memberPath(n *ast.MemberNode) (path []string, root ast.Node, end int) {
 	name, ok := n.Property.(*ast.StringNode)
 	if !ok {
@@ -217,22 +220,22 @@ func memberPath(n *ast.MemberNode) (path []string, root ast.Node, end int) {
 	return append(path, name.Value), root, name.Location().To
 }
 
-// values are what conditions look at.
-type values interface {
-	// length returns how many of the names are those of a value, see conditionReferences.
-	length(path []string) int
+// environment supplies the values that a condition reads.
+type environment interface {
+	// pathLength returns how many leading names of path identify a value.
+	pathLength(path []string) int
 	// lookup returns a value as JSON.
 	lookup(path []string) (string, error)
 }
 
-// evaluateCondition decides a condition over values. failed is what the word of this name means. The explanation is the condition
-// with the value behind every name, such as "accuracy 0.91 >= 0.95".
-func evaluateCondition(source string, failed bool, v values) (truth bool, explanation string, err error) {
-	found, _, err := conditionReferences(source, v.length)
+// evaluateCondition evaluates a condition. failed is the value of that keyword. The explanation is the condition with
+// each reference followed by its value, such as "accuracy 0.91 >= 0.95".
+func evaluateCondition(source string, failed bool, v environment) (truth bool, explanation string, err error) {
+	found, _, err := conditionReferences(source, v.pathLength)
 	if err != nil {
 		return false, "", err
 	}
-	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, wordAlways: true, wordFailed: failed}
+	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, keywordAlways: true, keywordFailed: failed}
 	var text strings.Builder
 	runes, end := []rune(source), 0
 	for _, r := range found {
@@ -244,7 +247,7 @@ func evaluateCondition(source string, failed bool, v values) (truth bool, explan
 		if err != nil {
 			return false, "", fmt.Errorf("%s is not JSON: %w", strings.Join(r.path, "."), err)
 		}
-		put(env, r.path, value)
+		setPath(env, r.path, value)
 		text.WriteString(string(runes[end:r.start]))
 		text.WriteString(r.path[len(r.path)-1] + " " + shorten(encoded))
 		end = r.end
@@ -258,7 +261,7 @@ func evaluateCondition(source string, failed bool, v values) (truth bool, explan
 	return truth, text.String(), err
 }
 
-// conditionTypes turns kinds into the types that package expr checks against.
+// conditionTypes converts a tree of kinds to the types that package expr checks against.
 func conditionTypes(env map[string]any) types.Map {
 	result := make(types.Map, len(env))
 	for name, value := range env {
@@ -274,14 +277,15 @@ func conditionTypes(env map[string]any) types.Map {
 		case Any, List:
 			result[name] = types.Any
 		default:
-			inner, _ := value.(map[string]any) // A dataset or a model has nothing to compare.
+			inner, _ := value.(map[string]any) // Datasets and models have no fields that can be compared.
 			result[name] = conditionTypes(inner)
 		}
 	}
 	return result
 }
 
-func put(env map[string]any, path []string, value any) {
+// setPath stores value at path in the nested maps of env.
+func setPath(env map[string]any, path []string, value any) {
 	for _, name := range path[:len(path)-1] {
 		inner, ok := env[name].(map[string]any)
 		if !ok {
@@ -293,7 +297,7 @@ func put(env map[string]any, path []string, value any) {
 	env[path[len(path)-1]] = value
 }
 
-// conditionValue decodes JSON with whole numbers as int, so that an index or a remainder works with them.
+// conditionValue decodes JSON. Whole numbers become ints, so that they can be used as indexes and with %.
 func conditionValue(encoded string) (any, error) {
 	if whole, err := strconv.Atoi(encoded); err == nil {
 		return whole, nil

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-type someValues map[string]string
+type mapEnvironment map[string]string
 
-func (v someValues) length(path []string) int { return min(len(path), 3) }
+func (v mapEnvironment) pathLength(path []string) int { return min(len(path), 3) }
 
-func (v someValues) lookup(path []string) (string, error) {
+func (v mapEnvironment) lookup(path []string) (string, error) {
 	value, ok := v[strings.Join(path, ".")]
 	if !ok {
 		return "", errors.New("there is none")
@@ -19,7 +19,7 @@ func (v someValues) lookup(path []string) (string, error) {
 }
 
 func TestConditions(t *testing.T) {
-	values := someValues{
+	values := mapEnvironment{
 		"steps.a.accuracy": "0.91", "steps.a.records": "100", "steps.a-b.name": `"big"`, "steps.a.whole": "1",
 		"steps.a.info": `{"best": true, "scores": [3, 4]}`, "inputs.release": "true",
 	}

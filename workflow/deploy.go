@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// exportSuffix turns the name of a deploy step into that of its implicit export.
+// exportSuffix is appended to the name of a deploy step to name its implicit export step.
 const exportSuffix = "-export"
 
-// exportFirst puts an export before each step that deploys a model as its training left it: what is served has a name and a version. The
-// export is a step like any other, named after the one that needs it.
-func (c *compiler) exportFirst(section *node) *node {
+// addImplicitExports inserts an export step before each step that deploys an unregistered model, because only a
+// registered version can be served.
+func (c *compiler) addImplicitExports(section *node) *node {
 	var fields []field
 	for _, f := range section.fields {
-		export, deploy, ok := c.exportOf(f)
+		export, deploy, ok := c.implicitExport(f)
 		if ok && section.get(export.name) == nil {
-			c.units[export.name] = c.unitOf(export)
+			c.signatures[export.name] = c.signatureOf(export)
 			fields = append(fields, export)
 			f = deploy
 		}
@@ -32,22 +32,22 @@ func (c *compiler) exportFirst(section *node) *node {
 	return &extended
 }
 
-// exportOf returns the export that a step needs, and the step with the model that this one registers.
-func (c *compiler) exportOf(f field) (export, deploy field, ok bool) {
-	operator, with := f.value.get("operator"), f.value.get("with")
+// implicitExport returns the export step that f needs, if any, and f rewritten to deploy the exported model.
+func (c *compiler) implicitExport(f field) (export, deploy field, ok bool) {
+	op, with := f.value.get("operator"), f.value.get("with")
 	reference := with.get("model")
-	if operator == nil || operator.value != "deploy" || f.value.get("each") != nil || reference == nil || !c.isTrained(reference) {
+	if op == nil || op.value != "deploy" || f.value.get("each") != nil || reference == nil || !c.isTrained(reference) {
 		return field{}, field{}, false
 	}
 	text := func(value string) *node {
-		return &node{form: formText, value: value, text: value, at: reference.at, size: 1, lead: -1}
+		return &node{form: formString, value: value, text: value, at: reference.at, size: 1, offset: -1}
 	}
 	name := with.get("name")
 	if name == nil {
-		name = text(cmp.Or(c.root.get("name").plainName(), "model"))
+		name = text(cmp.Or(c.root.get("name").stringValue(), "model"))
 	}
 	step := &node{form: formMapping, at: f.value.at, size: 6, fields: []field{
-		{"operator", operator.at, text("export")},
+		{"operator", op.at, text("export")},
 		{"with", with.at, &node{form: formMapping, at: with.at, size: 3, fields: []field{{"model", reference.at, reference}, {"name", name.at, name}}}},
 	}}
 	for _, condition := range []string{"when", "after"} {
@@ -56,16 +56,16 @@ func (c *compiler) exportOf(f field) (export, deploy field, ok bool) {
 		}
 	}
 	export = field{f.name + exportSuffix, f.at, step}
-	deploy = field{f.name, f.at, f.value.with("with", with.with("model", text("${steps."+export.name+".model}")))}
+	deploy = field{f.name, f.at, f.value.withField("with", with.withField("model", text("${steps."+export.name+".model}")))}
 	return export, deploy, true
 }
 
-// spellOutExport returns the source with an explicit step in place of the implicit export that a setting names, as in
-// "deploy-export.resources.memory", so that the setting has a place. For any other setting it returns the source.
-func spellOutExport(source, setting string) string {
+// makeExportExplicit adds an implicit export step to the source if a setting such as "deploy-export.resources.memory"
+// names it, so that the setting can be written. Otherwise it returns the source unchanged.
+func makeExportExplicit(source, setting string) string {
 	steps, rest, _ := strings.Cut(setting, ".")
 	owner, isExport := strings.CutSuffix(steps, exportSuffix)
-	root := parseDocument(newProblems("", source))
+	root := parseDocument(newReporter("", source))
 	path, found := pathOfSetting(root, owner+"."+rest)
 	if !isExport || !found {
 		return source
@@ -75,30 +75,30 @@ func spellOutExport(source, setting string) string {
 		return source
 	}
 	section, name := path[:depth-1:depth-1], path[depth-1]+exportSuffix
-	deploy := root.behind(path[:depth])
-	if deploy.get("operator").plainName() != "deploy" || root.behind(section).get(name) != nil {
+	deploy := root.atPath(path[:depth])
+	if deploy.get("operator").stringValue() != "deploy" || root.atPath(section).get(name) != nil {
 		return source
 	}
 	with := deploy.get("with")
 	export := map[string]any{"operator": "export", "with": map[string]any{
-		"model": with.get("model").plainName(), "name": cmp.Or(with.get("name").plainName(), root.get("name").plainName(), "model"),
+		"model": with.get("model").stringValue(), "name": cmp.Or(with.get("name").stringValue(), root.get("name").stringValue(), "model"),
 	}}
 	for _, condition := range []string{"when", "after"} {
 		if n := deploy.get(condition); n != nil {
-			export[condition] = n.generic()
+			export[condition] = n.goValue()
 		}
 	}
 	encoded, err := json.Marshal(export)
-	changed, added := write(source, append(section, name), string(encoded))
-	changed, linked := write(changed, append(section, path[depth-1], "with", "model"), strconv.Quote("${steps."+name+".model}"))
+	changed, added := setValue(source, append(section, name), string(encoded))
+	changed, linked := setValue(changed, append(section, path[depth-1], "with", "model"), strconv.Quote("${steps."+name+".model}"))
 	if err != nil || !added || !linked {
 		return source
 	}
 	return changed
 }
 
-// generic returns a scalar, or a list of scalars, as a Go value.
-func (n *node) generic() any {
+// goValue returns a scalar, or a list of scalars, as a Go value.
+func (n *node) goValue() any {
 	if n.form != formList {
 		return n.value
 	}
@@ -109,8 +109,8 @@ func (n *node) generic() any {
 	return items
 }
 
-// plainName returns the text of a name, or "".
-func (n *node) plainName() string {
+// stringValue returns the value of n if it is a string, and "" otherwise. n may be nil.
+func (n *node) stringValue() string {
 	if n == nil {
 		return ""
 	}
@@ -118,8 +118,8 @@ func (n *node) plainName() string {
 	return name
 }
 
-// with returns a mapping with another value for one of its fields.
-func (n *node) with(name string, value *node) *node {
+// withField returns a copy of a mapping in which an existing field has another value.
+func (n *node) withField(name string, value *node) *node {
 	changed := *n
 	changed.fields = slices.Clone(n.fields)
 	for i := range changed.fields {
@@ -130,7 +130,7 @@ func (n *node) with(name string, value *node) *node {
 	return &changed
 }
 
-// isTrained reports whether a setting refers to a model that no step has exported.
+// isTrained reports whether a setting references a trained model that is not exported.
 func (c *compiler) isTrained(n *node) bool {
 	text, _ := n.value.(string)
 	found, _ := references(text)
@@ -139,12 +139,12 @@ func (c *compiler) isTrained(n *node) bool {
 	}
 	path := found[0].path
 	if encoded, ok := c.known[strings.Join(path, ".")]; ok {
-		value, err := decode(encoded)
+		value, err := decodeJSON(encoded)
 		trained, _ := value.(map[string]any)
 		return err == nil && trained["checkpoint"] != nil && trained["prefix"] == nil
 	}
 	for level := c; level != nil; level = level.outer {
-		if u := level.units[path[1]]; u != nil {
+		if u := level.signatures[path[1]]; u != nil {
 			kind, _, _ := u.output(path[2:])
 			return kind == Trained
 		}

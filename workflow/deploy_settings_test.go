@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The advice for an implicit export that ran out of memory names that step, although the spec does not.
+// When an implicit export runs out of memory, the suggested fix names that step, although the spec does not contain it.
 func TestSettingsOfAnImplicitExportCanBeWritten(t *testing.T) {
 	const head = `apiVersion: weir/v1
 kind: Workflow

@@ -7,29 +7,29 @@ import (
 	"github.com/weir-ml/weir/internal/wording"
 )
 
-// Field is a setting as documentation shows it.
+// Field describes a setting for documentation.
 type Field struct {
-	// Name has that of what holds it before it: "optimizer.rate", or "layers[].units" in a list.
+	// Name is the setting's path, such as "optimizer.rate" or "layers[].units".
 	Name string
-	// Value says which values it takes; choices stand between backquotes.
+	// Value describes the valid values, with choices in backquotes.
 	Value, Default, Doc string
 }
 
-// Fields returns the settings of an object, each before those in it.
+// Fields returns the settings of an object, each followed by its nested settings.
 func (t Type) Fields() []Field { return t.fields("") }
 
 func (t Type) fields(prefix string) (fields []Field) {
 	for _, setting := range t.Settings {
-		standard := ""
+		defaultValue := ""
 		switch {
 		case setting.Required:
-			standard = "required"
+			defaultValue = "required"
 		case setting.Default != nil && setting.Type.Kind == Size:
-			standard = fmt.Sprintf("%dMiB", setting.Default.(int64)>>20)
+			defaultValue = fmt.Sprintf("%dMiB", setting.Default.(int64)>>20)
 		case setting.Default != nil && setting.Type.Kind != Object:
-			standard = fmt.Sprint(setting.Default)
+			defaultValue = fmt.Sprint(setting.Default)
 		}
-		fields = append(fields, Field{prefix + setting.PreferredName(), describeType(setting.Type), standard, setting.fullDoc()})
+		fields = append(fields, Field{prefix + setting.PreferredName(), describeType(setting.Type), defaultValue, setting.fullDoc()})
 		switch inner := setting.Type; {
 		case inner.Kind == Object:
 			fields = append(fields, inner.fields(prefix+setting.Name+".")...)
@@ -40,24 +40,24 @@ func (t Type) fields(prefix string) (fields []Field) {
 	return fields
 }
 
-// Interface is a workflow as its users see it when it is their operator.
+// Interface describes a workflow that is used as an operator.
 type Interface struct {
 	Name, Description string
 	Inputs            []Input
 	Outputs           []Output
 }
 
-// Describe returns what a workflow takes and gives. workflows are as in Options.
+// Describe returns the inputs and outputs of a workflow. workflows is as in Options.
 func Describe(file, source string, workflows map[string]string) (*Interface, error) {
 	s := newSession(Options{Workflows: workflows})
 	d := s.read("", file, source)
 	if d.root == nil {
 		return nil, s.err()
 	}
-	c := s.level(d, nil)
+	c := s.newCompiler(d, nil)
 	c.inputs = d.declaredInputs()
 	if steps := d.root.get("steps"); steps != nil {
-		c.units = c.unitsOf(steps)
+		c.signatures = c.signaturesOf(steps)
 	}
 	about := &Interface{Inputs: c.inputs}
 	for name, text := range map[string]*string{"name": &about.Name, "description": &about.Description} {
@@ -98,7 +98,7 @@ func describeType(t Type) string {
 	case t.Form != "":
 		return wording.Display(t.Form)
 	case t.Kind == Duration && t.Range.HasHigh:
-		return "duration, " + durations(t.Range)
+		return "duration, " + describeDurations(t.Range)
 	case t.Kind == Share:
 		return "boolean, or number " + t.Range.String()
 	case t.Range != Range{} && t.Kind != Size && t.Kind != Duration:

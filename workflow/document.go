@@ -17,57 +17,60 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// Limits of a document: far more than people write, and little enough for a parser that recurses and whose time grows
-// faster than the number of tokens.
+// Limits of a document. They are far above what is written by hand, and low enough for a recursive parser with
+// superlinear running time.
 const (
 	maxSourceBytes = 256 << 10
 	maxTokens      = 20_000
 	maxDepth       = 50
-	// maxNodes counts what aliases stand for as often as they are used.
+	// maxNodes counts the target of a YAML alias once for each use.
 	maxNodes = 20_000
 )
 
-// exponent finds numbers such as 1e-3, which the parser takes for text.
+// exponent matches numbers such as 1e-3, which the YAML parser reads as strings.
 var exponent = regexp.MustCompile(`^[-+]?[0-9]+[eE][-+]?[0-9]+$`)
 
+// form is the YAML type of a node.
 type form int
 
+// The forms. Scalars come first, so a form below formList is a scalar.
 const (
 	formNull form = iota
 	formBoolean
 	formInteger
 	formNumber
-	formText
+	formString
 	formList
 	formMapping
 )
 
-// span is a place in the file: line and column from 1, and a width, all in runes.
+// span is a position in a file. The line and column start at 1, and the column and width count runes.
 type span struct{ line, column, width int }
 
-// node is a value of the spec with its place. Aliases share the nodes that they stand for; nobody changes a node.
+// node is a YAML value with its position. Nodes are immutable, because YAML aliases and the parse cache share them.
 type node struct {
 	form form
-	// value is a bool, int64, uint64, float64 or string, as form says. Lists and mappings have one only if they were made
-	// from JSON.
+	// value is a bool, int64, uint64, float64 or string, depending on form. Lists and mappings have a value only if
+	// they were built from JSON.
 	value any
-	// text is a scalar as the file has it.
+	// text is a scalar as it is spelled in the file.
 	text   string
 	items  []*node
 	fields []field
 	at     span
-	// lead is the number of characters between the beginning of a text in the file and its value: 1 with quotes. It is
-	// negative if the file writes the value differently, or elsewhere; its parts are then to be found in block, lines of
-	// the file from the one numbered blockLine.
-	lead      int
+	// offset is the number of characters between the start of a string in the file and its value: 1 if it is quoted. It
+	// is negative if the string is folded or has escapes. Substrings are then searched in block, the lines of the file
+	// from line blockLine on.
+	offset    int
 	block     []string
 	blockLine int
-	// given is the value of an input, in which nothing is a reference.
-	given bool
-	// size is the number of nodes in it, itself included.
+	// literal marks a value that was supplied as JSON, such as an input. Its strings contain no references.
+	literal bool
+	// size is the number of nodes in the subtree, including this one.
 	size int
 }
 
+// field is an entry of a mapping. at is the position of its key.
 type field struct {
 	name  string
 	at    span
@@ -86,7 +89,7 @@ func (n *node) get(name string) *node {
 	return nil
 }
 
-// equal reports whether two nodes say the same, wherever and however they are written.
+// equal reports whether two nodes have the same content, regardless of position, quoting and layout.
 func (n *node) equal(other *node) bool {
 	if n == nil || other == nil {
 		return n == other
@@ -105,14 +108,14 @@ func (n *node) String() string {
 		return "a list"
 	case formMapping:
 		return "a mapping"
-	case formText:
+	case formString:
 		return fmt.Sprintf("%q", shorten(fmt.Sprint(n.value)))
 	default:
 		return shorten(n.text)
 	}
 }
 
-// shorten keeps messages readable when a value is long.
+// shorten truncates a long value for a message.
 func shorten(s string) string {
 	const limit = 40
 	if utf8.RuneCountInString(s) <= limit {
@@ -121,16 +124,16 @@ func shorten(s string) string {
 	return string([]rune(s)[:limit-1]) + "…"
 }
 
-// reader turns the parser's tree into nodes and reports what a spec may not hold.
-type reader struct {
+// converter converts the parser's tree to nodes, and reports YAML features that a spec must not use.
+type converter struct {
 	report  func(at span, format string, args ...any)
 	lines   []string
 	anchors map[string]*node
 	size    int
 }
 
-// lead finds a text in the file, see node.
-func (r *reader) lead(at span, text string) int {
+// offsetOf returns the offset of a string's value from its position; see node.
+func (r *converter) offsetOf(at span, text string) int {
 	if at.line > len(r.lines) {
 		return -1
 	}
@@ -143,13 +146,13 @@ func (r *reader) lead(at span, text string) int {
 	return -1
 }
 
-// from returns the lines from the one with this number.
-func (r *reader) from(line int) []string { return r.lines[min(line-1, len(r.lines)):] }
+// linesFrom returns the lines of the file from the given one on.
+func (r *converter) linesFrom(line int) []string { return r.lines[min(line-1, len(r.lines)):] }
 
-// parseDocument returns the root of the document, or nil if there is no use in going on.
-func parseDocument(p *problems) *node { return known.read(p, parseText) }
+// parseDocument parses the source of p and reports problems to p. It returns nil if nothing usable could be parsed.
+func parseDocument(p *reporter) *node { return parsed.get(p, parseText) }
 
-func parseText(p *problems) *node {
+func parseText(p *reporter) *node {
 	source, report := p.source, p.report
 	start := span{1, 1, 1}
 	if len(source) > maxSourceBytes {
@@ -178,11 +181,12 @@ func parseText(p *problems) *node {
 	if len(file.Docs) > 1 {
 		report(spanOf(file.Docs[1].Start), "a workflow file must contain one YAML document; a second one starts here")
 	}
-	r := &reader{report: report, lines: p.lines, anchors: make(map[string]*node)}
+	r := &converter{report: report, lines: p.lines, anchors: make(map[string]*node)}
 	return r.read(file.Docs[0].Body, 0)
 }
 
-// parseYAML keeps a panic of the parser, which meets anything that people can type, from ending a coordinator.
+// parseYAML parses untrusted input. It turns a panic of the parser into an error, so that a spec cannot crash a
+// coordinator.
 func parseYAML(source string) (file *ast.File, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -199,8 +203,8 @@ func parseYAML(source string) (file *ast.File, err error) {
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// nesting returns how deep brackets and the lists within one line go. Levels of indentation cost a line each and need no
-// counting before the parser runs.
+// nesting returns the maximum depth of brackets plus lists that start on one line. Each level of indentation needs a
+// line, so that kind of nesting needs no limit before parsing.
 func nesting(tokens token.Tokens) int {
 	deepest, brackets, lists, line := 0, 0, 0, 0
 	for _, t := range tokens {
@@ -231,8 +235,8 @@ func spanOf(t *token.Token) span {
 	return span{max(t.Position.Line, 1), max(t.Position.Column, 1), max(width, 1)}
 }
 
-// read returns nil after an error that it reported.
-func (r *reader) read(from ast.Node, depth int) *node {
+// read converts a subtree. It returns nil after reporting a problem.
+func (r *converter) read(from ast.Node, depth int) *node {
 	if from == nil {
 		return &node{at: span{1, 1, 1}, size: 1}
 	}
@@ -252,7 +256,7 @@ func (r *reader) read(from ast.Node, depth int) *node {
 	return n
 }
 
-func (r *reader) convert(from ast.Node, at span, depth int) *node {
+func (r *converter) convert(from ast.Node, at span, depth int) *node {
 	n := &node{at: at, text: from.GetToken().Value, size: 1}
 	switch from := from.(type) {
 	case *ast.NullNode:
@@ -268,14 +272,14 @@ func (r *reader) convert(from ast.Node, at span, depth int) *node {
 			return nil
 		}
 	case *ast.StringNode:
-		n.form, n.value, n.lead = formText, from.Value, r.lead(at, from.Value)
+		n.form, n.value, n.offset = formString, from.Value, r.offsetOf(at, from.Value)
 		if exponent.MatchString(from.Value) && from.Token.Type == token.StringType {
 			n.form, n.value = parseNumber(json.Number(from.Value))
 		}
-		n.block, n.blockLine = r.from(at.line), at.line
+		n.block, n.blockLine = r.linesFrom(at.line), at.line
 	case *ast.LiteralNode:
-		n.form, n.value, n.text, n.lead = formText, from.Value.Value, from.Value.Value, -1
-		n.block, n.blockLine = r.from(at.line+1), at.line+1 // It begins below its "|" or ">".
+		n.form, n.value, n.text, n.offset = formString, from.Value.Value, from.Value.Value, -1
+		n.block, n.blockLine = r.linesFrom(at.line+1), at.line+1 // The value starts on the line after "|" or ">".
 	case *ast.SequenceNode:
 		n.form = formList
 		for _, item := range from.Values {
@@ -306,8 +310,8 @@ func (r *reader) convert(from ast.Node, at span, depth int) *node {
 	return n
 }
 
-// mapping reads fields in the order of the file. What "<<" brings in gives way to what is written out.
-func (r *reader) mapping(n *node, values []*ast.MappingValueNode, depth int) {
+// mapping converts fields in source order. Explicit keys override those that are merged with "<<".
+func (r *converter) mapping(n *node, values []*ast.MappingValueNode, depth int) {
 	n.form = formMapping
 	if len(values) > 0 {
 		n.at = spanOf(values[0].Key.GetToken())
@@ -319,7 +323,7 @@ func (r *reader) mapping(n *node, values []*ast.MappingValueNode, depth int) {
 		at := spanOf(key)
 		child := r.read(value.Value, depth+1)
 		if child == nil {
-			// The error is told; the name still counts as given.
+			// The problem is reported. Keep the key, so that it is not also reported as missing.
 			child = &node{at: at, size: 1, form: formNull, value: invalid}
 		}
 		n.size += child.size
@@ -331,7 +335,7 @@ func (r *reader) mapping(n *node, values []*ast.MappingValueNode, depth int) {
 			continue
 		}
 		if child.form == formNull && child.value == nil {
-			child = &node{at: at, size: 1} // An empty value has no place of its own.
+			child = &node{at: at, size: 1} // An empty value has no position.
 		}
 		if line, twice := lines[key.Value]; twice {
 			r.report(at, "duplicate key %q; it is first defined on line %d", key.Value, line)
@@ -348,7 +352,7 @@ func (r *reader) mapping(n *node, values []*ast.MappingValueNode, depth int) {
 	}
 }
 
-// keyToken returns the token of a name, whichever way it is written.
+// keyToken returns the token of a key, including an explicit "? key".
 func keyToken(key ast.MapKeyNode) *token.Token {
 	if explicit, ok := key.(*ast.MappingKeyNode); ok && explicit.Value != nil {
 		return explicit.Value.GetToken()
@@ -356,7 +360,8 @@ func keyToken(key ast.MapKeyNode) *token.Token {
 	return key.GetToken()
 }
 
-// invalid marks a value whose error has been reported, so that it is not reported again.
+// invalidValue is the type of invalid.
 type invalidValue struct{}
 
+// invalid is the value of a node whose problem has been reported, which prevents follow-up reports.
 var invalid = invalidValue{}

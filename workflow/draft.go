@@ -8,43 +8,44 @@ import (
 	"github.com/weir-ml/weir/internal/wording"
 )
 
-// Draft is what is known of a spec while somebody writes it, whether it is valid or not.
+// Draft is a partial result for a spec that is being edited and may be invalid.
 type Draft struct {
-	// Workflow is nil while there are mistakes.
+	// Workflow is nil if the spec is invalid.
 	Workflow *Workflow
 	Name     string
-	// Inputs are those of the spec, each with its value if it has one.
+	// Inputs are the declared inputs, with their values if they have any.
 	Inputs []DraftInput
-	// Settings are what people try other values of, as far as the spec has values for them: "train.optimizer.rate".
+	// Settings are the commonly tuned hyperparameters that the spec sets to a literal, such as "train.optimizer.rate".
 	Settings []DraftInput
-	// Units are the steps in the order of the file.
+	// Units are the steps in source order.
 	Units []DraftStep
-	// Mistakes are what Compile would refuse, but for inputs without a value, and Warnings what is hardly meant so.
+	// Mistakes are the problems that Compile would report, except for inputs without a value. Warnings are those of
+	// Workflow.Warnings.
 	Mistakes, Warnings Problems
 }
 
-// DraftInput is an input with what the settings take that it is for.
+// DraftInput is an input with the constraints of the settings that use it.
 type DraftInput struct {
 	Input
-	// Choices are the only values that fit; none if there are others.
+	// Choices, if not empty, are the only valid values.
 	Choices []string
-	// Form says which values fit, such as "greater than 0"; empty if its type says it all.
+	// Form describes the valid values, such as "greater than 0". It is empty if the type is the only constraint.
 	Form string
 }
 
-// DraftStep is a step with what others can refer to.
+// DraftStep is a step with the outputs that other steps can reference.
 type DraftStep struct {
 	Name, Operator string
 	Outputs        []string
-	// Line and Column are the place of its name.
+	// Line and Column are the position of its name.
 	Line, Column int
 }
 
-// Check looks at a spec as Compile does, and returns also what is known of one that is not valid. Inputs need no value yet.
+// Check is like Compile, but also returns what it could determine about an invalid spec. Inputs need no values.
 func Check(file, source string, o Options) *Draft {
 	o.Operator = true
-	uses := make(map[string][]Type)
-	w, c, err := compile(file, source, o, func(input string, t Type) { uses[input] = append(uses[input], t) })
+	inputTypes := make(map[string][]Type)
+	w, c, err := compile(file, source, o, func(input string, t Type) { inputTypes[input] = append(inputTypes[input], t) })
 	draft := &Draft{Workflow: w}
 	draft.Mistakes, _ = err.(Problems)
 	if c == nil {
@@ -54,18 +55,18 @@ func Check(file, source string, o Options) *Draft {
 		draft.Name = name.text
 	}
 	for _, in := range c.inputs {
-		draft.Inputs = append(draft.Inputs, draftInput(in, uses[in.Name]))
+		draft.Inputs = append(draft.Inputs, draftInput(in, inputTypes[in.Name]))
 	}
-	for _, f := range c.root.get("steps").fieldsOf() {
+	for _, f := range c.root.get("steps").fieldsOrNil() {
 		step := DraftStep{Name: f.name, Line: f.at.line, Column: f.at.column}
-		if operator := f.value.get("operator"); operator != nil {
-			step.Operator = operator.text
+		if op := f.value.get("operator"); op != nil {
+			step.Operator = op.text
 		}
-		if u := c.units[f.name]; u != nil {
+		if u := c.signatures[f.name]; u != nil {
 			step.Outputs = u.outputs()
 		}
 		draft.Units = append(draft.Units, step)
-		draft.Settings = append(draft.Settings, triedSettings(f)...)
+		draft.Settings = append(draft.Settings, tunableSettings(f)...)
 	}
 	if w != nil {
 		draft.Warnings = w.Warnings()
@@ -73,32 +74,31 @@ func Check(file, source string, o Options) *Draft {
 	return draft
 }
 
-// tried are the settings of a training that people try other values of.
 var tried = []string{"optimizer.name", "optimizer.rate", "epochs", "batch"}
 
-// triedSettings returns those that a step has as values of its own, and not from an input.
-func triedSettings(step field) (settings []DraftInput) {
-	if operator := step.value.get("operator"); operator == nil || operator.text != "train" {
+// tunableSettings returns the commonly tuned settings that a step sets to a literal value.
+func tunableSettings(step field) (settings []DraftInput) {
+	if op := step.value.get("operator"); op == nil || op.text != "train" {
 		return nil
 	}
 	for _, name := range tried {
 		t := operatorNamed("train").Settings
 		path := t.respell(step.value.get("with"), strings.Split(name, "."))
-		n := step.value.get("with").behind(path)
+		n := step.value.get("with").atPath(path)
 		for _, part := range path {
 			t = t.member(part)
 		}
 		if n == nil || n.form == formNull || n.form >= formList || strings.Contains(n.text, "${") {
 			continue
 		}
-		settings = append(settings, draftInput(Input{Name: step.name + "." + strings.Join(path, "."), Kind: t.Kind, Value: encode(n.value)}, []Type{t}))
+		settings = append(settings, draftInput(Input{Name: step.name + "." + strings.Join(path, "."), Kind: t.Kind, Value: encodeJSON(n.value)}, []Type{t}))
 	}
 	return settings
 }
 
-func draftInput(in Input, uses []Type) DraftInput {
+func draftInput(in Input, inputTypes []Type) DraftInput {
 	d := DraftInput{Input: in}
-	for _, t := range uses {
+	for _, t := range inputTypes {
 		if len(t.Choices) > 0 {
 			d.Choices = t.Choices
 		}
@@ -111,8 +111,8 @@ func draftInput(in Input, uses []Type) DraftInput {
 	return d
 }
 
-// outputs lists what others can refer to behind the name of the step.
-func (u *unit) outputs() (names []string) {
+// outputs lists the paths that can follow the step's name in a reference.
+func (u *signature) outputs() (names []string) {
 	switch {
 	case u.operator != nil:
 		names = u.operator.outputNames()
@@ -138,7 +138,7 @@ func (u *unit) outputs() (names []string) {
 	return append(chosen, names...)
 }
 
-// Processes returns the group of processes of a step that are the most cores and memory at once, those of all roles.
+// Processes returns the task groups of the step that requests the most CPU in total.
 func Processes(steps []*weirv1.Step) []*weirv1.TaskGroup {
 	if len(steps) == 0 {
 		return nil

@@ -31,7 +31,7 @@ steps:
       test: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.fit.model}"}}
 `
 
-func TestCheckKnowsAFormForTheInputs(t *testing.T) {
+func TestDraftDescribesInputConstraints(t *testing.T) {
 	d := Check("spec.yaml", draftSpec, Options{Inputs: map[string]string{"epochs": "3"}})
 	if d.Workflow == nil || len(d.Mistakes) > 0 {
 		t.Fatalf("mistakes: %v", d.Mistakes)
@@ -45,11 +45,11 @@ func TestCheckKnowsAFormForTheInputs(t *testing.T) {
 	}
 }
 
-func TestCheckKnowsWhatIsWritten(t *testing.T) {
+func TestDraftOfInvalidSpec(t *testing.T) {
 	spec := strings.NewReplacer("${steps.split.train}", "${steps.splitt.train}", "holdout", "holdot").Replace(draftSpec)
 	d := Check("spec.yaml", spec, Options{})
 	if d.Workflow != nil || len(d.Inputs) != 4 || !slices.Contains(d.Units[0].Outputs, "train") {
-		t.Errorf("of a spec with mistakes it knows %+v", d)
+		t.Errorf("got the draft %+v for an invalid spec", d)
 	}
 	var fixes []string
 	for _, mistake := range d.Mistakes {
@@ -58,18 +58,18 @@ func TestCheckKnowsWhatIsWritten(t *testing.T) {
 	want := []string{"holdout", "${steps.split.train}", "${steps.split.train}"}
 	for i, fix := range fixes {
 		if strings.Contains(fix, `"`) {
-			fixes[i] = strings.Trim(fix, `"`) // The place has the quotes.
+			fixes[i] = strings.Trim(fix, `"`) // The marked text includes the quotes.
 		}
 	}
 	if !slices.Equal(fixes, want) {
 		t.Errorf("fixes %q, want %q: %v", fixes, want, d.Mistakes)
 	}
 	if d := Check("spec.yaml", "name: [", Options{}); len(d.Mistakes) != 1 || d.Inputs != nil {
-		t.Errorf("no YAML: %+v", d)
+		t.Errorf("invalid YAML: got %+v", d)
 	}
 }
 
-func TestWriteValuesKeepsTheRest(t *testing.T) {
+func TestWriteValuesPreservesFormatting(t *testing.T) {
 	for _, c := range []struct{ name, value, old, new string }{
 		{"rate", "0.25", "default: 0.1}", "default: 0.25}"},
 		{"optimizer", `"adam"`, `default: "sgd"`, `default: adam`},
@@ -96,10 +96,10 @@ func TestWriteValuesKeepsTheRest(t *testing.T) {
 	}
 }
 
-func TestWriteValuesLeavesSharedValues(t *testing.T) {
+func TestWriteValuesSkipsYAMLAliases(t *testing.T) {
 	const spec = "inputs:\n  a: {type: integer, default: &x 1}\n  b: {type: integer, default: *x}\n"
 	if got := WriteValues(spec, map[string]string{"b": "2"}); got != spec {
-		t.Errorf("b = 2 made %s", got) // It would change a, too.
+		t.Errorf("b = 2 changed the spec to %s", got) // That edit would also change a.
 	}
 }
 
@@ -119,7 +119,7 @@ func FuzzWriteValues(f *testing.F) {
 	})
 }
 
-func TestWriteSettingsKeepsTheRest(t *testing.T) {
+func TestWriteSettingsPreservesFormatting(t *testing.T) {
 	for _, c := range []struct{ name, value, old, new string }{
 		{"train.batch", "64", `{data: "${steps.split.train}", model: {layers: []}`, `{data: "${steps.split.train}", batch: 64, model: {layers: []}`},
 		{"train.resources.memory", `"8GiB"`, "    operator: train\n", "    operator: train\n    resources: {memory: \"8GiB\"}\n"},
@@ -136,7 +136,7 @@ func TestWriteSettingsKeepsTheRest(t *testing.T) {
 	}
 	got, inputs, err := WriteSettings(draftSpec, map[string]string{"train.epochs": "7"})
 	if err != nil || got != draftSpec || inputs["epochs"] != "7" {
-		t.Errorf("a setting that an input gives: %v, inputs %v\n%s", err, inputs, got)
+		t.Errorf("a setting that references an input: %v, inputs %v\n%s", err, inputs, got)
 	}
 	for name, problem := range map[string]string{"trian.epochs": "no such step", "train": "no such step", "trial/train.epochs": "no such step", "train.model.layers": "cannot override this setting"} {
 		if _, _, err := WriteSettings(draftSpec, map[string]string{name: "1"}); err == nil || !strings.Contains(err.Error(), problem) {
@@ -145,15 +145,15 @@ func TestWriteSettingsKeepsTheRest(t *testing.T) {
 	}
 }
 
-func TestCheckKnowsWhatPeopleTry(t *testing.T) {
+func TestDraftListsTunableSettings(t *testing.T) {
 	spec := strings.Replace(draftSpec, `rate: "${inputs.rate}"`, "rate: 0.5", 1)
 	d := Check("spec.yaml", spec, Options{Inputs: map[string]string{"epochs": "3"}})
 	if len(d.Settings) != 1 || d.Settings[0].Name != "train.optimizer.rate" || d.Settings[0].Value != "0.5" || d.Settings[0].Form != "greater than 0" {
-		t.Errorf("settings %+v: an input is none", d.Settings)
+		t.Errorf("got settings %+v, want only the one that is not an input", d.Settings)
 	}
 }
 
-func TestSettingOfAnInnerStepIsNamedWhole(t *testing.T) {
+func TestNestedSettingNeedsQualifiedName(t *testing.T) {
 	spec := "steps:\n  trial:\n    each: [1, 2]\n    steps:\n      train: {operator: train, with: {epochs: 3}}\n"
 	for _, name := range []string{"train.epochs", "trial.train.epochs"} {
 		if _, _, err := WriteSettings(spec, map[string]string{name: "7"}); err == nil || !strings.HasSuffix(err.Error(), "write trial/train.epochs") {

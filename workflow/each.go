@@ -2,29 +2,30 @@ package workflow
 
 import "slices"
 
-// loop is a checked "each".
+// loop is a compiled "each".
 type loop struct {
-	// config is what combinations reads, with references to steps.
+	// config is the input of sweep.Combinations. It may contain references to steps.
 	config any
-	// names are those of the values, or "each" alone.
+	// names are the loop variables, such as "each" or "each.rate".
 	names []string
-	// values has for each name what is known of it: at least one referent.
+	// values has at least one referent for each variable.
 	values [][]referent
 }
 
-// passes returns how often a workflow is compiled to see all values: each list once, and not all combinations.
-func (l *loop) passes(brief bool) int {
+// passes returns how often the loop body must be compiled to cover every value of every variable. That is the length of
+// the longest list, not the number of combinations.
+func (l *loop) passes(firstPassOnly bool) int {
 	most := 1
 	for _, values := range l.values {
 		most = max(most, len(values))
 	}
-	if brief {
+	if firstPassOnly {
 		return 1
 	}
 	return most
 }
 
-// at returns the values of one pass.
+// at returns the values of the variables in a pass.
 func (l *loop) at(pass int) map[string]referent {
 	values := make(map[string]referent, len(l.names))
 	for i, name := range l.names {
@@ -33,7 +34,8 @@ func (l *loop) at(pass int) map[string]referent {
 	return values
 }
 
-// compileEach checks the values of a loop. There is always a loop: one without values, if the step has none.
+// compileEach compiles the "each" of a step. If there is none, it returns a loop without variables. searches is set for
+// random search, which also accepts intervals.
 func (c *compiler) compileEach(n *node, searches bool) *loop {
 	l := &loop{}
 	if n == nil || n.value == invalid {
@@ -77,7 +79,7 @@ func (c *compiler) compileEach(n *node, searches bool) *loop {
 	return l
 }
 
-// commonNames returns what all mappings of a list name, such as rate in each: [{rate: 0.1, units: 8}, {rate: 0.01, units: 16}].
+// commonNames returns the keys that all mappings in a list have, such as rate in [{rate: 0.1, units: 8}, {rate: 0.01}].
 func commonNames(list *node) (names []string) {
 	if list == nil || len(list.items) == 0 {
 		return nil
@@ -90,7 +92,7 @@ func commonNames(list *node) (names []string) {
 	return names
 }
 
-// partOf returns what is known of a part of a value.
+// partOf returns the referent of a field of a loop value.
 func partOf(whole referent, name string) referent {
 	if whole.value == nil {
 		return referent{}
@@ -98,7 +100,7 @@ func partOf(whole referent, name string) referent {
 	return referent{value: whole.value.get(name)}
 }
 
-// compileValues checks one list of a loop.
+// compileValues compiles the values of one loop variable.
 func (c *compiler) compileValues(name string, n *node, searches bool) (config any, known []referent) {
 	unknown := []referent{{kind: ""}}
 	if n.value == invalid {
@@ -111,19 +113,19 @@ func (c *compiler) compileValues(name string, n *node, searches bool) (config an
 		}
 		values := make([]any, len(n.items))
 		for i, item := range n.items {
-			value, later := c.literal(item)
+			value, deferred := c.literal(item)
 			values[i] = value
-			if later {
+			if deferred {
 				known = append(known, referent{})
 				continue
 			}
-			known = append(known, referent{value: nodeOf(unescaped(value), item.at)})
+			known = append(known, referent{value: nodeOf(unescapeAll(value), item.at)})
 		}
 		return values, known
 	}
-	value, later := c.literal(n)
-	if later {
-		return value, []referent{{made: true}}
+	value, deferred := c.literal(n)
+	if deferred {
+		return value, []referent{{dynamic: true}}
 	}
 	if value == nil {
 		return value, unknown
@@ -135,7 +137,7 @@ func (c *compiler) compileValues(name string, n *node, searches bool) (config an
 		c.report(n.at, "%v", err)
 		return nil, unknown
 	}
-	values, err := listed(value)
+	values, err := enumerateValues(value)
 	if err != nil {
 		c.report(n.at, "%v", err)
 		return nil, unknown
@@ -149,39 +151,39 @@ func (c *compiler) compileValues(name string, n *node, searches bool) (config an
 	return value, known
 }
 
-// literal returns a value as JSON in which references to steps still stand. later reports whether there are any.
-func (c *compiler) literal(n *node) (value any, later bool) {
+// literal converts n to a JSON value. References to steps are kept, and deferred reports whether there are any.
+func (c *compiler) literal(n *node) (value any, deferred bool) {
 	switch n.form {
 	case formList:
 		values := make([]any, len(n.items))
 		for i, item := range n.items {
-			var itemLater bool
-			values[i], itemLater = c.literal(item)
-			later = later || itemLater
+			var itemDeferred bool
+			values[i], itemDeferred = c.literal(item)
+			deferred = deferred || itemDeferred
 		}
-		return values, later
+		return values, deferred
 	case formMapping:
 		values := make(map[string]any)
 		for _, f := range n.fields {
-			var fieldLater bool
-			values[f.name], fieldLater = c.literal(f.value)
-			later = later || fieldLater
+			var fieldDeferred bool
+			values[f.name], fieldDeferred = c.literal(f.value)
+			deferred = deferred || fieldDeferred
 		}
-		return values, later
-	case formText:
+		return values, deferred
+	case formString:
 		text := n.value.(string)
-		if n.given {
+		if n.literal {
 			return escape(text), false
 		}
 		found, _ := references(text)
 		if len(found) == 1 && found[0].start == 0 && found[0].end == len(text) {
-			what, ok := c.refer(found[0].path, n.at)
-			if ok && what.value != nil && !what.step {
-				return c.literal(what.value)
+			target, ok := c.refer(found[0].path, n.at)
+			if ok && target.value != nil && !target.fromStep {
+				return c.literal(target.value)
 			}
 			return text, true
 		}
-		value, ok := c.checker.value(Type{Kind: Text}, n, place{path: "each", at: n.at})
+		value, ok := c.checker.check(Type{Kind: Text}, n, location{path: "each", at: n.at})
 		if !ok {
 			return nil, false
 		}
@@ -190,9 +192,9 @@ func (c *compiler) literal(n *node) (value any, later bool) {
 	return n.value, false
 }
 
-// unescaped is plainText for all texts of a value.
-func unescaped(value any) any {
-	copied, err := decode(encode(value)) // What follows changes lists and mappings in place.
+// unescapeAll returns a copy of a JSON value in which all strings are unescaped.
+func unescapeAll(value any) any {
+	copied, err := decodeJSON(encodeJSON(value)) // expandAll modifies lists and mappings in place.
 	if err != nil {
 		return value
 	}

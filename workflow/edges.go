@@ -11,18 +11,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// stepEdges are the legal transitions of a step. States without an entry are final, unless a person wants a Retry.
-var stepEdges = map[weirv1.StepState][]weirv1.StepState{
+// stepTransitions are the legal transitions of a step. States without an entry are final, except for Retry.
+var stepTransitions = map[weirv1.StepState][]weirv1.StepState{
 	weirv1.StepState_STEP_STATE_WAITING: {
 		weirv1.StepState_STEP_STATE_QUEUED,
 		weirv1.StepState_STEP_STATE_SKIPPED,
-		// An output that it refers to is missing, or is not what the setting takes.
+		// A referenced output is missing or has the wrong type.
 		weirv1.StepState_STEP_STATE_FAILED,
 		weirv1.StepState_STEP_STATE_CANCELLED,
 	},
 	weirv1.StepState_STEP_STATE_QUEUED: {
 		weirv1.StepState_STEP_STATE_RUNNING,
-		// What a short task delivers can arrive before its node has said that it runs.
+		// The result of a short task can arrive before its node reports that it is running.
 		weirv1.StepState_STEP_STATE_SUCCEEDED,
 		weirv1.StepState_STEP_STATE_QUEUED,
 		weirv1.StepState_STEP_STATE_FAILED,
@@ -30,15 +30,15 @@ var stepEdges = map[weirv1.StepState][]weirv1.StepState{
 	},
 	weirv1.StepState_STEP_STATE_RUNNING: {
 		weirv1.StepState_STEP_STATE_SUCCEEDED,
-		// The next try, or the same one after a preemption.
+		// The next attempt, or the same attempt after a preemption.
 		weirv1.StepState_STEP_STATE_QUEUED,
 		weirv1.StepState_STEP_STATE_FAILED,
 		weirv1.StepState_STEP_STATE_CANCELLED,
 	},
 }
 
-// runEdges are the legal transitions of a run. States without an entry are final, unless a person wants a Retry.
-var runEdges = map[weirv1.RunState][]weirv1.RunState{
+// runTransitions are the legal transitions of a run. States without an entry are final, except for Retry.
+var runTransitions = map[weirv1.RunState][]weirv1.RunState{
 	weirv1.RunState_RUN_STATE_PENDING: {
 		weirv1.RunState_RUN_STATE_RUNNING,
 		weirv1.RunState_RUN_STATE_CANCELLED,
@@ -50,38 +50,39 @@ var runEdges = map[weirv1.RunState][]weirv1.RunState{
 	},
 }
 
-// StepEnded reports whether a step in this state stays in it.
-func StepEnded(state weirv1.StepState) bool { return len(stepEdges[state]) == 0 }
+// StepEnded reports whether state is a final state of a step.
+func StepEnded(state weirv1.StepState) bool { return len(stepTransitions[state]) == 0 }
 
-// RunEnded reports whether a run in this state stays in it.
-func RunEnded(state weirv1.RunState) bool { return len(runEdges[state]) == 0 }
+// RunEnded reports whether state is a final state of a run.
+func RunEnded(state weirv1.RunState) bool { return len(runTransitions[state]) == 0 }
 
-// Pauses between the tries of a step: the first, doubled after each, up to the last.
+// Bounds of the exponential backoff between the attempts of a step.
 const (
-	firstPause = time.Second
-	lastPause  = time.Minute
+	minBackoff = time.Second
+	maxBackoff = time.Minute
 )
 
-// DefaultGrace is how long a process may take to end after SIGTERM, before SIGKILL, unless its step says otherwise.
+// DefaultGrace is the time between SIGTERM and SIGKILL for a step that does not set "grace".
 const DefaultGrace = 5 * time.Second
 
-// Grace returns that of a step with this setting.
+// Grace returns the grace period for a value of Step.grace_ms.
 func Grace(graceMs uint64) time.Duration {
 	return cmp.Or(time.Duration(graceMs)*time.Millisecond, DefaultGrace)
 }
 
-// Pause returns how long to wait before the next try after so many.
+// Pause returns the backoff after the given attempt, counted from 1.
 func Pause(attempt uint32) time.Duration {
-	d := firstPause
-	for ; attempt > 1 && d < lastPause; attempt-- {
+	d := minBackoff
+	for ; attempt > 1 && d < maxBackoff; attempt-- {
 		d *= 2
 	}
-	return min(d, lastPause)
+	return min(d, maxBackoff)
 }
 
-// moveStep takes a legal edge and keeps the times; any other changes nothing and is an error.
-func moveStep(step *weirv1.Step, to weirv1.StepState, now time.Time) error {
-	if !slices.Contains(stepEdges[step.State], to) {
+// transitionStep moves a step to a new state and updates its timestamps. An illegal transition is an error and changes
+// nothing.
+func transitionStep(step *weirv1.Step, to weirv1.StepState, now time.Time) error {
+	if !slices.Contains(stepTransitions[step.State], to) {
 		return fmt.Errorf("step %s is %s and cannot become %s", step.Name, stateName(step.State), stateName(to))
 	}
 	step.State = to
@@ -98,8 +99,8 @@ func moveStep(step *weirv1.Step, to weirv1.StepState, now time.Time) error {
 	return nil
 }
 
-func moveRun(run *weirv1.Run, to weirv1.RunState, now time.Time) error {
-	if !slices.Contains(runEdges[run.State], to) {
+func transitionRun(run *weirv1.Run, to weirv1.RunState, now time.Time) error {
+	if !slices.Contains(runTransitions[run.State], to) {
 		return fmt.Errorf("run %s is %s and cannot become %s", run.Id, runStateName(run.State), runStateName(to))
 	}
 	run.State = to
@@ -112,7 +113,7 @@ func moveRun(run *weirv1.Run, to weirv1.RunState, now time.Time) error {
 	return nil
 }
 
-func find(run *weirv1.Run, name string) (*weirv1.Step, error) {
+func findStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	for _, step := range run.Steps {
 		if step.Name == name {
 			return step, nil
@@ -121,38 +122,38 @@ func find(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	return nil, fmt.Errorf("run %s has no step %q", run.Id, name)
 }
 
-// StartStep notes that all tasks of a queued step run.
+// StartStep records that all tasks of a queued step are running.
 func StartStep(run *weirv1.Run, name string, now time.Time) error {
-	step, err := find(run, name)
+	step, err := findStep(run, name)
 	if err != nil {
 		return err
 	}
-	if err := moveStep(step, weirv1.StepState_STEP_STATE_RUNNING, now); err != nil {
+	if err := transitionStep(step, weirv1.StepState_STEP_STATE_RUNNING, now); err != nil {
 		return err
 	}
-	step.Reason = "" // It said why the step waited.
+	step.Reason = "" // It explained why the step was waiting.
 	if step.Checkpoint == nil {
-		step.WorkedMs = 0 // It does all its work again, so it needs all its time.
+		step.WorkedMs = 0 // Without a checkpoint the step starts over, so it gets its full timeout again.
 	}
 	return nil
 }
 
-// RequeueStep queues a step again within its try, since it gives its room back. The time that it has run counts towards its timeout. The caller
-// stops its tasks.
+// RequeueStep puts a preempted step back in the queue within the same attempt. The time that it has run counts toward
+// its timeout. The caller must stop its tasks.
 func RequeueStep(run *weirv1.Run, name, reason string, now time.Time) error {
-	step, err := find(run, name)
+	step, err := findStep(run, name)
 	if err != nil {
 		return err
 	}
 	worked := Worked(step, now)
-	if err := moveStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
+	if err := transitionStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
 		return err
 	}
 	step.WorkedMs, step.Reason = uint64(worked.Milliseconds()), reason
 	return nil
 }
 
-// Worked returns how long the current try of a step has run, without its times in the queue.
+// Worked returns how long the current attempt of a step has run, excluding time in the queue.
 func Worked(step *weirv1.Step, now time.Time) time.Duration {
 	worked := time.Duration(step.GetWorkedMs()) * time.Millisecond
 	if step.GetStartedAt() == nil {
@@ -164,14 +165,14 @@ func Worked(step *weirv1.Step, now time.Time) time.Duration {
 	return worked + max(now.Sub(step.StartedAt.AsTime()), 0)
 }
 
-// SucceedStep ends a step well. Its outputs, values as JSON, become visible whole and once: a second call is an error
-// and changes nothing. Proceed must follow.
+// SucceedStep completes a step and publishes its outputs, given as JSON, atomically and exactly once: a second call is
+// an error and changes nothing. The caller must call Proceed afterward.
 func SucceedStep(run *weirv1.Run, name string, outputs map[string]string, now time.Time) error {
-	step, err := find(run, name)
+	step, err := findStep(run, name)
 	if err != nil {
 		return err
 	}
-	if err := moveStep(step, weirv1.StepState_STEP_STATE_SUCCEEDED, now); err != nil {
+	if err := transitionStep(step, weirv1.StepState_STEP_STATE_SUCCEEDED, now); err != nil {
 		return err
 	}
 	step.Outputs = outputs
@@ -179,16 +180,16 @@ func SucceedStep(run *weirv1.Run, name string, outputs map[string]string, now ti
 	return nil
 }
 
-// FailStep ends a try of a step. While tries are left and the failure is not marked permanent, the step is queued again
-// after a pause (not_before), with the next attempt and no restarts used; otherwise it has failed and, after Proceed,
-// so has the run. The caller stops the tasks of the try that ended.
+// FailStep ends the current attempt of a step. If attempts remain and the failure is not permanent, the step is queued
+// again after a backoff (Step.not_before), with its restart count reset. Otherwise the step fails, and so does the run
+// after Proceed. The caller must stop the tasks of the attempt.
 func FailStep(run *weirv1.Run, name string, failure *weirv1.Failure, now time.Time) error {
-	step, err := find(run, name)
+	step, err := findStep(run, name)
 	if err != nil {
 		return err
 	}
-	if lastTry(step) || failure.GetTask().GetExit().GetPermanent() {
-		if err := moveStep(step, weirv1.StepState_STEP_STATE_FAILED, now); err != nil {
+	if isLastAttempt(step) || failure.GetTask().GetExit().GetPermanent() {
+		if err := transitionStep(step, weirv1.StepState_STEP_STATE_FAILED, now); err != nil {
 			return err
 		}
 		step.Reason = failure.GetMessage()
@@ -197,7 +198,7 @@ func FailStep(run *weirv1.Run, name string, failure *weirv1.Failure, now time.Ti
 		}
 		return nil
 	}
-	if err := moveStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
+	if err := transitionStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
 		return err
 	}
 	step.Reason = fmt.Sprintf("try %d of %d failed: %s", step.Attempt, step.MaxAttempts, failure.GetMessage())
@@ -207,29 +208,29 @@ func FailStep(run *weirv1.Run, name string, failure *weirv1.Failure, now time.Ti
 	return nil
 }
 
-// lastTry reports whether a step that fails now has failed for good.
-func lastTry(step *weirv1.Step) bool {
+// isLastAttempt reports whether a failure of the step would be final.
+func isLastAttempt(step *weirv1.Step) bool {
 	return step.Attempt >= step.MaxAttempts || step.State == weirv1.StepState_STEP_STATE_WAITING
 }
 
-// cancelledByPerson is the reason of steps that were cancelled with their run.
-const cancelledByPerson = "the run was cancelled"
+// cancelledByUser is the reason of steps that were cancelled with their run.
+const cancelledByUser = "the run was cancelled"
 
-// Cancel ends the run and every step that has not ended. Steps that outlive a failure still get their turn, unless the run was
-// cancelled before. The caller stops the tasks, and Proceed must follow.
+// Cancel cancels a run and its unfinished steps. Failure handlers still run, unless the run is cancelled a second time.
+// The caller must stop the tasks and call Proceed.
 func Cancel(run *weirv1.Run, now time.Time) error {
-	survives := func(s *weirv1.Step) bool { return s.OutlivesFailure && !StepEnded(s.State) }
-	if run.State == weirv1.RunState_RUN_STATE_RUNNING && !run.Cancelling && slices.ContainsFunc(run.Steps, survives) {
+	isPendingHandler := func(s *weirv1.Step) bool { return s.OutlivesFailure && !StepEnded(s.State) }
+	if run.State == weirv1.RunState_RUN_STATE_RUNNING && !run.Cancelling && slices.ContainsFunc(run.Steps, isPendingHandler) {
 		run.Cancelling = true
 		return nil
 	}
-	if err := moveRun(run, weirv1.RunState_RUN_STATE_CANCELLED, now); err != nil {
+	if err := transitionRun(run, weirv1.RunState_RUN_STATE_CANCELLED, now); err != nil {
 		return err
 	}
 	for _, step := range run.Steps {
 		if !StepEnded(step.State) {
-			must(moveStep(step, weirv1.StepState_STEP_STATE_CANCELLED, now))
-			step.Reason = cancelledByPerson
+			must(transitionStep(step, weirv1.StepState_STEP_STATE_CANCELLED, now))
+			step.Reason = cancelledByUser
 		}
 	}
 	return nil

@@ -11,20 +11,20 @@ import (
 
 var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// TestEdges writes down which function takes a step from where to where; everything else is refused and changes nothing.
-func TestEdges(t *testing.T) {
+// TestStepTransitions specifies the result of each event in each state. A rejected event must change nothing.
+func TestStepTransitions(t *testing.T) {
 	const states = "waiting queued running succeeded failed skipped cancelled"
 	events := []struct {
 		name string
 		do   func(*weirv1.Run) error
-		// to lists the new state for each of states; "-" is a refusal.
+		// to lists the new state for each of states; "-" means that the event is rejected.
 		to string
 	}{
 		{"start", func(r *weirv1.Run) error { return StartStep(r, "a", epoch) }, "- running - - - - -"},
 		{"succeed", func(r *weirv1.Run) error { return SucceedStep(r, "a", nil, epoch) }, "- succeeded succeeded - - - -"},
-		{"fail with a try left", func(r *weirv1.Run) error { return fail(r, 2, false) }, "failed queued queued - - - -"},
-		{"fail for good", func(r *weirv1.Run) error { return fail(r, 2, true) }, "failed failed failed - - - -"},
-		{"fail the last try", func(r *weirv1.Run) error { return fail(r, 1, false) }, "failed failed failed - - - -"},
+		{"fail with an attempt left", func(r *weirv1.Run) error { return failStepA(r, 2, false) }, "failed queued queued - - - -"},
+		{"fail permanently", func(r *weirv1.Run) error { return failStepA(r, 2, true) }, "failed failed failed - - - -"},
+		{"fail the last attempt", func(r *weirv1.Run) error { return failStepA(r, 1, false) }, "failed failed failed - - - -"},
 		{"cancel the run", func(r *weirv1.Run) error { return Cancel(r, epoch) }, "cancelled cancelled cancelled succeeded failed skipped cancelled"},
 	}
 	for _, event := range events {
@@ -35,7 +35,7 @@ func TestEdges(t *testing.T) {
 				run := &weirv1.Run{Id: "r", State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{step}}
 				err := event.do(run)
 				if refused := want == "-"; (err != nil) != refused {
-					t.Fatalf("error %v, want a refusal: %v", err, refused)
+					t.Fatalf("got error %v, want rejection: %v", err, refused)
 				}
 				if want == "-" {
 					want = from
@@ -51,7 +51,7 @@ func TestEdges(t *testing.T) {
 	}
 }
 
-func fail(run *weirv1.Run, maxAttempts uint32, permanent bool) error {
+func failStepA(run *weirv1.Run, maxAttempts uint32, permanent bool) error {
 	run.Steps[0].MaxAttempts = maxAttempts
 	return FailStep(run, "a", &weirv1.Failure{
 		Step: "a", Message: "no luck", Task: &weirv1.Task{Exit: &weirv1.Exit{Permanent: permanent}},
@@ -66,7 +66,7 @@ func stateNamed(t *testing.T, name string) weirv1.StepState {
 	return weirv1.StepState(value)
 }
 
-func TestRetriesPauseLongerEachTime(t *testing.T) {
+func TestRetriesBackOffExponentially(t *testing.T) {
 	step := &weirv1.Step{Name: "a", State: weirv1.StepState_STEP_STATE_QUEUED, Attempt: 1, MaxAttempts: 9, Restarts: 3}
 	run := &weirv1.Run{State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{step}}
 	var pauses []string
@@ -82,7 +82,7 @@ func TestRetriesPauseLongerEachTime(t *testing.T) {
 		}
 	}
 	if got, want := fmt.Sprint(pauses), "[1s 2s 4s 8s 16s 32s 1m0s 1m0s]"; got != want {
-		t.Errorf("pauses %s, want %s", got, want)
+		t.Errorf("got backoffs %s, want %s", got, want)
 	}
 	if step.Attempt != 9 || run.Failure.GetMessage() != "no luck" || step.Reason != "no luck" {
 		t.Errorf("ended in attempt %d with failure %v, reason %q", step.Attempt, run.Failure, step.Reason)

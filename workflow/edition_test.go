@@ -7,8 +7,9 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// While a cluster is upgraded, old nodes are among its nodes. What the first release could say has to run there.
-func TestWorkflowsOfTheFirstEditionNeedNoOther(t *testing.T) {
+// During an upgrade, a cluster still has old nodes. Workflows that the first release accepted must be able to run
+// there.
+func TestFirstEditionExamplesNeedNoNewerEdition(t *testing.T) {
 	for _, path := range []string{
 		"hello/hello", "digits/digits", "fashion/conv", "fashion/fashion", "fashion/deep", "synthetic-ctr/clicks", "flights/flights", "flights/deep",
 	} {
@@ -26,7 +27,7 @@ func TestWorkflowsOfTheFirstEditionNeedNoOther(t *testing.T) {
 	}
 }
 
-// A model that an old node would not know where to find must not reach one.
+// A step must not reach an old node if that node could not load its model or data.
 func TestOtherModelsNeedANewerEdition(t *testing.T) {
 	for step, want := range map[string]edition.Edition{
 		`{operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}`:                                                                   edition.First,
@@ -34,7 +35,7 @@ func TestOtherModelsNeedANewerEdition(t *testing.T) {
 		`{operator: evaluate, with: {data: "${inputs.data}", model: "${steps.train.model}"}}`:                                                                        edition.Names,
 		`{operator: export, with: {model: "${steps.export.model}", name: n}}`:                                                                                        edition.Names,
 		`{operator: deploy, with: {model: "${steps.export.model}"}}`:                                                                                                 edition.First,
-		`{operator: deploy, with: {model: "${steps.train.model}"}}`:                                                                                                  edition.First, // exported on the way
+		`{operator: deploy, with: {model: "${steps.train.model}"}}`:                                                                                                  edition.First, // implicit export
 		`{operator: train, each: [1, 2], best: lowest loss, search: {halving: true}, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: "${each}"}}}`: edition.Halving,
 		`{operator: train, each: [1, 2], best: lowest loss, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: "${each}"}}}`:                          edition.First,
 	} {

@@ -6,30 +6,30 @@ import (
 	"fmt"
 )
 
-// OtherFile is a file that is no workflow and is read by the same rules, such as the plan of a drill.
+// OtherFile is a YAML file that is not a workflow but is validated in the same way, such as a drill plan.
 type OtherFile struct {
-	problems *problems
+	problems *reporter
 	root     *node
 }
 
-// ReadOther checks a file against a type and puts its settings into value, as package json does. The error is of type Problems and holds all that
-// was found. Who finds more mistakes reports them to the file, and asks for Err at the end.
+// ReadOther validates a file against t and decodes it into value, as json.Unmarshal does. The error is of type Problems
+// and lists everything that is wrong. The caller can report further problems with Refuse, and collect them with Err.
 func ReadOther(file, source string, t Type, value any) (*OtherFile, error) {
-	f := &OtherFile{problems: newProblems(file, source)}
+	f := &OtherFile{problems: newReporter(file, source)}
 	if f.root = parseDocument(f.problems); f.root == nil {
 		return nil, f.Err()
 	}
-	checked, ok := (&checker{report: f.problems.report}).value(t, f.root, place{at: f.root.at})
+	checked, ok := (&checker{report: f.problems.report}).check(t, f.root, location{at: f.root.at})
 	if err := f.Err(); err != nil || !ok {
 		return nil, errors.Join(err)
 	}
-	if err := json.Unmarshal([]byte(encode(checked)), value); err != nil {
+	if err := json.Unmarshal([]byte(encodeJSON(checked)), value); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return f, nil
 }
 
-// Refuse reports a mistake in the value to which the names of fields and the indices of lists lead.
+// Refuse reports a problem with the value at path, which consists of field names and list indexes.
 func (f *OtherFile) Refuse(message string, path ...any) {
 	n := f.root
 	for _, step := range path {
@@ -50,8 +50,8 @@ func (f *OtherFile) Refuse(message string, path ...any) {
 	f.problems.report(n.at, "%s", message)
 }
 
-// Err returns all mistakes, or nil.
+// Err returns all reported problems, or nil.
 func (f *OtherFile) Err() error { return f.problems.err() }
 
-// Suggest completes a message about a name that nobody knows: by the known one that looks like it, or by some of them.
+// Suggest completes a message about an unknown name with the closest known name, or else with a list of known names.
 func Suggest(name string, known []string) string { return suggest(name, known) }

@@ -9,10 +9,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// DefaultCheckpointEvery is the one distance between checkpoints that a training may exceed to save time.
+// DefaultCheckpointEvery is the default of checkpoint_every. It is the only interval that a job may exceed to limit the
+// cost of checkpoints.
 const DefaultCheckpointEvery = 100
 
-// gangSettings are those of all trainings: who carries what, and how it goes on after a failure.
+// gangSettings are the settings that all training operators share: the layout of the gang, checkpoints and gradient
+// guards.
 var gangSettings = []Setting{
 	{Name: "replicas", Default: 4, Early: true, Type: Type{Kind: Integer, Range: between(1, maxGang)}, Doc: "Number of logical data-parallel replicas. Changing it changes the result."},
 	{Name: "partitions", Default: 6, Early: true, Type: Type{Kind: Integer, Range: between(1, maxGang)}, Doc: "Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result."},
@@ -20,23 +22,24 @@ var gangSettings = []Setting{
 	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: between(1, maxGang)}, Doc: "Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result."},
 	{Name: "copies", Type: Type{Kind: Integer, Range: between(1, 16)}, Doc: "Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1."},
 	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time."},
-	// One to go back to, and two in case that it is damaged: storage fails in batches.
+	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: above(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
-	{Name: "non_finite", Default: "fail", Type: choice("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
+	{Name: "non_finite", Default: "fail", Type: oneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
 }
 
 func gangSetting(name string) Setting {
 	return gangSettings[slices.IndexFunc(gangSettings, func(s Setting) bool { return s.Name == name })]
 }
 
-// gangRule fits processes to what they carry: workers to so many leaves, and servers to partitions and their copies.
+// gangRule limits the workers to leaves, the number of replicas or replica shards, and the servers to the number of
+// partitions. It lowers a default that is too large, and rejects an explicit value. of names the leaves in messages.
 func gangRule(config map[string]any, with *node, leaves uint64, of string) (setting, problem string) {
 	for _, gang := range []struct {
 		role, of string
 		parts    uint64
-	}{{"workers", of, leaves}, {"servers", "partitions", unsigned(config["partitions"])}} {
-		_, processes := extent(config[gang.role])
+	}{{"workers", of, leaves}, {"servers", "partitions", toUint64(config["partitions"])}} {
+		_, processes := processRange(config[gang.role])
 		if processes <= gang.parts {
 			continue
 		}
@@ -45,16 +48,16 @@ func gangRule(config map[string]any, with *node, leaves uint64, of string) (sett
 		}
 		config[gang.role] = gang.parts
 	}
-	if copies, given := config["copies"]; given && unsigned(copies) > unsigned(config["servers"]) {
-		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'", unsigned(copies), unsigned(config["servers"]))
+	if copies, given := config["copies"]; given && toUint64(copies) > toUint64(config["servers"]) {
+		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'", toUint64(copies), toUint64(config["servers"]))
 	}
 	return "", ""
 }
 
-// wantWorkers completes "must be …".
+// wantWorkers describes the valid values of "workers", to complete "must be …".
 const wantWorkers = "a number such as 4, or a range such as 2..8"
 
-// ParseWorkers reads a number of workers such as 4, or a range such as 2..8. The error completes "must be …".
+// ParseWorkers parses a number of workers such as 4, or a range such as 2..8. The error completes "must be …".
 func ParseWorkers(text string) (Replicas, error) {
 	r, err := ParseReplicas(text)
 	switch {
@@ -71,12 +74,12 @@ func CountOf(group *weirv1.TaskGroup) Replicas {
 	return Replicas{Least: int(group.GetCount()), Most: int(max(group.GetCount(), group.GetMost()))}
 }
 
-// elastic checks a setting of the kind Elastic.
-func (c *checker) elastic(t Type, n *node, p place) (any, bool) {
+// elastic checks a setting of kind Elastic.
+func (c *checker) elastic(t Type, n *node, p location) (any, bool) {
 	if n.form == formInteger {
 		return c.number(t, n, p)
 	}
-	if n.form != formText || !strings.Contains(n.text, "..") {
+	if n.form != formString || !strings.Contains(n.text, "..") {
 		return c.mismatch(t, n, p)
 	}
 	r, err := ParseWorkers(n.text)
@@ -87,23 +90,23 @@ func (c *checker) elastic(t Type, n *node, p place) (any, bool) {
 	return r.String(), true
 }
 
-// extent returns the least and the greatest number of processes that a checked setting asks for.
-func extent(value any) (least, most uint64) {
+// processRange returns the minimum and maximum number of processes in a checked setting.
+func processRange(value any) (least, most uint64) {
 	text, isRange := value.(string)
 	if !isRange {
-		return unsigned(value), unsigned(value)
+		return toUint64(value), toUint64(value)
 	}
-	r, _ := ParseReplicas(text) // The text was checked.
+	r, _ := ParseReplicas(text) // The value was checked.
 	return uint64(r.Least), uint64(r.Most)
 }
 
-// takeRange takes a range of workers out of the settings of a training, and returns its upper end; 0 without a range. The settings keep the least
-// number, so that programs of every release can read them.
-func takeRange(config map[string]any) uint32 {
+// extractMaxWorkers replaces a range of workers in config by its minimum, which every release can read, and returns its
+// maximum. It returns 0 if there is no range.
+func extractMaxWorkers(config map[string]any) uint32 {
 	if _, isRange := config["workers"].(string); !isRange {
 		return 0
 	}
-	least, most := extent(config["workers"])
+	least, most := processRange(config["workers"])
 	config["workers"] = least
 	return uint32(most)
 }

@@ -22,7 +22,8 @@ steps:
 	return w.Steps()[1], nil
 }
 
-// A range of workers goes to the gang alone. The settings are those of the least number: equal steps stay equal, and every release reads them.
+// A range of workers is stored only in the task group. The settings hold its minimum, so that the cache key does not
+// change and every release can read them.
 func TestWorkersMayBeARange(t *testing.T) {
 	for text, want := range map[string]Replicas{"2..8": {2, 8}, "4..4": {4, 4}, "4": {4, 4}, `"${inputs.size}"`: {3, 5}} {
 		step, err := compileTraining("", "workers: "+text)
@@ -47,7 +48,7 @@ func TestWorkersMayBeARange(t *testing.T) {
 	}
 }
 
-func TestStepSaysWhetherItIsPreemptible(t *testing.T) {
+func TestPreemptibleField(t *testing.T) {
 	for setting, want := range map[string]string{"": "unset", "preemptible: false,": "false", "preemptible: true,": "true"} {
 		step, err := compileTraining(setting, "workers: 2")
 		if err != nil {
@@ -55,7 +56,7 @@ func TestStepSaysWhetherItIsPreemptible(t *testing.T) {
 		}
 		got := "unset"
 		if step.Preemptible != nil {
-			got = encode(*step.Preemptible)
+			got = encodeJSON(*step.Preemptible)
 		}
 		if got != want {
 			t.Errorf("%q gives %s", setting, got)

@@ -2,52 +2,53 @@ package workflow
 
 import "strings"
 
-// Gather reads the workflow files that a spec names as operators, those that these name, and the scripts for Slurm, as
-// Options.Workflows takes them. read gets paths from the folder of the spec. What it cannot read is left out: Compile says where the spec names it.
+// Gather reads the workflow files that a spec references, directly or indirectly, and their Slurm scripts. The result
+// is suitable for Options.Workflows. read is called with paths relative to the spec's directory. Unreadable files are
+// omitted, and Compile then reports the reference to them.
 func Gather(source string, read func(path string) (string, error)) map[string]string {
-	texts := make(map[string]string)
-	gather("", source, texts, read)
-	return texts
+	sources := make(map[string]string)
+	gather("", source, sources, read)
+	return sources
 }
 
-func gather(from, source string, texts map[string]string, read func(path string) (string, error)) {
-	root := parseDocument(newProblems("", source))
-	for _, name := range namedFiles(root.get("steps")) {
-		key := beside(from, name)
-		if _, known := texts[key]; known || len(texts) == maxSteps {
+func gather(from, source string, sources map[string]string, read func(path string) (string, error)) {
+	root := parseDocument(newReporter("", source))
+	for _, name := range workflowFiles(root.get("steps")) {
+		key := resolvePath(from, name)
+		if _, known := sources[key]; known || len(sources) == maxSteps {
 			continue
 		}
 		if text, err := read(key); err == nil {
-			texts[key] = text
-			gather(key, text, texts, read)
+			sources[key] = text
+			gather(key, text, sources, read)
 		}
 	}
-	for _, name := range namedScripts(root.get("steps")) {
-		if key := beside(from, name); len(texts) < maxSteps {
+	for _, name := range scriptFiles(root.get("steps")) {
+		if key := resolvePath(from, name); len(sources) < maxSteps {
 			if text, err := read(key); err == nil {
-				texts[key] = text
+				sources[key] = text
 			}
 		}
 	}
 }
 
-// namedFiles returns the operators of steps that are files.
-func namedFiles(steps *node) (names []string) {
+// workflowFiles returns the workflow files that steps use as operators.
+func workflowFiles(steps *node) (names []string) {
 	if steps == nil {
 		return nil
 	}
 	for _, f := range steps.fields {
-		if operator := f.value.get("operator"); operator != nil && operator.form == formText {
-			if name := operator.value.(string); isWorkflow(name) && !isRegistered(name) {
+		if op := f.value.get("operator"); op != nil && op.form == formString {
+			if name := op.value.(string); isWorkflow(name) && !isRegistered(name) {
 				names = append(names, name)
 			}
 		}
-		names = append(names, namedFiles(f.value.get("steps"))...)
+		names = append(names, workflowFiles(f.value.get("steps"))...)
 	}
 	return names
 }
 
-// isRegistered reports whether an operator is the name of a registered workflow, such as train@3, and not of a file.
-func isRegistered(operator string) bool {
-	return strings.Contains(operator, "@") && !strings.ContainsAny(operator, "/") && !strings.HasSuffix(operator, ".yaml") && !strings.HasSuffix(operator, ".yml")
+// isRegistered reports whether an operator names a registered workflow, such as train@3, rather than a file.
+func isRegistered(op string) bool {
+	return strings.Contains(op, "@") && !strings.ContainsAny(op, "/") && !strings.HasSuffix(op, ".yaml") && !strings.HasSuffix(op, ".yml")
 }

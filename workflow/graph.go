@@ -1,6 +1,6 @@
 package workflow
 
-// graph holds which step needs which, with the places in the file that say so.
+// graph is the dependency graph of steps. Each edge has the position of the reference that causes it.
 type graph struct {
 	names []string
 	edges map[string]map[string]span
@@ -11,8 +11,8 @@ func (g *graph) add(name string, needs map[string]span) {
 	g.edges[name] = needs
 }
 
-// sort returns the names so that each stands behind those that it needs, otherwise in the order in which they were
-// added. If there is a cycle it returns one as a path that ends where it begins, and the place of its last edge.
+// sort returns the names in topological order, and otherwise in insertion order. If there is a cycle, it instead
+// returns one as a path whose first and last names are equal, with the position of its last edge.
 func (g *graph) sort() (order, cycle []string, at span) {
 	const (
 		entered = 1

@@ -11,14 +11,15 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// With halving the runs of a loop train in rounds: all do a ninth of their training, the best third of them goes on to a third, and the best
-// third of those to the end. A run that goes on is tried again from its training on, which begins with its own checkpoint. How far a run
-// trains is no setting of its training. So what reaches the end is what it would have been without rounds.
+// With successive halving, the runs of a loop train in rounds. All train for a ninth of their steps, the best third
+// continues to a third, and the best third of those finishes. A run continues by being retried from its training job,
+// which resumes from its checkpoint. The fraction is not a training setting, so a run that finishes has the same result
+// as without halving.
 //
-// A round is judged when all of its runs have ended, by their scores alone; of equal ones the first in the order of the loop is the better
-// one. So it does not matter who was first, or what has died on the way.
+// A round is ranked only when all its runs have ended, by score and then by loop order. The outcome therefore depends
+// neither on completion order nor on failures that were recovered from.
 
-// rounds says of each round how much its runs train: one part of so many, 0 for all.
+// rounds lists how far the runs train in each round: 1/fraction of their steps, or all of them if fraction is 0.
 var rounds = [...]struct {
 	fraction uint32
 	name     string
@@ -26,11 +27,11 @@ var rounds = [...]struct {
 
 const (
 	lastRound = uint32(len(rounds) - 1)
-	// goOn is how many runs there are in a round for each that goes on.
-	goOn = 3
+	// reductionFactor is the number of runs in a round for each one that continues.
+	reductionFactor = 3
 )
 
-// Round returns the newest round of the runs of a step, from 0.
+// Round returns the latest round that any child run has reached, counted from 0.
 func Round(children *weirv1.Children) uint32 {
 	newest := uint32(0)
 	for _, child := range children.GetList() {
@@ -39,7 +40,7 @@ func Round(children *weirv1.Children) uint32 {
 	return min(newest, lastRound)
 }
 
-// Fraction returns how much a run of a step trains now, as Run.fraction has it.
+// Fraction returns the value of Run.fraction for a child run in its current round.
 func Fraction(children *weirv1.Children, child *weirv1.Child) uint32 {
 	if !children.GetHalving() {
 		return 0
@@ -47,7 +48,7 @@ func Fraction(children *weirv1.Children, child *weirv1.Child) uint32 {
 	return rounds[min(child.GetRound(), lastRound)].fraction
 }
 
-// TrainingOf returns the name of the step with which a run goes on in its next round.
+// TrainingOf returns the name of the step from which a child run is retried in its next round.
 func TrainingOf(steps []*weirv1.Step) string {
 	if jobs := halvedJobs(steps); len(jobs) > 0 {
 		return jobs[0].Name
@@ -80,7 +81,7 @@ func FractionOfStep(run *weirv1.Run, step *weirv1.Step) uint32 {
 	return run.Fraction
 }
 
-// nextRound returns the rows of runs that have all ended as they are in the next round. It is nil if there is none.
+// nextRound returns the slots for the round after the one that has just ended, or nil if there is no further round.
 func nextRound(children *weirv1.Children) []*weirv1.Child {
 	round := Round(children)
 	if !children.Halving || round == lastRound {
@@ -96,7 +97,7 @@ func nextRound(children *weirv1.Children) []*weirv1.Child {
 		if child.Round != round {
 			continue
 		}
-		runs++ // Those that have failed are the poorest.
+		runs++ // Failed runs count, and rank last.
 		if score, ok := childScore(children, child); ok {
 			ranking = append(ranking, entry{i, score})
 		}
@@ -105,9 +106,9 @@ func nextRound(children *weirv1.Children) []*weirv1.Child {
 		return nil
 	}
 	slices.SortStableFunc(ranking, func(a, b entry) int { return cmp.Compare(b.score, a.score) })
-	chosen, next := min((runs+goOn-1)/goOn, len(ranking)), round+1
+	chosen, next := min((runs+reductionFactor-1)/reductionFactor, len(ranking)), round+1
 	if chosen == 1 {
-		next = lastRound // There is nothing left to compare.
+		next = lastRound // A single run needs no further ranking.
 	}
 	list := slices.Clone(children.List)
 	for rank, e := range ranking {
@@ -122,7 +123,7 @@ func nextRound(children *weirv1.Children) []*weirv1.Child {
 	return list
 }
 
-// EndedEarly returns how many runs of a step others have left behind.
+// EndedEarly returns the number of child runs that halving has stopped.
 func EndedEarly(children *weirv1.Children) (count int) {
 	round := Round(children)
 	for _, child := range children.GetList() {
@@ -133,7 +134,7 @@ func EndedEarly(children *weirv1.Children) (count int) {
 	return count
 }
 
-// DescribeRound tells of the newest round, behind "the step lets".
+// DescribeRound describes the latest round, to complete "the step lets …".
 func DescribeRound(children *weirv1.Children) string {
 	round, runs := Round(children), 0
 	for _, child := range children.GetList() {
@@ -144,14 +145,14 @@ func DescribeRound(children *weirv1.Children) string {
 	return fmt.Sprintf("the best %d of %d runs go on to %s", runs, len(children.GetList()), rounds[round].name)
 }
 
-// halves reports whether a step ends the poorer ones of its runs early.
-func halves(step any) bool {
+// usesHalving reports whether the checked fields of a step enable successive halving.
+func usesHalving(step any) bool {
 	settings, _ := step.(map[string]any)
 	search, _ := settings["search"].(map[string]any)
 	return search["halving"] == true
 }
 
-// checkSearch reports what a search cannot do with the steps of a loop.
+// checkSearch validates the "search" of a loop against the steps of its body.
 func (c *compiler) checkSearch(f field, children *weirv1.Children, draws int, steps []*weirv1.Step) {
 	search := f.value.get("search")
 	if search == nil {
@@ -181,6 +182,6 @@ func (c *compiler) checkSearch(f field, children *weirv1.Children, draws int, st
 	if jobs := halvedJobs(steps); len(jobs) != 1 {
 		c.report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
 	} else if TraitsOf(jobs[0].Operator).CustomLoop {
-		c.since = max(c.since, edition.PausedLoops)
+		c.minEdition = max(c.minEdition, edition.PausedLoops)
 	}
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// race is a loop whose runs have known scores in each round; NaN is that of a run which fails.
-type race struct {
+// halvingSweep is a loop whose runs have fixed scores in each round. A score of NaN makes the run fail.
+type halvingSweep struct {
 	scores [][len(rounds)]string
 	best   string
 }
 
-// run lets the runs of the loop end in a random order. It returns the step, and the rounds that each run took part in.
-func (r race) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []int) {
+// run completes the child runs in random order. It returns the step, and the number of rounds that each run took part
+// in.
+func (r halvingSweep) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []int) {
 	t.Helper()
 	step = &weirv1.Step{
 		Name: "trial", Operator: OperatorWorkflow, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1, Config: fmt.Sprintf(`{"each": "1..%d"}`, len(r.scores)),
@@ -34,7 +35,7 @@ func (r race) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []
 			}
 		}
 		if len(open) == 0 {
-			t.Fatalf("nothing can happen any more: %v", step)
+			t.Fatalf("the run is stuck: %v", step)
 		}
 		i := open[order.IntN(len(open))]
 		row := step.Children.List[i]
@@ -48,14 +49,15 @@ func (r race) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []
 	return step, trained
 }
 
-func TestHalvingLetsTheBestThirdGoOn(t *testing.T) {
-	r := race{best: highestOf}
+func TestHalvingPromotesBestThird(t *testing.T) {
+	r := halvingSweep{best: highest}
 	for i := range 20 {
-		first := fmt.Sprint(i / 2) // Two are equal each time.
+		first := fmt.Sprint(i / 2) // Scores are tied in pairs.
 		r.scores = append(r.scores, [...]string{first, fmt.Sprint(-i), fmt.Sprint(i % 15)})
 	}
 	step, trained := r.run(t, rand.New(rand.NewPCG(1, 1)))
-	// Seven of 20: 18, 19, 16, 17, 14, 15, and of the equal 12 and 13 the first. Of these 12, 14 and 15 are the next best.
+	// Seven of 20 continue: 14 to 19, and 12, which is tied with 13 but comes first. Of these, 12, 14 and 15 continue
+	// again.
 	if want := []int{1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 3, 1, 3, 3, 2, 2, 2, 2}; !slices.Equal(trained, want) {
 		t.Errorf("rounds of each run:\n%v, want\n%v", trained, want)
 	}
@@ -64,17 +66,17 @@ func TestHalvingLetsTheBestThirdGoOn(t *testing.T) {
 	}
 	for i, want := range map[int]string{13: "ended after a ninth: rank 8 of 20", 19: "ended after a third: rank 7 of 7", 12: ""} {
 		if got := step.Children.List[i].Reason; got != want {
-			t.Errorf("of run %d it says %q, want %q", i, got, want)
+			t.Errorf("run %d has the reason %q, want %q", i, got, want)
 		}
 	}
 }
 
-// Random loops with many equal scores and failures come to the same end in whatever order their runs do, and it is the one that a plain
-// reading of the rule gives.
-func TestHalvingFollowsFromScoresAlone(t *testing.T) {
+// Random loops with many ties and failures must have the same outcome in any completion order, and it must match a
+// naive implementation of the rule.
+func TestHalvingDependsOnlyOnScores(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		r := race{best: []string{highestOf, lowest}[random.IntN(2)], scores: make([][len(rounds)]string, 1+random.IntN(40))}
+		r := halvingSweep{best: []string{highest, lowest}[random.IntN(2)], scores: make([][len(rounds)]string, 1+random.IntN(40))}
 		failures := random.Float64() * random.Float64()
 		for i := range r.scores {
 			for round := range rounds {
@@ -90,14 +92,14 @@ func TestHalvingFollowsFromScoresAlone(t *testing.T) {
 				t.Fatalf("seed %d, %s of %v: rounds %v and run %d, want %v and %d", seed, r.best, r.scores, got, BestChild(step.Children), trained, best)
 			}
 			if succeeded := step.State == weirv1.StepState_STEP_STATE_SUCCEEDED; succeeded != (best >= 0) {
-				t.Fatalf("seed %d: the step is %v, and run %d the best one", seed, step.State, best)
+				t.Fatalf("seed %d: the step is %v, but the best run is %d", seed, step.State, best)
 			}
 		}
 	}
 }
 
-// expected counts for each run how many others are better, instead of sorting them.
-func (r race) expected() (trained []int, best int) {
+// expected is the naive implementation: instead of sorting, it counts for each run how many others are better.
+func (r halvingSweep) expected() (trained []int, best int) {
 	trained = make([]int, len(r.scores))
 	var in []int
 	for i := range r.scores {
@@ -139,18 +141,18 @@ func (r race) expected() (trained []int, best int) {
 	}
 }
 
-// A person who tries a loop again that has failed in a later round does not bring back those that had lost before.
-func TestRetryGoesOnInTheSameRound(t *testing.T) {
-	r := race{best: highestOf, scores: make([][len(rounds)]string, 9)}
+// Retrying a loop that failed in a later round must not revive the runs that were eliminated earlier.
+func TestRetryResumesInSameRound(t *testing.T) {
+	r := halvingSweep{best: highest, scores: make([][len(rounds)]string, 9)}
 	for i := range r.scores {
 		r.scores[i] = [...]string{fmt.Sprint(i), "1", "NaN"}
 	}
 	r.scores[0][0] = "NaN"
 	step, _ := r.run(t, rand.New(rand.NewPCG(1, 1)))
 	if step.State != weirv1.StepState_STEP_STATE_FAILED {
-		t.Fatalf("with nobody left the step is %v", step.State)
+		t.Fatalf("the step is %v after all runs have failed", step.State)
 	}
-	list, err := places(step, step.Config, 0)
+	list, err := childSlots(step, step.Config, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,11 +163,11 @@ func TestRetryGoesOnInTheSameRound(t *testing.T) {
 		}
 	}
 	if got := strings.Join(again, ", "); got != "6 in round 2" {
-		t.Errorf("again: %s", got)
+		t.Errorf("got the retried runs %s", got)
 	}
 }
 
-func TestVersionsOfAPartOfATraining(t *testing.T) {
+func TestVersionsOfFraction(t *testing.T) {
 	for _, test := range []struct {
 		records, validateEvery int
 		want                   [3]uint64 // a ninth, a third, all
@@ -184,7 +186,7 @@ func TestVersionsOfAPartOfATraining(t *testing.T) {
 		}
 		for i, r := range rounds {
 			if got := config.VersionsOf(r.fraction); got != test.want[i] {
-				t.Errorf("%d versions, scored every %d: %d up to %s, want %d", test.records, test.validateEvery, got, r.name, test.want[i])
+				t.Errorf("%d versions, scored every %d: got %d for %s, want %d", test.records, test.validateEvery, got, r.name, test.want[i])
 			}
 		}
 	}

@@ -13,20 +13,21 @@ import (
 // reasonOutput is the name under which a failure handler reads the reason of a step.
 const reasonOutput = "reason"
 
-// runValues are the references to the run itself, with their kinds.
+// runValues are the references to the run itself.
 var runValues = map[string]Kind{"failure.step": Text, "failure.reason": Text, "run.number": Integer, "run.id": Text}
 
 // isHandler reports whether a step of a spec is a failure handler.
 func (c *compiler) isHandler(step *node) bool {
-	when := step.get("when").plainName()
+	when := step.get("when").stringValue()
 	if when == "" {
 		return false
 	}
-	_, survives, _ := conditionReferences(when, c.length) // compileCondition reports the error.
-	return survives
+	_, isHandler, _ := conditionReferences(when, c.pathLength) // compileCondition reports the error.
+	return isHandler
 }
 
-// referToRun resolves one of runValues. In a loop or an inline workflow, the value is that of the enclosing run.
+// referToRun resolves a reference such as ${run.id} or ${failure.step}. In a loop or an inline workflow, the value is
+// that of the enclosing run.
 func (c *compiler) referToRun(name string, at span) (referent, bool) {
 	owner := c.outermost()
 	if strings.HasPrefix(name, "failure.") {
@@ -38,29 +39,29 @@ func (c *compiler) referToRun(name string, at span) (referent, bool) {
 		c.report(at, "${%s} is available only in a failure handler; add 'when: failed' or 'when: always' to the step", name)
 		return referent{}, false
 	}
-	c.since = max(c.since, edition.FailureValues)
-	c.noteAround(owner, name)
-	return referent{kind: runValues[name], step: true, here: owner == c}, true
+	c.minEdition = max(c.minEdition, edition.FailureValues)
+	c.capture(owner, name)
+	return referent{kind: runValues[name], fromStep: true, sameRun: owner == c}, true
 }
 
-// runValue returns one of runValues as JSON.
-func (o *outlook) runValue(name string) string {
+// runValue returns the value of a reference such as ${run.id} or ${failure.step}, as JSON.
+func (o *planner) runValue(name string) string {
 	switch name {
 	case "run.number":
-		return encode(o.run.Number)
+		return encodeJSON(o.run.Number)
 	case "run.id":
-		return encode(o.run.Id)
+		return encodeJSON(o.run.Id)
 	}
 	step, reason := o.failure()
 	if name == "failure.step" {
-		return encode(step)
+		return encodeJSON(step)
 	}
-	return encode(reason)
+	return encodeJSON(reason)
 }
 
-// failure returns the failure that the handler being started responds to: that of a step that it waits for, or else the
-// one that cancelled those steps. The step is empty if the run as a whole has failed, and both are empty if nothing has.
-func (o *outlook) failure() (step, reason string) {
+// failure returns the failure that the handler being started responds to: that of one of its dependencies, or else the
+// one that cancelled them. step is empty if the run as a whole has failed, and both results are empty if nothing has.
+func (o *planner) failure() (step, reason string) {
 	var candidates []string
 	if first := o.run.Failure.GetStep(); slices.Contains(o.handler.GetNeeds(), first) {
 		candidates = append(candidates, first)
@@ -74,14 +75,14 @@ func (o *outlook) failure() (step, reason string) {
 			return name, o.reason(i)
 		}
 	}
-	if o.late() {
-		return "", lateReason(o.run)
+	if o.timedOut() {
+		return "", runTimeoutReason(o.run)
 	}
 	return "", o.run.StartError
 }
 
 // reason returns why a step has ended without success, which may follow from an action that is not applied yet.
-func (o *outlook) reason(i int) string {
+func (o *planner) reason(i int) string {
 	for _, a := range slices.Backward(o.actions) {
 		if a.Step == o.run.Steps[i].Name {
 			return a.Reason
@@ -92,10 +93,10 @@ func (o *outlook) reason(i int) string {
 
 // reasonOf returns ${steps.NAME.reason} for a failure handler, as JSON. It is empty for a step that has succeeded, unless
 // that step has an output of this name; then ok is false.
-func (o *outlook) reasonOf(i int) (value string, ok bool) {
+func (o *planner) reasonOf(i int) (value string, ok bool) {
 	step := o.run.Steps[i]
 	if o.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return encode(o.reason(i)), true
+		return encodeJSON(o.reason(i)), true
 	}
 	hasOwn := func(child *weirv1.Child) bool { return child.Outputs[reasonOutput] != "" }
 	return `""`, step.Outputs[reasonOutput] == "" && !slices.ContainsFunc(step.GetChildren().GetList(), hasOwn)
@@ -104,19 +105,19 @@ func (o *outlook) reasonOf(i int) (value string, ok bool) {
 // UnreachableHandlers returns a problem for each step with "when: failed" that can never run: it reads an output that
 // exists only if all the steps that it waits for have succeeded. Compile accepts such steps, as earlier releases did.
 func (w *Workflow) UnreachableHandlers() Problems {
-	p := &problems{file: w.document.file, source: w.document.source, lines: w.document.lines}
+	p := &reporter{file: w.document.file, source: w.document.source, lines: w.document.lines}
 	w.checkHandlers(p)
 	found, _ := p.err().(Problems)
 	return found
 }
 
-func (w *Workflow) checkHandlers(p *problems) {
+func (w *Workflow) checkHandlers(p *reporter) {
 	byName := make(map[string]*weirv1.Step, len(w.steps))
 	for _, step := range w.steps {
 		byName[step.Name] = step
 	}
 	for _, handler := range w.steps {
-		if strings.TrimSpace(handler.When) != wordFailed {
+		if strings.TrimSpace(handler.When) != keywordFailed {
 			continue
 		}
 		unfailed := make(map[string]bool) // steps that cannot have failed if the handler's references resolve

@@ -11,9 +11,9 @@ import (
 
 const specHead = "apiVersion: weir/v1\nkind: Workflow\nname: x\nsteps:\n"
 
-// playAt runs steps under a log format, and returns the run and the commands that were executed. The command "fail"
-// fails, and "output" has its second argument as the output "value".
-func playAt(t *testing.T, format uint32, steps string, change ...func(*weirv1.Run)) (run *weirv1.Run, executed []string) {
+// simulateAt runs steps under a log format, and returns the run and the commands that were executed. The command "fail"
+// fails, and "output" returns its argument as the output "value".
+func simulateAt(t *testing.T, format uint32, steps string, change ...func(*weirv1.Run)) (run *weirv1.Run, executed []string) {
 	t.Helper()
 	w, err := Compile("spec.yaml", specHead+steps, Options{})
 	if err != nil {
@@ -24,7 +24,7 @@ func playAt(t *testing.T, format uint32, steps string, change ...func(*weirv1.Ru
 	for _, f := range change {
 		f(run)
 	}
-	p := &play{t: t, runs: []*weirv1.Run{run}, work: func(_ *weirv1.Run, command []string) (map[string]string, error) {
+	p := &simulator{t: t, runs: []*weirv1.Run{run}, work: func(_ *weirv1.Run, command []string) (map[string]string, error) {
 		switch command[0] {
 		case "fail":
 			return nil, errors.New("disk full")
@@ -94,7 +94,7 @@ func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			for format, want := range map[uint32][]string{0: test.before, flowFormat: test.after} {
-				if run, got := playAt(t, format, test.steps); !slices.Equal(got, want) {
+				if run, got := simulateAt(t, format, test.steps); !slices.Equal(got, want) {
 					t.Errorf("format %d: executed %q, want %q; %s", format, got, want, states(run))
 				}
 			}
@@ -114,19 +114,19 @@ func TestHandlersReadTheFailure(t *testing.T) {
 		"a loop":             "  tell: {when: failed, each: [mail], " + tell + "}",
 		"an inline workflow": "  tell: {when: always, steps: {send: {" + tell + "}}}",
 	} {
-		if run, got := playAt(t, flowFormat, steps+handler); !slices.Equal(got, []string{want}) {
+		if run, got := simulateAt(t, flowFormat, steps+handler); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: executed %q; %s", name, got, states(run))
 		}
 	}
 
-	// The failure follows from the same transition that starts the handler.
-	_, got := playAt(t, flowFormat, "  ok: {operator: command, with: {command: [output, '1']}}\n"+
+	// The failure results from the same call of Advance that starts the handler.
+	_, got := simulateAt(t, flowFormat, "  ok: {operator: command, with: {command: [output, '1']}}\n"+
 		"  load: {operator: command, with: {command: [x, '${steps.ok.other}']}}\n  tell: {when: failed, "+tell+"}")
 	if len(got) != 1 || !strings.Contains(got[0], `load|why: step ok has no output "other"`) {
 		t.Errorf("a missing output: executed %q", got)
 	}
 
-	run, got := playAt(t, flowFormat, steps+"  tell: {when: failed, "+tell+"}", func(run *weirv1.Run) { run.StartError = "no model" })
+	run, got := simulateAt(t, flowFormat, steps+"  tell: {when: failed, "+tell+"}", func(run *weirv1.Run) { run.StartError = "no model" })
 	if !slices.Equal(got, []string{"tell|41||why: no model"}) || states(run) != "failed: ok cancelled, load cancelled, tell succeeded" {
 		t.Errorf("a run that could not start: executed %q; %s", got, states(run))
 	}

@@ -10,11 +10,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// inputKinds are the types that an input can be declared with.
+// inputKinds are the types that an input can have.
 var inputKinds = []string{string(File), string(Text), string(Integer), string(Number), string(Boolean)}
 
-var inputType = object(
-	Setting{Name: "type", Required: true, Type: choice(inputKinds...), Doc: "Type of the value. For a file, the run records the content."},
+var inputType = objectOf(
+	Setting{Name: "type", Required: true, Type: oneOf(inputKinds...), Doc: "Type of the value. For a file, the run records the content."},
 	Setting{Name: "default", Type: Type{Kind: Any}, Doc: "Value to use if none is given at submission. A file path is relative to the workflow file."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the input."},
 )
@@ -24,15 +24,15 @@ type Input struct {
 	Name        string
 	Kind        Kind
 	Description string
-	// Default and Value are JSON; empty if there is none.
+	// Default and Value are JSON, or empty if there is none.
 	Default, Value string
 
 	at span
-	// later tells that the value is known when the run begins, though not yet.
-	later bool
+	// deferred is set if the value will be known only when the run starts.
+	deferred bool
 }
 
-// Encode turns what a person typed into the JSON value that Compile takes.
+// Encode converts a value from the command line to the JSON that Compile expects.
 func (in Input) Encode(text string) (string, error) {
 	switch in.Kind {
 	case Integer:
@@ -44,21 +44,21 @@ func (in Input) Encode(text string) (string, error) {
 		}
 	case Number:
 		if x, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(x) && !math.IsInf(x, 0) {
-			return encode(x), nil
+			return encodeJSON(x), nil
 		}
 	case Boolean:
 		if text == "true" || text == "false" {
 			return text, nil
 		}
 	default:
-		return encode(text), nil
+		return encodeJSON(text), nil
 	}
-	return "", fmt.Errorf("input %s must be %s, got %q", in.Name, Type{Kind: in.Kind}.want(), text)
+	return "", fmt.Errorf("input %s must be %s, got %q", in.Name, Type{Kind: in.Kind}.expectation(), text)
 }
 
 // value returns the decoded value.
 func (in *Input) value() any {
-	value, err := decode(in.Value)
+	value, err := decodeJSON(in.Value)
 	if err != nil {
 		panic(fmt.Sprintf("workflow: input %s holds %q, which was checked to be JSON: %v", in.Name, in.Value, err))
 	}
@@ -67,17 +67,17 @@ func (in *Input) value() any {
 
 func (in *Input) node(at span) *node { return nodeOf(in.value(), at) }
 
-// ParseInputs returns the inputs that a spec declares, without values and whatever else is wrong with it, so that the
-// caller can find files and read what people typed before it calls Compile.
+// ParseInputs returns the inputs that a spec declares, without values, and does not validate the rest of the spec.
+// Callers use it to locate files and encode parameters before they call Compile.
 func ParseInputs(file, source string) ([]Input, error) {
-	p := newProblems(file, source)
+	p := newReporter(file, source)
 	root := parseDocument(p)
 	inputs := declaredInputs(root, &checker{report: p.report})
 	return inputs, p.err()
 }
 
-// InheritedInputs returns the declared inputs that have neither a given value nor a default, each with its value in an
-// earlier run. It omits those that the run did not have, and files that were no files there or vice versa.
+// InheritedInputs returns the declared inputs that have neither a given value nor a default, each with its value in the
+// earlier run like. It omits inputs that the earlier run did not have, or that are a file in only one of the two.
 func InheritedInputs(declared []Input, given map[string]string, like *weirv1.Run) (inherited []Input) {
 	earlier, _ := ParseInputs("", like.GetSpec()) // A run without a valid spec has nothing to inherit.
 	for _, in := range declared {
@@ -89,7 +89,7 @@ func InheritedInputs(declared []Input, given map[string]string, like *weirv1.Run
 	return inherited
 }
 
-// declaredInputs reads the inputs in the order of the file.
+// declaredInputs compiles the "inputs" section, in source order.
 func declaredInputs(root *node, c *checker) []Input {
 	section := root.get("inputs")
 	if section == nil || section.form == formNull {
@@ -110,35 +110,36 @@ func declaredInputs(root *node, c *checker) []Input {
 	return inputs
 }
 
-// declaredInput reads one input. After an error that was reported it has no kind, so that references to it still find it.
+// declaredInput compiles one input. An invalid input is returned without a kind, so that references to it cause no
+// further problems.
 func declaredInput(f field, c *checker) Input {
 	in := Input{Name: f.name, at: f.at}
-	inside := place{path: "inputs." + f.name, at: f.at}
-	value, ok := c.value(inputType, f.value, inside)
+	inside := location{path: "inputs." + f.name, at: f.at}
+	value, ok := c.check(inputType, f.value, inside)
 	if !ok {
 		return in
 	}
 	settings := value.(map[string]any)
 	kind := Kind(settings["type"].(string))
-	if standard := f.value.get("default"); standard != nil {
-		value, ok := c.value(Type{Kind: kind}, standard, inside.field("default", standard.at, false))
+	if defaultValue := f.value.get("default"); defaultValue != nil {
+		value, ok := c.check(Type{Kind: kind}, defaultValue, inside.field("default", defaultValue.at, false))
 		if !ok {
 			return in
 		}
-		in.Default = encode(value)
+		in.Default = encodeJSON(value)
 	}
 	in.Kind = kind
 	in.Description, _ = settings["description"].(string)
 	return in
 }
 
-// assignInputs gives the inputs their values: JSON from the caller, or the default.
+// assignInputs sets each input to its JSON value in values, or else to its default.
 func assignInputs(inputs []Input, values map[string]string, c *checker, at span) {
 	names := make([]string, len(inputs))
 	for i := range inputs {
 		in := &inputs[i]
 		names[i] = in.Name
-		if in.Kind == "" || in.later {
+		if in.Kind == "" || in.deferred {
 			continue
 		}
 		given, isGiven := values[in.Name]
@@ -149,19 +150,19 @@ func assignInputs(inputs []Input, values map[string]string, c *checker, at span)
 			if in.Kind != File || in.Default == "" {
 				continue
 			}
-			given = in.Default // It may be the name of a data set.
+			given = in.Default // It may be the name of a dataset, which must be resolved.
 		}
-		value, err := decode(given)
+		value, err := decodeJSON(given)
 		if err != nil {
 			c.report(in.at, "the value given for input %s is not JSON: %v", in.Name, err)
 			continue
 		}
-		if value, ok := c.value(Type{Kind: in.Kind}, nodeOf(value, in.at), place{path: "input " + in.Name, at: in.at}); ok {
-			in.Value = encode(value)
+		if value, ok := c.check(Type{Kind: in.Kind}, nodeOf(value, in.at), location{path: "input " + in.Name, at: in.at}); ok {
+			in.Value = encodeJSON(value)
 		}
 	}
 	for _, name := range sortedKeys(values) {
-		if !slices.Contains(names, name) && !strings.Contains(name, "#") { // Those are of workflows that it names.
+		if !slices.Contains(names, name) && !strings.Contains(name, "#") { // Names with "#" are inputs of referenced workflows.
 			c.report(at, "the workflow has no input %q%s", name, suggest(name, names))
 		}
 	}

@@ -39,7 +39,7 @@ func TestInputs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A value is never read as a reference: it stays escaped until Advance has replaced the others.
+	// The value of an input is never read as a reference: it stays escaped until Advance has resolved the real ones.
 	want := `{"command":["run","$${steps.a.x} \"q\"","7","at 0.001","true"]}`
 	if got := w.Steps()[0].Config; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -68,7 +68,7 @@ func TestInputValuesAreChecked(t *testing.T) {
 		text string
 	}{{Integer, "1.5"}, {Integer, ""}, {Number, "NaN"}, {Number, "fast"}, {Boolean, "yes"}} {
 		if got, err := (Input{Name: "x", Kind: test.kind}).Encode(test.text); err == nil {
-			t.Errorf("%q is the %s %s", test.text, test.kind, got)
+			t.Errorf("%q is accepted as the %s %s", test.text, test.kind, got)
 		}
 	}
 }

@@ -15,28 +15,27 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A step that consists of runs has the operator OperatorWorkflow. Its settings are those of body; the table of operators does not
-// list it, since a spec writes steps, each or the name of a workflow instead.
-
-// OperatorWorkflow is the operator of steps that consist of runs.
+// OperatorWorkflow is the operator of a step that consists of child runs. It is not in the registry, because a spec
+// writes "steps", "each" or the name of a workflow instead.
 const OperatorWorkflow = "workflow"
 
-// maxEach bounds the runs of one step. The run that started them keeps a row for each.
+// maxEach bounds the child runs of one step, because the parent keeps a slot for each in the replicated state.
 const maxEach = 1000
 
-// body has the settings of a step that consists of runs.
-type body struct {
-	// With gives values to the inputs of a workflow that stands in another file.
+// childSettings is the Config of a step that consists of child runs.
+type childSettings struct {
+	// With holds the inputs of a workflow file.
 	With map[string]json.RawMessage `json:"with,omitempty"`
-	// Around are the values that a workflow in place reads from outside, by what it writes: "steps.split.train".
+	// Around holds the values that an inline body captures from enclosing scopes, by reference, such as
+	// "steps.split.train".
 	Around map[string]json.RawMessage `json:"around,omitempty"`
-	// Each is a list of plain values, or the names and values of a loop in the order of the file.
+	// Each is a list of values, or the variables of a grid with their values in source order.
 	Each json.RawMessage `json:"each,omitempty"`
-	// Draws is how many combinations a search takes; 0 for all.
+	// Draws is the number of combinations that a random search samples; 0 for all.
 	Draws int `json:"draws,omitempty"`
 }
 
-// dimension is one name of a loop with its values.
+// dimension is a variable of a grid with its values.
 type dimension struct {
 	Name   string `json:"name"`
 	Values any    `json:"values"`
@@ -46,8 +45,8 @@ var wholeRange = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
 })
 
-// listed returns the values of a list or a range.
-func listed(values any) ([]any, error) {
+// enumerateValues returns the values of a list or of an integer range such as 1..10.
+func enumerateValues(values any) ([]any, error) {
 	switch values := values.(type) {
 	case []any:
 		if len(values) > maxEach {
@@ -59,7 +58,7 @@ func listed(values any) ([]any, error) {
 		if ends == nil {
 			break
 		}
-		first, _ := strconv.ParseInt(ends[1], 10, 64) // 18 digits always fit
+		first, _ := strconv.ParseInt(ends[1], 10, 64) // 18 digits always fit.
 		last, _ := strconv.ParseInt(ends[2], 10, 64)
 		if last < first {
 			return nil, fmt.Errorf("%s ends before it begins", values)
@@ -78,28 +77,28 @@ func listed(values any) ([]any, error) {
 			return nil, fmt.Errorf("%s has no end of values: write search: {draws: 20} beside each to take some at random", text)
 		}
 	}
-	return nil, fmt.Errorf("each takes a list of values or a range such as 1..10, got %s", shorten(encode(values)))
+	return nil, fmt.Errorf("each takes a list of values or a range such as 1..10, got %s", shorten(encodeJSON(values)))
 }
 
-// combinations returns the values of a loop, one for each run: every combination of named values, the last name changing
-// fastest.
+// combinations returns the loop value of each child run as JSON. For a grid, that is the Cartesian product, in which
+// the last variable changes fastest.
 func combinations(each json.RawMessage) ([]string, error) {
-	value, err := decode(string(each))
+	value, err := decodeJSON(string(each))
 	if err != nil {
 		return nil, fmt.Errorf("each is not JSON: %w", err)
 	}
-	dimensions := named(value)
+	dimensions := dimensionsOf(value)
 	if dimensions == nil {
-		values, err := listed(value)
+		values, err := enumerateValues(value)
 		encoded := make([]string, len(values))
 		for i := range values {
-			encoded[i] = encode(values[i])
+			encoded[i] = encodeJSON(values[i])
 		}
 		return encoded, err
 	}
 	found := []map[string]any{{}}
 	for _, d := range dimensions {
-		values, err := listed(d.Values)
+		values, err := enumerateValues(d.Values)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", d.Name, err)
 		}
@@ -120,27 +119,27 @@ func combinations(each json.RawMessage) ([]string, error) {
 	}
 	encoded := make([]string, len(found))
 	for i := range found {
-		encoded[i] = encode(found[i])
+		encoded[i] = encodeJSON(found[i])
 	}
 	return encoded, nil
 }
 
-// drawn returns the values of a search.
-func drawn(b body, seed uint64, step string) ([]string, error) {
-	each, err := decode(string(b.Each))
+// sampleValues returns the loop values of a random search as JSON.
+func sampleValues(b childSettings, seed uint64, step string) ([]string, error) {
+	each, err := decodeJSON(string(b.Each))
 	if err != nil {
 		return nil, fmt.Errorf("each is not JSON: %w", err)
 	}
-	combinations, err := draw(each, b.Draws, seed, step)
+	combinations, err := sample(each, b.Draws, seed, step)
 	encoded := make([]string, len(combinations))
 	for i := range combinations {
-		encoded[i] = encode(combinations[i])
+		encoded[i] = encodeJSON(combinations[i])
 	}
 	return encoded, err
 }
 
-// named returns the dimensions of a loop with names, or nil for one of plain values.
-func named(each any) []dimension {
+// dimensionsOf returns the variables of a grid, or nil if each is a plain list or range.
+func dimensionsOf(each any) []dimension {
 	object, ok := each.(map[string]any)
 	if !ok {
 		return nil
@@ -156,11 +155,11 @@ func named(each any) []dimension {
 	return dimensions
 }
 
-// places returns a row for each run that a step will start. Runs of an earlier try with the same settings stay: those that have
-// succeeded as they are, and the others go on.
-func places(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
+// childSlots returns a slot for each child run that a step will start. If an earlier attempt had the same settings, its
+// runs are kept: those that succeeded are reused, and the others are retried.
+func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
 	children := step.Children
-	var b body
+	var b childSettings
 	if err := json.Unmarshal([]byte(config), &b); err != nil {
 		return nil, fmt.Errorf("settings are not JSON: %w", err)
 	}
@@ -168,7 +167,7 @@ func places(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, err
 	if children.Loop {
 		var err error
 		if b.Draws > 0 {
-			values, err = drawn(b, seed, step.Name)
+			values, err = sampleValues(b, seed, step.Name)
 		} else {
 			values, err = combinations(b.Each)
 		}
@@ -198,10 +197,10 @@ func digest(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Report notes in its row how a run is that a step has started.
+// Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
 func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	if row.State, row.Reason = run.State, ""; row.Round == 0 || RunEnded(run.State) {
-		row.Outputs = nil // Else those of the round before tell how it did.
+		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 		row.Outputs = make(map[string]string)
@@ -217,9 +216,9 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	}
 }
 
-// judgeChildren says whether the runs of a step have ended, and what is wrong with how they did. Where one is chosen, the others
-// may have failed.
-func judgeChildren(children *weirv1.Children) (ended bool, problem string) {
+// childrenOutcome reports whether all child runs of a step have ended and, if the step must fail, why. A step that
+// selects the best run tolerates failures of the others.
+func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 	var failed []*weirv1.Child
 	for _, child := range children.List {
 		if !RunEnded(child.State) {
@@ -247,7 +246,7 @@ func judgeChildren(children *weirv1.Children) (ended bool, problem string) {
 	return true, problem
 }
 
-// describeChild says how a run ended.
+// describeChild describes how an unsuccessful child run ended.
 func describeChild(child *weirv1.Child) string {
 	name := "a run"
 	if child.Number > 0 {
@@ -259,8 +258,8 @@ func describeChild(child *weirv1.Child) string {
 	return name + " failed: " + child.Reason
 }
 
-// BestChild returns the index of the run that a step has chosen, or −1: of equal ones the first. Of runs that train in rounds it is one of the
-// last round that has begun.
+// BestChild returns the index of the best child run, or -1 if there is none. The first one wins a tie. With halving,
+// only runs of the latest round are considered.
 func BestChild(children *weirv1.Children) int {
 	best, highest, round := -1, 0.0, Round(children)
 	for i, child := range children.GetList() {
@@ -271,7 +270,8 @@ func BestChild(children *weirv1.Children) int {
 	return best
 }
 
-// childScore returns how good a run is that has succeeded, more being better. It is false for one that cannot be chosen.
+// childScore returns the score of a child run, negated if necessary so that higher is better, and whether the run can
+// be selected.
 func childScore(children *weirv1.Children, child *weirv1.Child) (float64, bool) {
 	score, err := strconv.ParseFloat(child.Outputs[children.Score], 64)
 	if err != nil || score != score || child.State != weirv1.RunState_RUN_STATE_SUCCEEDED || children.Best == "" {
@@ -283,13 +283,14 @@ func childScore(children *weirv1.Children, child *weirv1.Child) (float64, bool) 
 	return score, true
 }
 
-// What a loop may choose by.
+// The values of Children.best.
 const (
-	highestOf = "highest"
-	lowest    = "lowest"
+	highest = "highest"
+	lowest  = "lowest"
 )
 
-// childOutput returns an output of a step that consists of runs: that of its only one, of the best, or the list of all.
+// childOutput returns an output of a step that consists of child runs: that of its only run, that of the best run, or a
+// list with one item per run.
 func childOutput(step *weirv1.Step, output string) (string, error) {
 	children := step.Children
 	if !children.Loop {
@@ -326,16 +327,16 @@ func outputOf(step *weirv1.Step, child *weirv1.Child, output string) (string, er
 	if value, ok := child.Outputs[output]; ok {
 		return value, nil
 	}
-	return "", &missingValue{fmt.Sprintf("run %d of step %s made no %s", child.Number, step.Name, output)}
+	return "", &missingValueError{fmt.Sprintf("run %d of step %s made no %s", child.Number, step.Name, output)}
 }
 
-// hasOutput reports whether a step that consists of runs gives something of this name.
+// hasOutput reports whether an output of the child runs is referenced, and therefore recorded.
 func hasOutput(children *weirv1.Children, output string) bool {
 	return slices.Contains(children.Wanted, strings.TrimPrefix(output, "best."))
 }
 
-// addWanted notes an output that others refer to.
-func addWanted(children *weirv1.Children, output string) {
+// addUsedOutput records that an output of the child runs is referenced.
+func addUsedOutput(children *weirv1.Children, output string) {
 	if output = strings.TrimPrefix(output, "best."); !slices.Contains(children.Wanted, output) {
 		children.Wanted = append(children.Wanted, output)
 		slices.Sort(children.Wanted)

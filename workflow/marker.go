@@ -8,8 +8,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// CodeWarning says that NA in a column of words is read as a missing value. markers are all that the table is known to
-// have; the advice keeps the others.
+// CodeWarning returns a warning that NA in a string column is read as a missing value, although it may be a code.
+// markers are the table's missing value markers; the suggested fix keeps the others.
 func CodeWarning(column string, markers []string) string {
 	others := slices.DeleteFunc(append([]string{}, markers...), func(text string) bool { return text == model.AmbiguousMarker })
 	list, _ := json.Marshal(others) // Strings always encode.

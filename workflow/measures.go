@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/formula"
 )
 
-// Measures returns what a deployment tells of its records besides the usual, or nil.
+// Measures returns the custom metrics and slices of a deployment, or nil if it has none.
 func (c *DeployConfig) Measures() *weirv1.Measures {
 	if len(c.Metrics)+len(c.Slices) == 0 {
 		return nil
@@ -18,7 +18,8 @@ func (c *DeployConfig) Measures() *weirv1.Measures {
 	return &weirv1.Measures{Metrics: c.Metrics, Slices: c.Slices}
 }
 
-// CheckMeasures says what is wrong with metrics and slices of a model whose answered records have these columns, or "".
+// CheckMeasures validates the metrics and slices against the columns of a model's inputs and predictions. It returns a
+// problem, or "".
 func (c *DeployConfig) CheckMeasures(columns []string) string {
 	for _, name := range sortedKeys(c.Metrics) {
 		f, problem := parseMetric(c.Metrics[name])
@@ -39,7 +40,8 @@ func (c *DeployConfig) CheckMeasures(columns []string) string {
 	return ""
 }
 
-// measureRule finds metrics that cannot be read, as far as another step does not give them. Which columns there are is known when the version is.
+// measureRule validates the formulas of metrics, except those that come from another step. Their columns are checked
+// later, when the model version is known.
 func measureRule(config map[string]any) (setting, problem string) {
 	metrics, _ := config["metrics"].(map[string]any)
 	for _, name := range sortedKeys(metrics) {
@@ -62,7 +64,7 @@ func listOf(value any) []any {
 	return list
 }
 
-// parseMetric reads a formula of one record with a number.
+// parseMetric parses a numeric per-record formula.
 func parseMetric(text string) (f *formula.Formula, problem string) {
 	f, err := formula.ParseNumber(text)
 	switch {
@@ -74,8 +76,8 @@ func parseMetric(text string) (f *formula.Formula, problem string) {
 	return f, ""
 }
 
-// metricWarning returns a warning if the formula of a deployment's metric may give another result than it does in
-// check and transform, or "". A formula that is invalid has no warning.
+// metricWarning returns a warning if the formula of a deployment's metric may give a different result than it does in
+// check and transform, or "". An invalid formula has no warning.
 func metricWarning(name, text string) string {
 	f, problem := parseMetric(text)
 	if problem != "" {
@@ -88,14 +90,14 @@ func metricWarning(name, text string) string {
 	return fmt.Sprintf("metrics.%s: unlike the transform operator, a deployment does not detect column types: %s", name, pitfall)
 }
 
-// checkMetrics warns of the metrics of deploy steps, in steps and those within them.
-func (n *node) checkMetrics(p *problems) {
-	for _, step := range n.fieldsOf() {
+// warnOfMetrics reports the metricWarning of each metric of a deploy step.
+func (n *node) checkMetrics(p *reporter) {
+	for _, step := range n.fieldsOrNil() {
 		step.value.get("steps").checkMetrics(p)
-		if operator := step.value.get("operator"); operator == nil || operator.text != "deploy" {
+		if op := step.value.get("operator"); op == nil || op.text != "deploy" {
 			continue
 		}
-		for _, metric := range step.value.get("with").get("metrics").fieldsOf() {
+		for _, metric := range step.value.get("with").get("metrics").fieldsOrNil() {
 			if warning := metricWarning(metric.name, unescape(metric.value.text)); warning != "" {
 				p.report(metric.at, "%s", warning)
 			}

@@ -26,7 +26,7 @@ func TestMetricsAndSlicesAreChecked(t *testing.T) {
 	}
 }
 
-func TestColumnsOfMetricsAreThoseOfTheModel(t *testing.T) {
+func TestMetricColumnsMustExistInModel(t *testing.T) {
 	columns := []string{"price", "city", "weir_prediction"}
 	for _, c := range []struct {
 		config  DeployConfig

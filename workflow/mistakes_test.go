@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the tests get to testdata and the schema")
+var rewrite = flag.Bool("rewrite", false, "update the golden files and the generated files")
 
-// TestMistakes compares the report on every spec of testdata/mistakes.txt with the one written below it. The file holds
-// cases of the form
+// TestMistakes compiles every spec in testdata/mistakes.txt and compares the problems with the expected report. Each
+// case has the form
 //
 //	=== name
 //	spec
@@ -33,7 +33,7 @@ func TestMistakes(t *testing.T) {
 		if err != nil {
 			got = err.Error() + "\n"
 		} else if err := validate(t, schema, spec); err != nil {
-			t.Errorf("%s: valid, but not for the schema: %v", name, err)
+			t.Errorf("%s: Compile accepts the spec, but the schema does not: %v", name, err)
 		}
 		rewritten.WriteString("=== " + name + "\n" + spec + "+++\n" + got + "\n")
 		if got != strings.TrimSuffix(want, "\n") && !*rewrite {

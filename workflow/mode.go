@@ -1,25 +1,25 @@
 package workflow
 
-// Defaults of the settings that belong to one mode.
+// Defaults of the settings that are specific to a mode.
 const (
 	defaultAverageEvery = 8
 	defaultStaleness    = 4
 )
 
-// modeRule fills in the settings that a mode has, and refuses those that it cannot keep. optimizer is nil if another step makes
-// it.
+// modeRule fills in the settings of the training mode, and rejects settings that the mode does not support. optimizer
+// is nil if it comes from another step.
 func modeRule(config, optimizer map[string]any) (setting, problem string) {
 	mode, _ := config["mode"].(string)
-	for _, own := range []struct {
+	for _, local := range []struct {
 		setting, mode string
 		standard      int
 	}{{"average_every", ModeLocal, defaultAverageEvery}, {"staleness", ModeSSP, defaultStaleness}} {
-		_, given := config[own.setting]
+		_, given := config[local.setting]
 		switch {
-		case given && mode != own.mode:
-			return own.setting, "'" + own.setting + "' applies only to mode '" + own.mode + "'"
-		case !given && mode == own.mode:
-			config[own.setting] = own.standard
+		case given && mode != local.mode:
+			return local.setting, "'" + local.setting + "' applies only to mode '" + local.mode + "'"
+		case !given && mode == local.mode:
+			config[local.setting] = local.standard
 		}
 	}
 	if config["codec"] == "topk" && mode != ModeSSP && mode != ModeAsync {

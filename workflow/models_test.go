@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TestModelsOfTheGuideExist makes every model of docs/guides/models.md, for data that it is meant for.
-func TestModelsOfTheGuideExist(t *testing.T) {
+// TestModelsInGuideAreValid builds every model in docs/guides/models.md for suitable data.
+func TestModelsInGuideAreValid(t *testing.T) {
 	guide, err := os.ReadFile("../docs/guides/models.md")
 	if err != nil {
 		t.Fatal(err)

@@ -7,17 +7,17 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Name stands in a spec for a model, a data set or a workflow that outlives the run that made it: clicks@3, clicks@latest, or
-// clicks@champion, where champion is an alias that people move from version to version.
+// Name refers to a version of a registered model, dataset or workflow, such as clicks@3, clicks@latest or
+// clicks@champion. The last one uses an alias, which users move between versions.
 type Name struct {
 	Base string
 	// Version is a number, "latest" or an alias.
 	Version string
-	// OrNone allows that there is none yet: "clicks@champion or none".
+	// OrNone makes the reference optional, as in "clicks@champion or none".
 	OrNone bool
 }
 
-// aliasRule refuses an alias that moves by itself.
+// aliasRule rejects the reserved alias "latest".
 func aliasRule(config map[string]any, _ *node) (setting, problem string) {
 	if config["alias"] == Latest {
 		return "alias", "the alias 'latest' is reserved for the newest version; remove the 'alias' setting, or choose another alias such as 'champion'"
@@ -25,7 +25,7 @@ func aliasRule(config map[string]any, _ *node) (setting, problem string) {
 	return "", ""
 }
 
-// WorkflowKind is asked for where a registered workflow takes the place of an operator.
+// WorkflowKind is the kind with which Names is called for a registered workflow that is used as an operator.
 const WorkflowKind Kind = "workflow"
 
 // Latest is the alias that always names the newest version.
@@ -37,15 +37,15 @@ const (
 	aliasForm    = "1 to 63 lower-case letters, digits, '-' and '_', beginning with a letter"
 )
 
-// ParseName reads a name. ok is false if the text is none, but the path of a file for example: one that looks like a name is
-// written ./clicks@3.
+// ParseName parses a name. ok is false for any other string, such as a file path. A path that looks like a name must be
+// written as ./clicks@3.
 func ParseName(text string) (name Name, ok bool) {
 	text, name.OrNone = strings.CutSuffix(text, orNone)
 	name.Base, name.Version, ok = strings.Cut(text, "@")
 	return name, ok && compiledPattern(modelPattern).MatchString(name.Base) && (name.Number() > 0 || compiledPattern(aliasPattern).MatchString(name.Version))
 }
 
-// Number returns the version if it is written as one, else 0.
+// Number returns the version number, or 0 if the version is an alias.
 func (n Name) Number() uint64 {
 	if strings.HasPrefix(n.Version, "+") || strings.HasPrefix(n.Version, "0") {
 		return 0
@@ -64,7 +64,7 @@ func (n Name) String() string {
 	return n.Base + "@" + n.Version
 }
 
-// CheckBase returns what is wrong with the name of a model, a data set or a workflow, or "".
+// CheckBase validates the name of a model, dataset or workflow. It returns a problem, or "".
 func CheckBase(name string) (problem string) {
 	if compiledPattern(modelPattern).MatchString(name) {
 		return ""
@@ -72,7 +72,7 @@ func CheckBase(name string) (problem string) {
 	return "a name must be " + modelForm
 }
 
-// CheckAlias returns what is wrong with an alias that a person gives, or "".
+// CheckAlias validates an alias that a user assigns. It returns a problem, or "".
 func CheckAlias(alias string) (problem string) {
 	switch {
 	case alias == Latest:
@@ -83,26 +83,27 @@ func CheckAlias(alias string) (problem string) {
 	return ""
 }
 
-// namePatternOfSchema is that of a name for JSON Schema.
+// namePatternOfSchema matches a Name in the JSON Schema.
 const namePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$`
 
-// none stands for a value that a name allows not to be there: "clicks@champion or none". The setting is left out.
+// none is the checked value of an optional name that does not exist, such as "clicks@champion or none". The setting is
+// then omitted.
 var none any = new(struct{ int })
 
-// named puts what a name means in its place. is reports whether the text is one.
-func (c *checker) named(t Type, n *node, p place) (value any, ok, is bool) {
-	if n.given && n.keptApart() && !c.late {
-		return c.escaped(n.value), true, true // An input, whose name was looked up before.
+// resolveName replaces a name such as clicks@3 by its value. isName reports whether n is one.
+func (c *checker) resolveName(t Type, n *node, p location) (value any, ok, isName bool) {
+	if n.literal && n.isBlobRef() && !c.recheck {
+		return c.escapeStrings(n.value), true, true // An input whose name is already resolved.
 	}
-	if c.late || t.Kind != File && t.Kind != Records && t.Kind != Model {
+	if c.recheck || t.Kind != File && t.Kind != Records && t.Kind != Model {
 		return nil, false, false
 	}
 	text, _ := n.value.(string)
-	name, is := ParseName(text)
-	if !is {
+	name, isName := ParseName(text)
+	if !isName {
 		return nil, false, false
 	}
-	c.since = max(c.since, edition.Names)
+	c.minEdition = max(c.minEdition, edition.Names)
 	if c.names == nil {
 		return text, true, true
 	}
@@ -114,16 +115,16 @@ func (c *checker) named(t Type, n *node, p place) (value any, ok, is bool) {
 	if encoded == "null" {
 		return none, true, true
 	}
-	value, err = decode(encoded)
+	value, err = decodeJSON(encoded)
 	if err != nil {
 		c.report(n.at, "%s: the value of %s is not JSON: %v", p.path, name, err)
 		return nil, false, true
 	}
-	return c.escaped(value), true, true
+	return c.escapeStrings(value), true, true
 }
 
-// escaped returns a decoded JSON value for a result in which texts hold references, if they do.
-func (c *checker) escaped(value any) any {
+// escapeStrings escapes all strings in a JSON value if the checker's result can contain references.
+func (c *checker) escapeStrings(value any) any {
 	switch value := value.(type) {
 	case string:
 		if c.refer != nil {
@@ -132,19 +133,19 @@ func (c *checker) escaped(value any) any {
 	case []any:
 		items := make([]any, len(value))
 		for i := range value {
-			items[i] = c.escaped(value[i])
+			items[i] = c.escapeStrings(value[i])
 		}
 		return items
 	case map[string]any:
 		members := make(map[string]any, len(value))
 		for name := range value {
-			members[name] = c.escaped(value[name])
+			members[name] = c.escapeStrings(value[name])
 		}
 		return members
 	}
 	return value
 }
 
-// Names finds what a name means when a run begins. kind says what is wanted in its place. value is JSON that takes the place of the
-// name; it is "null" where the name allows that there is none, and there is none. Then the setting is left out.
+// Names resolves a name when a run is submitted. kind is the kind of the setting, and value is the JSON that replaces
+// the name. The value is "null" for an optional name that does not exist, and the setting is then omitted.
 type Names func(kind Kind, name Name) (value string, err error)

@@ -30,7 +30,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A model is served under a name and a version, so one that was only trained is exported on the way.
+// Only a registered version can be served, so deploying a trained model adds an export step.
 func TestDeployingATrainedModelExportsIt(t *testing.T) {
 	w, err := Compile("spec.yaml", `apiVersion: weir/v1
 kind: Workflow
@@ -56,7 +56,7 @@ steps:
 			}
 		case "deploy":
 			if !strings.Contains(step.Config, "steps.deploy-export.model") {
-				t.Errorf("what is deployed: %s", step.Config)
+				t.Errorf("the deploy step has the settings %s", step.Config)
 			}
 		}
 	}
@@ -65,7 +65,7 @@ steps:
 	}
 }
 
-// What a name means is part of the steps, and a text that is a name's neighbour stays a text.
+// Names are resolved at compile time, but only in settings that take a file, dataset or model.
 func TestNamesAreLookedUp(t *testing.T) {
 	asked := ""
 	names := func(kind Kind, name Name) (string, error) {
@@ -91,9 +91,9 @@ steps:
 		t.Errorf("the command is\n%s, want\n%s", got, want)
 	}
 	if config := w.Steps()[1].Config; strings.Contains(config, "against") {
-		t.Errorf("what there is not was not left out: %s", config)
+		t.Errorf("the optional model that does not exist was not omitted: %s", config)
 	}
 	if want := "file clicks@3; dataset or table exam@1; model m@2; model m@champion or none; "; asked != want {
-		t.Errorf("asked for %s, want %s", asked, want)
+		t.Errorf("resolved %s, want %s", asked, want)
 	}
 }

@@ -9,25 +9,27 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Needs are what a spec reads from the disk of whoever submits it.
+// Needs lists the local files that a client must upload to submit a spec.
 type Needs struct {
-	// Workflows are files that it names as operators and whose texts are not there yet. As long as there are some, nothing else is known.
+	// Workflows are the referenced workflow files that are missing from Options.Workflows. While there are any, the
+	// other fields are empty.
 	Workflows []string
-	// Files are inputs whose value is a file, by the names that Options.Inputs has for them.
+	// Files are the file inputs, under their names in Options.Inputs.
 	Files []NeededFile
-	// Code are the folders whose files its commands see, by their path from that of the spec.
+	// Code lists the code directories of the steps, relative to the spec's directory.
 	Code []string
 }
 
-// NeededFile is an input with the path, folder or glob that is its value.
+// NeededFile is a file input with its value: a path, directory or glob.
 type NeededFile struct {
 	Input, Path string
-	// Default says that the path stands in a workflow and is relative to Folder, which is relative to that of the spec.
+	// Default is set if Path is a default in a workflow file. Path is then relative to Folder, which is relative to the
+	// spec's directory.
 	Default bool
 	Folder  string
 }
 
-// FindNeeds returns what a client has to bring. Mistakes of the spec are errors of type Problems.
+// FindNeeds returns the files that a client must upload. If the spec is invalid, the error is of type Problems.
 func FindNeeds(file, source string, o Options) (Needs, error) {
 	var needs Needs
 	Gather(source, func(name string) (string, error) {
@@ -50,13 +52,13 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		if input.Kind != File || json.Unmarshal([]byte(cmp.Or(input.Value, input.Default)), &path) != nil {
 			continue
 		}
-		if _, named := ParseName(path); named { // The cluster has it.
+		if _, named := ParseName(path); named { // It is already registered in the cluster.
 			continue
 		}
 		_, given := o.Inputs[input.Name]
 		needed := NeededFile{Input: input.Name, Path: path, Default: !given}
 		if within, _, inner := strings.Cut(input.Name, "#"); inner {
-			needed.Folder = beside(within, "")
+			needed.Folder = resolvePath(within, "")
 		}
 		needs.Files = append(needs.Files, needed)
 	}
@@ -64,14 +66,14 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 	return needs, nil
 }
 
-// SeenFolders returns the folders whose files commands see, also those that an input has told.
+// SeenFolders is like CodeFolders, but also returns the directories of the compiled steps, which may come from inputs.
 func SeenFolders(source string, workflows map[string]string, steps []*weirv1.Step) []string {
-	folders := CodeFolders(source, workflows)
+	dirs := CodeFolders(source, workflows)
 	for _, step := range steps {
 		if code, runs := CodeOf(step); runs && code != NoCode {
-			folders = append(folders, CodeFolder("", code))
+			dirs = append(dirs, CodeFolder("", code))
 		}
 	}
-	slices.Sort(folders)
-	return slices.Compact(folders)
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNeedsOfAWorkflow(t *testing.T) {
+func TestFindNeeds(t *testing.T) {
 	const outer = `apiVersion: weir/v1
 kind: Workflow
 name: outer
@@ -26,7 +26,7 @@ steps: {show: {operator: command, with: {command: [cat, "${inputs.table}"]}}}
 	inputs := map[string]string{"exam": `"exams/*.csv"`}
 	needs, err := FindNeeds("outer.yaml", outer, Options{Inputs: inputs})
 	if want := (Needs{Workflows: []string{"lib/inner.yaml"}}); err != nil || !reflect.DeepEqual(needs, want) {
-		t.Errorf("first %+v, %v", needs, err)
+		t.Errorf("without the inner workflow: got %+v, %v", needs, err)
 	}
 	needs, err = FindNeeds("outer.yaml", outer, Options{Inputs: inputs, Workflows: map[string]string{"lib/inner.yaml": inner}})
 	want := Needs{
@@ -38,9 +38,9 @@ steps: {show: {operator: command, with: {command: [cat, "${inputs.table}"]}}}
 		Code: []string{"lib", "tools"},
 	}
 	if err != nil || !reflect.DeepEqual(needs, want) {
-		t.Errorf("then %+v, %v, want %+v", needs, err, want)
+		t.Errorf("with the inner workflow: got %+v, %v; want %+v", needs, err, want)
 	}
 	if _, err := FindNeeds("outer.yaml", outer, Options{Workflows: map[string]string{"lib/inner.yaml": inner}}); err == nil {
-		t.Error("a missing input is no mistake")
+		t.Error("a missing input is not reported")
 	}
 }

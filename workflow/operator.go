@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// Operator describes a reusable unit of work: what it takes, what it gives, and which processes do it.
+// Operator defines a built-in kind of step: its settings, its outputs and the processes that run it.
 type Operator struct {
 	Name string
 	Doc  string
@@ -22,65 +22,66 @@ type Operator struct {
 	// Summary lists the phrases that the CLI prints for a step that has succeeded. Each names one output in braces, as in
 	// "loss {loss}", and is omitted if that output is not set.
 	Summary []string
-	// Settings are what a spec writes below "with".
+	// Settings is the type of the step's "with" section.
 	Settings Type
 	Outputs  []Output
-	// OpenOutputs operators have further outputs whose names only the run tells.
+	// OpenOutputs is set if a step can have further outputs, whose names are known only at run time.
 	OpenOutputs bool
-	// Gang lists the processes that a step needs at once.
+	// Gang lists the processes that a step needs at the same time.
 	Gang []Place
-	// Since is the edition that brought the operator; 0 for those of the first. Nodes that do not know it cannot run it.
+	// Since is the edition that added the operator, or 0 for the first. Older nodes cannot run it.
 	Since edition.Edition
-	// Computes marks an operator whose outputs follow from its settings and inputs alone, so that equal steps can share them.
+	// Computes is set if the outputs depend only on the settings, the data and the seed, so that they can be cached.
 	Computes bool
-	// Outlives marks an operator whose processes go on after the run, and are replaced for as long as they are wanted.
+	// Outlives is set if the processes keep running after the run has ended, and are restarted for as long as they are
+	// needed.
 	Outlives bool
-	// Retries and Restarts are the defaults of a step's settings of these names.
+	// Retries and Restarts are the defaults of the step fields with these names.
 	Retries, Restarts int
-	// rule completes and checks settings that depend on each other. It returns the path of the setting that is wrong, and
-	// what is.
+	// rule, if set, validates settings that depend on each other, and may fill in config. with is the section as it was
+	// written. It returns the path of the offending setting and a problem, or two empty strings.
 	rule func(config map[string]any, with *node) (setting, problem string)
 }
 
-// Output is a value that other steps can refer to.
+// Output is a value that other steps can reference.
 type Output struct {
 	Name string
 	Kind Kind
 	Doc  string
-	// Needs names the setting without which there is no such output; empty if there always is.
+	// Needs, if not empty, names the setting without which the output does not exist.
 	Needs string
 }
 
-// Place is a role in a gang. Count names the setting that holds the number of its processes; empty means one.
+// Place is a role in a gang. Count names the setting that holds its number of processes; empty means one process.
 type Place struct {
 	Role  weirv1.Role
 	Count string
 }
 
-// namePattern is that of a DNS label: names of workflows become parts of paths and host names.
+// namePattern matches a DNS label, because workflow names become parts of paths and host names.
 const (
 	namePattern = `^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
 	nameForm    = "1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit"
 )
 
-// Steps may be named like variables, too.
+// Step names may also contain underscores, like variables.
 const (
 	stepPattern = `^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`
 	stepForm    = "1 to 63 lower-case letters, digits, '-' and '_', beginning and ending with a letter or digit"
 )
 
-// modelPattern is narrower than a blob key's grammar and never a path.
+// modelPattern is stricter than the grammar of blob keys, and never matches a path.
 const (
 	modelPattern = `^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`
 	modelForm    = "1 to 128 letters, digits, '-', '_' and '.', beginning with a letter or digit"
 )
 
-// maxGang bounds replicas, partitions and with them the processes of a gang.
+// maxGang bounds the replicas and partitions, and therefore the processes of a gang.
 const maxGang = 65536
 
-var worker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
+// oneWorker is the gang of an operator that runs in a single worker process.
+var oneWorker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
 
-// operators is the registry. A new operator needs an entry here and a function in package worker.
 var operators = []Operator{
 	{
 		Name:     "split",
@@ -88,16 +89,16 @@ var operators = []Operator{
 		Summary:  []string{"{records} records"},
 		Computes: true,
 		Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
-		Settings: object(
+		Settings: objectOf(
 			Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 			Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 			readSetting,
 			Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories'."},
-			Setting{Name: "predict", Type: choice("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
+			Setting{Name: "predict", Type: oneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
 			Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
 			Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
 			Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
-			Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: choice("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
+			Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: oneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
 			Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
 			Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 			Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
@@ -117,7 +118,7 @@ var operators = []Operator{
 			{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
 			{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
 		},
-		Gang: worker, Retries: 1, rule: splitRule,
+		Gang: oneWorker, Retries: 1, rule: splitRule,
 	},
 	{
 		Name:     "train",
@@ -125,12 +126,12 @@ var operators = []Operator{
 		Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
 		Computes: true,
 		Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
-		Settings: object(
+		Settings: objectOf(
 			Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
 			Setting{Name: "validation", Since: edition.ThirdPart, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
 			Setting{Name: "validate_every", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
 			Setting{Name: "patience", Since: edition.ThirdPart, Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. Default: no early stopping."},
-			Setting{Name: "score", Since: edition.ThirdPart, Type: choice("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
+			Setting{Name: "score", Since: edition.ThirdPart, Type: oneOf("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
 			Setting{Name: "from", Since: edition.Earlier, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same."},
 			Setting{Name: "optimizer_state", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
 			Setting{Name: "again", Since: edition.Earlier, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
@@ -144,17 +145,17 @@ var operators = []Operator{
 			gangSetting("copies"),
 			Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
 			Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Number of passes over the training set."},
-			Setting{Name: "order", Default: "shuffled", Type: choice("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
+			Setting{Name: "order", Default: "shuffled", Type: oneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
 			gangSetting("checkpoint_every"),
 			gangSetting("checkpoint_keep"),
 			gangSetting("clip_norm"),
 			gangSetting("non_finite"),
-			Setting{Name: "mode", Default: ModeSync, Type: choice(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
+			Setting{Name: "mode", Default: ModeSync, Type: oneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
 			Setting{Name: "average_every", Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
 			Setting{Name: "staleness", Type: Type{Kind: Integer, Range: between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
 			Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
 			Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: atLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
-			Setting{Name: "codec", Default: "none", Type: choice("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
+			Setting{Name: "codec", Default: "none", Type: oneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
 			Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
 		),
 		Outputs: []Output{
@@ -177,7 +178,7 @@ var operators = []Operator{
 		Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
 		Computes: true,
 		Doc:      "Compute metrics for a trained model on held-out data.",
-		Settings: object(
+		Settings: objectOf(
 			Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
 			Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
 			Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
@@ -194,26 +195,26 @@ var operators = []Operator{
 			{Name: "records", Kind: Integer, Doc: "Number of records."},
 			{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 		},
-		Gang: worker, Retries: 1, rule: categoryRule("slices"),
+		Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),
 	},
 	{
 		Name:   "export",
 		Traits: Traits{Exports: true, SideEffects: true},
 		Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
-		Settings: object(
+		Settings: objectOf(
 			Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
 			Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
 			Setting{Name: "alias", Type: Type{Kind: Text, Pattern: aliasPattern, Form: aliasForm}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
 		),
 		Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
-		Gang:    worker, Retries: 1, rule: aliasRule,
+		Gang:    oneWorker, Retries: 1, rule: aliasRule,
 	},
 	deployOperator,
 	{
 		Name:   "command",
 		Traits: Traits{RunsCommand: true},
 		Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
-		Settings: object(
+		Settings: objectOf(
 			Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
 			Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
 			Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
@@ -233,12 +234,12 @@ var operators = []Operator{
 	replicateOperator,
 }
 
-var modelType = object(
+var modelType = objectOf(
 	Setting{Name: "layers", Type: Type{Kind: List, Items: &layerType, AtMost: 1000}, Doc: "Hidden layers, from first to last. The output layer is determined by the loss."},
 	Setting{Name: "image", Type: Type{Kind: List, Items: &Type{Kind: Integer, Range: between(1, 1<<14)}, AtMost: 3}, Doc: "For image layers: height and width of an image, followed by the number of channels if there is more than one."},
 	Setting{Name: "factors", Type: Type{Kind: Integer, Range: between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."},
 	Setting{Name: "pairs", Type: Type{Kind: Boolean}, Doc: "Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."},
-	Setting{Name: "loss", Type: choice("cross_entropy", "mse", "ranking"), Doc: "Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Default: cross_entropy or mse, depending on the label."},
+	Setting{Name: "loss", Type: oneOf("cross_entropy", "mse", "ranking"), Doc: "Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Default: cross_entropy or mse, depending on the label."},
 	Setting{Name: "class", Since: edition.Programs, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
 	Setting{Name: "command", Since: edition.Programs, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1}, Doc: "Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."},
 	Setting{Name: "arguments", Since: edition.Programs, Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."},
@@ -246,11 +247,11 @@ var modelType = object(
 	Setting{Name: "group", Type: Type{Kind: Text}, Doc: "Binary classification: a categorical feature that groups the records, such as user. The ranking loss compares records only within a group, and the evaluate operator reports group_auc."},
 )
 
-// What belongs to which type is checked by modelRule.
-var layerType = object(
-	Setting{Name: "type", Required: true, Type: choice("dense", "conv2d", "max_pool", "dropout", "layer_norm", "batch_norm", "cross"), Doc: "Layer type. 'conv2d' (2D convolution) and 'max_pool' (max pooling) require model.image. 'dropout' zeroes a fraction of the values during training to reduce overfitting. 'layer_norm' normalizes the values of each record and applies a learned scale and offset. 'batch_norm' does the same for each feature over one replica's batch, and for images also over all positions. 'cross' is a DCN V2 cross layer; each additional cross layer raises the order of the feature interactions by one."},
+// layerType is the type of a layer. modelRule checks which settings apply to which kind of layer.
+var layerType = objectOf(
+	Setting{Name: "type", Required: true, Type: oneOf("dense", "conv2d", "max_pool", "dropout", "layer_norm", "batch_norm", "cross"), Doc: "Layer type. 'conv2d' (2D convolution) and 'max_pool' (max pooling) require model.image. 'dropout' zeroes a fraction of the values during training to reduce overfitting. 'layer_norm' normalizes the values of each record and applies a learned scale and offset. 'batch_norm' does the same for each feature over one replica's batch, and for images also over all positions. 'cross' is a DCN V2 cross layer; each additional cross layer raises the order of the feature interactions by one."},
 	Setting{Name: "units", Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "Number of outputs of a dense layer, or of output channels of a conv2d layer. Required for both."},
-	Setting{Name: "activation", Type: choice("relu", "tanh", "sigmoid", "none"), Doc: "Activation function of a dense or conv2d layer. Default: relu."},
+	Setting{Name: "activation", Type: oneOf("relu", "tanh", "sigmoid", "none"), Doc: "Activation function of a dense or conv2d layer. Default: relu."},
 	Setting{Name: "size", Type: Type{Kind: Integer, Range: between(1, 1<<14)}, Doc: "Side length of the square kernel of a conv2d or max_pool layer. Required for both."},
 	Setting{Name: "rate", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the values that a dropout layer sets to 0."},
 	Setting{Name: "rank", Type: Type{Kind: Integer, Range: between(1, 1<<20)}, Doc: "For a cross layer with many inputs: rank of a low-rank factorization of its weight matrix."},
@@ -258,10 +259,10 @@ var layerType = object(
 
 var optimizerType = optimizerOf("sgd", "momentum", "adagrad", "adam", "ftrl")
 
-// optimizerOf returns the settings of an optimizer that is one of some kinds.
+// optimizerOf returns the type of an optimizer whose name is one of names.
 func optimizerOf(names ...string) Type {
-	return object(
-		Setting{Name: "name", Required: true, Type: choice(names...), Doc: "Optimization algorithm."},
+	return objectOf(
+		Setting{Name: "name", Required: true, Type: oneOf(names...), Doc: "Optimization algorithm."},
 		Setting{Name: "rate", Alias: "learning_rate", Required: true, Type: Type{Kind: Number, Range: above(0)}, Doc: "Learning rate."},
 		Setting{Name: "momentum", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Momentum factor, for the momentum optimizer only. Default: 0.9."},
 		Setting{Name: "beta1", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "For adam: decay rate of the running mean of the gradient. Default: 0.9."},
@@ -275,32 +276,35 @@ func optimizerOf(names ...string) Type {
 	)
 }
 
-var scheduleType = object(
-	Setting{Name: "name", Default: "constant", Type: choice("constant", "step", "cosine", "inverse_sqrt"), Doc: "Decay of the learning rate after the warmup."},
+var scheduleType = objectOf(
+	Setting{Name: "name", Default: "constant", Type: oneOf("constant", "step", "cosine", "inverse_sqrt"), Doc: "Decay of the learning rate after the warmup."},
 	Setting{Name: "warm_up", Type: Type{Kind: Integer, Range: between(0, 1<<31)}, Doc: "Warmup: number of training steps over which the learning rate rises linearly to its full value."},
 	Setting{Name: "steps", Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: "For the 'step' schedule: number of training steps between decays. For the 'cosine' schedule: number of training steps until the learning rate reaches 0, by default the length of the training job."},
 	Setting{Name: "factor", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "For the 'step' schedule: factor by which the learning rate is multiplied at each decay. Default: 0.1."},
 )
 
-func object(settings ...Setting) Type { return Type{Kind: Object, Settings: settings} }
+// objectOf returns the type of a mapping with the given settings.
+func objectOf(settings ...Setting) Type { return Type{Kind: Object, Settings: settings} }
 
-func choice(choices ...string) Type { return Type{Kind: Text, Choices: choices} }
+// oneOf returns the type of a string with the given choices.
+func oneOf(choices ...string) Type { return Type{Kind: Text, Choices: choices} }
 
-// categoryRule finds categories that cannot be read, as far as another step does not give them.
+// categoryRule returns a rule that validates the list of categorical features in a setting, unless it comes from
+// another step.
 func categoryRule(name string) func(map[string]any, *node) (setting, problem string) {
 	return func(config map[string]any, _ *node) (setting, problem string) {
-		var texts []string
-		if json.Unmarshal([]byte(encode(config[name])), &texts) != nil {
+		var terms []string
+		if json.Unmarshal([]byte(encodeJSON(config[name])), &terms) != nil {
 			return "", ""
 		}
-		if _, err := model.ParseCategories(texts); err != nil {
+		if _, err := model.ParseCategories(terms); err != nil {
 			return name, err.Error()
 		}
 		return "", ""
 	}
 }
 
-// splitRule refuses classes of a number that is to be predicted, and to hold records back where the test half has files of its own.
+// splitRule validates the settings of split, and converts them to the form that every release accepts.
 func splitRule(config map[string]any, with *node) (setting, problem string) {
 	if setting, problem = categoryRule("categories")(config, with); problem != "" {
 		return setting, problem
@@ -329,7 +333,7 @@ func splitRule(config map[string]any, with *node) (setting, problem string) {
 	}
 	for _, setting := range []string{"holdout", "hold_out"} {
 		if setting == "hold_out" && config["validation"] != nil {
-			continue // It says which records validate.
+			continue // It also selects the validation records.
 		}
 		if with.get(setting) != nil {
 			return setting, "'test' specifies separate files for the test set; remove 'holdout' and 'holdout_rows'"
@@ -339,7 +343,7 @@ func splitRule(config map[string]any, with *node) (setting, problem string) {
 	return "", ""
 }
 
-// validationRule finds shares that leave nothing to train on, as far as another step does not give them.
+// validationRule rejects fractions that leave no training data, unless they come from another step.
 func validationRule(config map[string]any) (setting, problem string) {
 	validation, given := config["validation"].(float64)
 	if holdout, known := config["holdout"].(float64); given && known && validation+holdout >= 1 {
@@ -348,7 +352,7 @@ func validationRule(config map[string]any) (setting, problem string) {
 	return "", ""
 }
 
-// zoneRule finds a time zone that there is not, as far as another step does not give it.
+// zoneRule rejects an unknown time zone, unless it comes from another step.
 func zoneRule(config map[string]any) (problem string) {
 	zone, _ := config["zone"].(string)
 	if found, _ := references(zone); len(found) > 0 {
@@ -360,7 +364,7 @@ func zoneRule(config map[string]any) (problem string) {
 	return ""
 }
 
-// missingRule finds replacements that cannot be, as far as another step does not give them.
+// missingRule rejects invalid imputations, except those that come from another step.
 func missingRule(config map[string]any) (setting, problem string) {
 	missing, _ := config["missing"].(map[string]any)
 	if missing == nil && config["missing_indicator"] == true {
@@ -381,13 +385,13 @@ func missingRule(config map[string]any) (setting, problem string) {
 	return "", ""
 }
 
-// trainRule fits processes to what they carry, and settings to their optimizer.
+// trainRule validates the settings of train, and fills in those that depend on the mode and the optimizer.
 func trainRule(config map[string]any, with *node) (setting, problem string) {
 	if setting, problem := parallelRule(config, with); problem != "" {
 		return setting, problem
 	}
-	leaves, of := unsigned(config["replicas"]), "replicas"
-	if shards := unsigned(config["model_parallel"].(map[string]any)["shards"]); shards > 1 {
+	leaves, of := toUint64(config["replicas"]), "replicas"
+	if shards := toUint64(config["model_parallel"].(map[string]any)["shards"]); shards > 1 {
 		leaves, of = leaves*shards, "replica shards"
 	}
 	if setting, problem := gangRule(config, with, leaves, of); problem != "" {
@@ -403,19 +407,19 @@ func trainRule(config map[string]any, with *node) (setting, problem string) {
 	if setting, problem := scoreRule(config); problem != "" {
 		return setting, problem
 	}
-	if setting, problem := earlierRule(config, with); problem != "" {
+	if setting, problem := warmStartRule(config, with); problem != "" {
 		return setting, problem
 	}
 	if setting, problem := tableRule(config["table"]); problem != "" {
 		return setting, problem
 	}
 	if !ok {
-		return "", "" // Another step makes it.
+		return "", "" // The optimizer comes from another step.
 	}
 	return optimizerRule(optimizer)
 }
 
-// scoreRule refuses settings of the validation where there is none, and trainings that cannot have one.
+// scoreRule rejects validation settings without a validation set, and a validation set where it is not supported.
 func scoreRule(config map[string]any) (setting, problem string) {
 	if config["validation"] == nil {
 		for _, setting := range []string{"validate_every", "patience", "score"} {
@@ -428,14 +432,14 @@ func scoreRule(config map[string]any) (setting, problem string) {
 	if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
 		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; use mode 'sync' or 'local', or add an evaluate step", mode)
 	}
-	if unsigned(config["model_parallel"].(map[string]any)["shards"]) > 1 {
+	if toUint64(config["model_parallel"].(map[string]any)["shards"]) > 1 {
 		return "validation", "validation is not supported with model_parallel, because no worker holds the whole model; add an evaluate step instead"
 	}
 	return "", ""
 }
 
-// earlierRule refuses what makes no sense without an earlier model, and trainings that cannot go on from one.
-func earlierRule(config map[string]any, with *node) (setting, problem string) {
+// warmStartRule rejects warm start settings without "from", and a warm start where it is not supported.
+func warmStartRule(config map[string]any, with *node) (setting, problem string) {
 	for _, setting := range []string{"optimizer_state", "again"} {
 		if config[setting] != nil && with.get("from") == nil {
 			return setting, setting + " applies only to a warm start; set 'from' to the earlier model"
@@ -444,7 +448,7 @@ func earlierRule(config map[string]any, with *node) (setting, problem string) {
 	switch {
 	case config["from"] == nil:
 		return "", ""
-	case unsigned(config["model_parallel"].(map[string]any)["shards"]) > 1:
+	case toUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
 		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; remove model_parallel"
 	case config["optimizer_state"] == true && config["mode"] != ModeSync:
 		return "optimizer_state", fmt.Sprintf("optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
@@ -452,11 +456,11 @@ func earlierRule(config map[string]any, with *node) (setting, problem string) {
 	return "", ""
 }
 
-// modelRule says what is wrong with a model, as far as that is known without its data. Settings that another step gives are
-// nobody's until then: the task checks the whole once more.
+// modelRule validates a model as far as is possible without its data. It skips a model whose settings come from another
+// step; the task validates the complete model again.
 func modelRule(config any) (setting, problem string) {
 	var spec model.Spec
-	if err := json.Unmarshal([]byte(encode(config)), &spec); err != nil {
+	if err := json.Unmarshal([]byte(encodeJSON(config)), &spec); err != nil {
 		return "", ""
 	}
 	if of, isMap := config.(map[string]any); isMap && spec.Program != nil && spec.Class != "" {
@@ -467,37 +471,37 @@ func modelRule(config any) (setting, problem string) {
 		return "", ""
 	}
 	problem = strings.TrimPrefix(err.Error(), "model: ")
-	// What is said of a setting begins with its name.
+	// A message about a setting starts with its name.
 	name := strings.TrimLeft(problem, `'"`)
 	name = name[:strings.IndexFunc(name+" ", func(r rune) bool { return r < 'a' || r > 'z' })]
-	if modelType.setting(name) == nil {
+	if modelType.settingNamed(name) == nil {
 		name = "layers"
 	}
 	return "model." + name, problem
 }
 
-// moduleOf returns the one way to write a class that people also name by its file: models/net.py:Net is models.net:Net.
+// moduleOf converts a class to its canonical form: models/net.py:Net becomes models.net:Net.
 func moduleOf(class string) string {
 	file, name, _ := strings.Cut(class, ":")
 	return strings.ReplaceAll(strings.TrimSuffix(file, ".py"), "/", ".") + ":" + name
 }
 
-// optimizerRule fills in the settings that an optimizer has, and refuses those that it has not. A name that another step
-// gives is nobody's until then: the task checks the whole once more.
+// optimizerRule fills in the defaults of an optimizer, and rejects settings that it does not have. It skips an
+// optimizer whose name comes from another step; the task validates it again.
 func optimizerRule(optimizer map[string]any) (setting, problem string) {
 	name, _ := optimizer["name"].(string)
-	own, known := optim.Settings(name)
+	local, known := optim.Settings(name)
 	if !known {
 		return "", ""
 	}
 	for _, setting := range []string{"momentum", "beta1", "beta2", "epsilon", "beta"} {
 		_, given := optimizer[setting]
-		standard, has := own[setting]
+		defaultValue, has := local[setting]
 		switch {
 		case given && !has:
 			return "optimizer." + setting, optim.Refuse(name, setting)
 		case has && !given:
-			optimizer[setting] = standard
+			optimizer[setting] = defaultValue
 		}
 	}
 	schedule, _ := optimizer["schedule"].(map[string]any)
@@ -511,8 +515,8 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 		return "optimizer.schedule.factor", "'factor' applies only to the 'step' schedule"
 	}
 	var spec optim.Spec
-	if json.Unmarshal([]byte(encode(optimizer)), &spec) != nil {
-		return "", "" // Another step gives some of it.
+	if json.Unmarshal([]byte(encodeJSON(optimizer)), &spec) != nil {
+		return "", "" // Some settings come from another step.
 	}
 	if err := spec.Validate(); err != nil {
 		return "optimizer", strings.TrimPrefix(err.Error(), "optimizer: ")
@@ -520,10 +524,10 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 	return "", ""
 }
 
-// Operators returns the registry, for documentation. It must not be changed.
+// Operators returns the built-in operators. The caller must not modify them.
 func Operators() []Operator { return operators }
 
-// OperatorNamed returns an operator of the registry, or nil. It must not be changed.
+// OperatorNamed returns a built-in operator, or nil. The caller must not modify it.
 func OperatorNamed(name string) *Operator { return operatorNamed(name) }
 
 func operatorNames() []string {
@@ -534,17 +538,18 @@ func operatorNames() []string {
 	return names
 }
 
-// with returns the operator as a step has it: without outputs whose setting is not given.
-func (o *Operator) with(settings *node) *Operator {
-	own := *o
-	own.Outputs = slices.DeleteFunc(slices.Clone(o.Outputs), func(output Output) bool {
+// forStep returns a copy of the operator without the outputs that require a setting which the step does not have.
+func (o *Operator) forStep(settings *node) *Operator {
+	local := *o
+	local.Outputs = slices.DeleteFunc(slices.Clone(o.Outputs), func(output Output) bool {
 		return output.Needs != "" && settings.get(output.Needs) == nil
 	})
-	return &own
+	return &local
 }
 
-// lacks says which setting a step has to have for an output, or "".
-func (o *Operator) lacks(output string) string {
+// missingSettingHint names the setting that an output requires, as a suffix for a message. It returns "" if there is
+// none.
+func (o *Operator) missingSettingHint(output string) string {
 	for _, known := range operatorNamed(o.Name).Outputs {
 		if known.Name == output && known.Needs != "" {
 			return ": that output requires the setting " + known.Needs
@@ -562,8 +567,8 @@ func operatorNamed(name string) *Operator {
 	return nil
 }
 
-// output returns the kind of an output.
-func (o *Operator) output(name string) (Kind, bool) {
+// outputKind returns the kind of an output, and whether a step can have it.
+func (o *Operator) outputKind(name string) (Kind, bool) {
 	for _, output := range o.Outputs {
 		if output.Name == name {
 			return output.Kind, true

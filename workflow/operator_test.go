@@ -12,27 +12,28 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// configs are the types that tasks decode settings into.
+// configs are the structs into which tasks decode the settings of each operator.
 var configs = map[string]any{
 	"split": SplitConfig{}, "train": TrainConfig{}, "evaluate": EvaluateConfig{},
 	"export": ExportConfig{}, "deploy": DeployConfig{}, "command": CommandConfig{},
 	"compare": CompareConfig{}, "predict": PredictConfig{}, "check": CheckConfig{}, "transform": TransformConfig{}, "replicate": ReplicateConfig{},
 }
 
-// TestTablesMatchTypes keeps the tables of settings and the types of tasks together: same names, kinds that fit.
-func TestTablesMatchTypes(t *testing.T) {
-	for _, operator := range Operators() {
-		config, ok := configs[operator.Name]
+// TestSettingsMatchConfigTypes checks that the settings of an operator and its struct have the same names and
+// compatible types.
+func TestSettingsMatchConfigTypes(t *testing.T) {
+	for _, op := range Operators() {
+		config, ok := configs[op.Name]
 		if !ok {
-			t.Errorf("operator %s has no type for its settings here", operator.Name)
+			t.Errorf("operator %s has no type for its settings here", op.Name)
 			continue
 		}
-		matchObject(t, operator.Name, operator.Settings, reflect.TypeOf(config))
+		matchObject(t, op.Name, op.Settings, reflect.TypeOf(config))
 	}
 }
 
-// foundOut are settings that no spec has: coordinators and tasks fill them in.
-var foundOut = []string{"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout"}
+// internalSettings are filled in by coordinators and tasks, and cannot be written in a spec.
+var internalSettings = []string{"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout"}
 
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 	fields := make(map[string]reflect.Type)
@@ -42,19 +43,19 @@ func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 		}
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		fields[name] = field.Type
-		if object.setting(name) == nil && !slices.Contains(foundOut, path+"."+name) {
-			t.Errorf("%s.%s is in %v and not in the table", path, name, typ)
+		if object.settingNamed(name) == nil && !slices.Contains(internalSettings, path+"."+name) {
+			t.Errorf("%s.%s is a field of %v but not a setting", path, name, typ)
 		}
 	}
 	for _, setting := range object.Settings {
 		field, ok := fields[setting.Name]
 		if !ok {
-			t.Errorf("%s.%s is in the table and not in %v", path, setting.Name, typ)
+			t.Errorf("%s.%s is a setting but not a field of %v", path, setting.Name, typ)
 			continue
 		}
 		matchType(t, path+"."+setting.Name, setting.Type, field)
 		if setting.Doc == "" || !strings.HasSuffix(setting.Doc, ".") {
-			t.Errorf("%s.%s has no sentence that describes it", path, setting.Name)
+			t.Errorf("%s.%s: the description must be a sentence", path, setting.Name)
 		}
 	}
 }
@@ -65,11 +66,11 @@ func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 		Number: {reflect.Float32, reflect.Float64}, List: {reflect.Slice}, Map: {reflect.Map}, Object: {reflect.Struct},
 		Dataset: {reflect.Struct}, Records: {reflect.Struct}, Model: {reflect.Struct},
 	}
-	if typ.Kind() == reflect.Pointer { // a setting that may be missing and has no default
+	if typ.Kind() == reflect.Pointer { // an optional setting without a default
 		typ = typ.Elem()
 	}
-	if (want.Kind.made() || want.Kind == Map) && typ == reflect.TypeFor[json.RawMessage]() {
-		return // It may be one of several kinds, and whoever opens it finds out which.
+	if (want.Kind.isArtifact() || want.Kind == Map) && typ == reflect.TypeFor[json.RawMessage]() {
+		return // It can hold one of several kinds, and is decoded later.
 	}
 	fits := false
 	for _, kind := range kinds[want.Kind] {
@@ -78,8 +79,8 @@ func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	made := map[Kind][]reflect.Type{
 		Dataset: {reflect.TypeFor[dataloader.Dataset]()}, Records: {reflect.TypeFor[dataloader.Dataset]()}, Model: {reflect.TypeFor[model.Trained](), reflect.TypeFor[model.Exported]()},
 	}
-	if !fits || want.Kind.made() && !slices.Contains(made[want.Kind], typ) {
-		t.Errorf("%s is %s in the table and %v in its type", path, want.Kind, typ)
+	if !fits || want.Kind.isArtifact() && !slices.Contains(made[want.Kind], typ) {
+		t.Errorf("%s: the setting has the kind %s, but the field has the type %v", path, want.Kind, typ)
 		return
 	}
 	switch want.Kind {
@@ -90,22 +91,22 @@ func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	}
 }
 
-// TestChoicesAreKnown asks the packages that do the work whether they know all that a spec can choose.
-func TestChoicesAreKnown(t *testing.T) {
-	for _, activation := range layerType.setting("activation").Type.Choices {
-		for _, units := range []float64{layerType.setting("units").Type.Range.Low, layerType.setting("units").Type.Range.High} {
+// TestChoicesAreImplemented checks that packages model and optim accept every choice that a spec can make.
+func TestChoicesAreImplemented(t *testing.T) {
+	for _, activation := range layerType.settingNamed("activation").Type.Choices {
+		for _, units := range []float64{layerType.settingNamed("units").Type.Range.Low, layerType.settingNamed("units").Type.Range.High} {
 			spec := model.Spec{Layers: []model.Layer{{Type: "dense", Units: int(units), Activation: activation}}}
 			if err := spec.Validate(); err != nil {
 				t.Error(err)
 			}
 		}
 	}
-	for _, name := range tableType.setting("optimizer").Type.setting("name").Type.Choices {
+	for _, name := range tableType.settingNamed("optimizer").Type.settingNamed("name").Type.Choices {
 		if err := (optim.Spec{Name: name, Rate: 0.1}).Validate(); err != nil {
 			t.Error(err)
 		}
 	}
-	for _, name := range scheduleType.setting("name").Type.Choices {
+	for _, name := range scheduleType.settingNamed("name").Type.Choices {
 		schedule := optim.Schedule{Name: name}
 		if name == "step" {
 			schedule.Steps = 1
@@ -116,7 +117,7 @@ func TestChoicesAreKnown(t *testing.T) {
 	}
 }
 
-// TestDefaultsAreComplete decodes the settings of a spec that says as little as it can.
+// TestDefaultsAreComplete decodes the settings of a minimal spec.
 func TestDefaultsAreComplete(t *testing.T) {
 	w, err := Compile("spec.yaml", `
 apiVersion: weir/v1
@@ -131,7 +132,7 @@ steps:
 		t.Fatal(err)
 	}
 	config := w.Steps()[1].Config
-	// As the split step would do it.
+	// Resolve the reference as the split step would.
 	config = strings.Replace(config, `"${steps.split.train}"`, "{}", 1)
 	var got TrainConfig
 	if err := json.Unmarshal([]byte(config), &got); err != nil {

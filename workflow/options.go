@@ -1,16 +1,17 @@
 package workflow
 
-// Options are what a spec is compiled with besides its text. The zero value is for one that needs nothing else.
+// Options are the parameters of a compilation. The zero value suits a self-contained spec.
 type Options struct {
-	// Inputs gives values to declared inputs, as JSON; the others take their defaults.
+	// Inputs holds values of the declared inputs, as JSON. The other inputs use their defaults.
 	Inputs map[string]string
-	// Workflows are the texts of the workflow files that the spec names as operators, and of those that these name. Their names
-	// are paths relative to the folder of the spec.
+	// Workflows holds the sources of the workflow files that the spec references, directly or indirectly, by path
+	// relative to the spec's directory. See Gather.
 	Workflows map[string]string
-	// Names finds what names such as clicks@3 mean. Without it each one is taken for right, and stays as it is.
+	// Names resolves names such as clicks@3. If it is nil, every name is accepted and left unresolved.
 	Names Names
-	// Secrets returns an error for a secret that the team does not have. Without it each one is taken to be there.
+	// Secrets returns an error for a secret that the team does not have. If it is nil, every secret is assumed to
+	// exist.
 	Secrets func(name string) error
-	// Operator is for a workflow that steps of others shall run: inputs without a default need no value yet.
+	// Operator compiles a workflow for use as an operator: inputs without a default need no value yet.
 	Operator bool
 }

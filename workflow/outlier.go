@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// normalizeType is that of the setting normalize.
+// normalizeType is the type of the setting "normalize".
 var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, since: func(text string) edition.Edition {
 	if text == "robust" {
 		return edition.RobustScaling
@@ -16,10 +16,10 @@ var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "
 	return edition.First
 }}
 
-// MaxOutlierWarnings is the number of features whose outliers are named.
+// MaxOutlierWarnings is the maximum number of features for which outliers are reported.
 const MaxOutlierWarnings = 5
 
-// OutlierWarning describes an outlier, and what a split with this value of normalize does about it.
+// OutlierWarning describes an outlier and its effect on a split with the given value of "normalize".
 func OutlierWarning(column string, o dataloader.Outlier, isLabel bool, normalize string) string {
 	effect := "this outlier distorts feature scaling and predictions; correct it, or set 'normalize: robust' in the split step"
 	switch {
@@ -31,7 +31,7 @@ func OutlierWarning(column string, o dataloader.Outlier, isLabel bool, normalize
 	return fmt.Sprintf("column %s: %s; %s", column, DescribeOutlier(o), effect)
 }
 
-// DescribeOutlier names an outlier and the usual values.
+// DescribeOutlier describes an outlier and the usual range of its column.
 func DescribeOutlier(o dataloader.Outlier) string {
 	text := func(x float32) string {
 		if plain := strconv.FormatFloat(float64(x), 'f', -1, 32); len(plain) <= 16 {

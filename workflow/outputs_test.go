@@ -8,8 +8,9 @@ import (
 	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
-// FuzzOutputs lets a command hand on anything as the value of any setting, and compares with it. The run goes on or fails and names the
-// step: every coordinator computes this from its log, so a panic would end all of them, and again after every start.
+// FuzzOutputs passes an arbitrary output of a command to settings and conditions. The run must continue, or fail and
+// name the step. Every coordinator evaluates this while applying the log, so a panic would crash all of them, again
+// after every restart.
 func FuzzOutputs(f *testing.F) {
 	const spec = `
 apiVersion: weir/v1
@@ -39,11 +40,11 @@ steps:
 		}
 	}
 	f.Fuzz(func(t *testing.T, setting uint8, value string) {
-		operator, text := "train", `data: "${steps.halves.train}", `+settings[int(setting)%len(settings)]
+		op, text := "train", `data: "${steps.halves.train}", `+settings[int(setting)%len(settings)]
 		if strings.Contains(text, "label") {
-			operator, text = "split", strings.Replace(text, "steps.halves.train", "inputs.table", 1)
+			op, text = "split", strings.Replace(text, "steps.halves.train", "inputs.table", 1)
 		}
-		w, err := Compile("spec.yaml", strings.NewReplacer("OPERATOR", operator, "SETTINGS", text).Replace(spec), Options{})
+		w, err := Compile("spec.yaml", strings.NewReplacer("OPERATOR", op, "SETTINGS", text).Replace(spec), Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,20 +8,20 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// defaultMicroBatches keeps two shards of a pipeline busy four fifths of the time.
+// defaultMicroBatches keeps the two shards of a pipeline busy 80% of the time.
 const defaultMicroBatches = 4
 
-// parallelType divides a model among the shards of a model group.
-var parallelType = object(
+// parallelType is the type of the setting "model_parallel".
+var parallelType = objectOf(
 	Setting{Name: "shards", Default: 1, Early: true, Type: Type{Kind: Integer, Range: between(1, model.MaxShards)}, Doc: "Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'clip_norm' or 'codec: int8'."},
-	Setting{Name: "split", Type: choice(model.SplitLayers, model.SplitPipeline), Doc: "Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type. Default: layers."},
+	Setting{Name: "split", Type: oneOf(model.SplitLayers, model.SplitPipeline), Doc: "Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type. Default: layers."},
 	Setting{Name: "micro_batches", Type: Type{Kind: Integer, Range: between(1, model.MaxMicroBatches)}, Doc: "For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. Default: 4."},
 )
 
-// parallelRule fills in how a model is divided, and refuses what does not go with it.
+// parallelRule fills in the defaults of model parallelism, and rejects settings that conflict with it.
 func parallelRule(config map[string]any, with *node) (setting, problem string) {
 	parallel := config["model_parallel"].(map[string]any)
-	shards := unsigned(parallel["shards"])
+	shards := toUint64(parallel["shards"])
 	if given := with.get("model_parallel"); given != nil && len(given.fields) > 0 && given.get("shards") == nil {
 		return "model_parallel", "model_parallel requires the number of shards; for example, add 'shards: 2'"
 	}
@@ -35,7 +35,7 @@ func parallelRule(config map[string]any, with *node) (setting, problem string) {
 		parallel["micro_batches"] = defaultMicroBatches
 	}
 	_, doubles := config["double_after"]
-	switch mode, replicas, partitions := config["mode"], unsigned(config["replicas"]), unsigned(config["partitions"]); {
+	switch mode, replicas, partitions := config["mode"], toUint64(config["replicas"]), toUint64(config["partitions"]); {
 	case mode != ModeSync:
 		return "model_parallel.shards", fmt.Sprintf("model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
 	case doubles:
@@ -45,16 +45,16 @@ func parallelRule(config map[string]any, with *node) (setting, problem string) {
 	case partitions < shards:
 		return "model_parallel.shards", fmt.Sprintf("%d partitions for %d shards: each shard needs at least one partition", partitions, shards)
 	}
-	return divisionRule(parallel, config["model"])
+	return shardingRule(parallel, config["model"])
 }
 
-// divisionRule says why a model cannot be divided, as far as that is known without its data.
-func divisionRule(parallel map[string]any, config any) (setting, problem string) {
+// shardingRule checks that the model can be sharded, as far as is possible without its data.
+func shardingRule(parallel map[string]any, config any) (setting, problem string) {
 	var spec model.Spec
 	var p model.Parallel
-	if json.Unmarshal([]byte(encode(config)), &spec) != nil || json.Unmarshal([]byte(encode(parallel)), &p) != nil ||
+	if json.Unmarshal([]byte(encodeJSON(config)), &spec) != nil || json.Unmarshal([]byte(encodeJSON(parallel)), &p) != nil ||
 		p.Split != model.SplitLayers && p.Split != model.SplitPipeline {
-		return "", "" // Another step gives some of it. The task checks the whole once more.
+		return "", "" // Some settings come from another step. The task validates them again.
 	}
 	if err := p.Validate(spec); err != nil {
 		return "model_parallel.shards", strings.TrimPrefix(err.Error(), "model: ")

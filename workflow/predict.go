@@ -6,26 +6,27 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// PredictConfig adds what a model says to each record of a table. Outputs: table (file), records (integer), unknown_share (number).
+// PredictConfig holds the settings of the predict operator.
 type PredictConfig struct {
-	// Data is the path of a file or folder, or a glob.
+	// Data is a file, directory or glob.
 	Data string `json:"data"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
-	// Header names the columns of CSV files whose first line is a record.
+	// Header names the columns of CSV files without a header row.
 	Header []string      `json:"header,omitempty"`
 	Model  model.Trained `json:"model"`
-	// Columns are those of the data that stay; nil for all.
+	// Columns are the input columns to copy to the output; nil for all.
 	Columns []string `json:"columns,omitzero"`
-	// To is the name of the file that is made, see dataloader.CheckWritable.
+	// To is the name of the output file; see dataloader.CheckWritable.
 	To string `json:"to,omitempty"`
 }
 
-// tableFiles describes settings that read a table.
+// tableFiles documents a setting that names the files of a table.
 const tableFiles = "File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads."
 
 var headerSetting = Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row."}
 
+// toSetting returns the setting "to", the name of an output table, with the given default.
 func toSetting(name string) Setting {
 	return Setting{Name: "to", Default: name, Type: Type{Kind: Text}, Doc: "Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst."}
 }
@@ -36,7 +37,7 @@ var predictOperator = Operator{
 	Doc:      "Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. An interrupted step resumes where it stopped.",
 	Since:    edition.Tables,
 	Computes: true,
-	Settings: object(
+	Settings: objectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles + " Columns are matched by name. The label column is optional."},
 		headerSetting,
 		readSetting,
@@ -49,10 +50,10 @@ var predictOperator = Operator{
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 		{Name: "unknown_share", Kind: Number, Doc: "Fraction of the categorical values that were not seen in training. The model has no information about these values."},
 	},
-	Gang: worker, Retries: 1, Restarts: 10, rule: toRule,
+	Gang: oneWorker, Retries: 1, Restarts: 10, rule: toRule,
 }
 
-// toRule refuses names of files that cannot be made, as far as another step does not give them.
+// toRule rejects an output file whose format cannot be written, unless its name comes from another step.
 func toRule(config map[string]any, _ *node) (setting, problem string) {
 	name, _ := config["to"].(string)
 	if found, _ := references(name); len(found) > 0 {

@@ -10,7 +10,7 @@ import (
 // priorityNames are in the order of the values of weirv1.Priority.
 var priorityNames = []string{"low", "normal", "high"}
 
-// ParsePriority reads low, normal or high.
+// ParsePriority parses low, normal or high.
 func ParsePriority(name string) (weirv1.Priority, error) {
 	i := slices.Index(priorityNames, name)
 	if i < 0 {
@@ -19,7 +19,7 @@ func ParsePriority(name string) (weirv1.Priority, error) {
 	return weirv1.Priority_PRIORITY_LOW + weirv1.Priority(i), nil
 }
 
-// PriorityName is the reverse of ParsePriority. A priority that is unspecified or unknown is normal.
+// PriorityName is the inverse of ParsePriority. It returns "normal" for an unspecified or unknown priority.
 func PriorityName(p weirv1.Priority) string {
 	if p < weirv1.Priority_PRIORITY_LOW || p > weirv1.Priority_PRIORITY_HIGH {
 		p = weirv1.Priority_PRIORITY_NORMAL

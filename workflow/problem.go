@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/internal/wording"
 )
 
-// maxProblems bounds a report. Whoever has more reads the first ones first.
+// maxProblems bounds the length of a report. Further problems are only counted.
 const maxProblems = 20
 
-// Problem is a mistake in a spec, at its place.
+// Problem is an error or warning at a position in a file.
 type Problem struct {
 	File string `json:"file"`
 	// Line and Column count from 1, in characters.
@@ -22,13 +22,13 @@ type Problem struct {
 	Column  int    `json:"column"`
 	Width   int    `json:"width,omitempty"`
 	Message string `json:"message"`
-	// Fix is what would be right in that place, if it is clear.
+	// Fix, if not empty, is a suggested replacement for the marked text.
 	Fix string `json:"fix,omitempty"`
-	// Excerpt is the line with a mark below the place; it may be empty.
+	// Excerpt, if not empty, is the source line with a marker below the position.
 	Excerpt string `json:"excerpt,omitempty"`
 }
 
-// Problems is the error of a spec that is not valid: all that is wrong with it, in the order of the file.
+// Problems is the error for an invalid spec. It lists all problems in source order.
 type Problems []Problem
 
 func (p Problems) Error() string {
@@ -45,10 +45,10 @@ func (p Problems) Error() string {
 	return text.String()
 }
 
-// problems collects the mistakes of one file.
-type problems struct {
+// reporter holds the source of one file and collects its problems.
+type reporter struct {
 	file string
-	// source has a single kind of line break, as the parser counts them.
+	// source has its line breaks normalized to line feeds, so that lines are counted as the parser counts them.
 	source string
 	lines  []string
 	list   []locatedProblem
@@ -59,50 +59,51 @@ type locatedProblem struct {
 	message string
 }
 
-func newProblems(file, source string) *problems {
-	source = strings.TrimPrefix(source, "\ufeff") // Editors on Windows begin a file with it.
+// newReporter returns a reporter for source. file is used only in messages.
+func newReporter(file, source string) *reporter {
+	source = strings.TrimPrefix(source, "\ufeff") // Windows editors write a byte order mark.
 	source = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(source)
-	return &problems{file: file, source: source, lines: strings.Split(source, "\n")}
+	return &reporter{file: file, source: source, lines: strings.Split(source, "\n")}
 }
 
 // report records a problem. Some checks also run inside the replicated state machine, so their text is frozen in the
 // source and is reworded here.
-func (p *problems) report(at span, format string, args ...any) {
+func (p *reporter) report(at span, format string, args ...any) {
 	p.list = append(p.list, locatedProblem{at, wording.Display(fmt.Sprintf(format, args...))})
 }
 
-// line returns the line of a place.
-func (p *problems) line(at span) string {
+// line returns the source line that contains a position.
+func (p *reporter) line(at span) string {
 	if at.line > len(p.lines) {
 		return ""
 	}
 	return p.lines[at.line-1]
 }
 
-// err returns the problems in the order of the file, or nil.
-func (p *problems) err() error {
+// err returns the problems in source order as Problems, or nil.
+func (p *reporter) err() error {
 	if len(p.list) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(p.list, func(a, b locatedProblem) int {
 		return cmp.Or(cmp.Compare(a.at.line, b.at.line), cmp.Compare(a.at.column, b.at.column))
 	})
-	list := slices.Compact(p.list) // An alias repeats the mistakes of what it stands for.
+	list := slices.Compact(p.list) // A YAML alias repeats the problems of its anchor.
 	var result Problems
 	for i, problem := range list {
-		told := Problem{File: p.file, Line: problem.at.line, Column: problem.at.column, Width: problem.at.width, Message: problem.message}
+		reported := Problem{File: p.file, Line: problem.at.line, Column: problem.at.column, Width: problem.at.width, Message: problem.message}
 		if i == maxProblems {
-			told.Message = fmt.Sprintf("%d more problems not shown", len(list)-i)
-			return append(result, told)
+			reported.Message = fmt.Sprintf("%d more problems not shown", len(list)-i)
+			return append(result, reported)
 		}
-		told.Excerpt, told.Fix = p.excerpt(problem.at), p.fix(problem)
-		result = append(result, told)
+		reported.Excerpt, reported.Fix = p.excerpt(problem.at), p.fix(problem)
+		result = append(result, reported)
 	}
 	return result
 }
 
-// excerpt shows the line of a place and marks it. Of a long line it shows what is around the place.
-func (p *problems) excerpt(at span) string {
+// excerpt returns the line of a position with a marker below it. A long line is cut to the part around the position.
+func (p *reporter) excerpt(at span) string {
 	const before, limit = 60, 120
 	line := []rune(p.line(at))
 	start := min(at.column-1, len(line))
@@ -115,7 +116,7 @@ func (p *problems) excerpt(at span) string {
 		line = append(line[:limit:limit], '…')
 		width = max(min(width, limit-start), 1)
 	}
-	// Tabs stay tabs below, so that the mark stands where the eye expects it.
+	// Tabs are copied, so that the marker stays aligned.
 	indent := []rune(strings.Repeat(" ", start))
 	for i := range indent {
 		if line[i] == '\t' {
@@ -166,11 +167,11 @@ func suggest(name string, known []string) string {
 	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
 }
 
-// suggested finds the wrong name and the right one in a message that ends as suggest makes it.
+// suggested extracts the wrong name and the correction from a message that ends with a suggestion.
 var suggested = regexp.MustCompile(`"([^"\\]+)"[^"]* \(did you mean "([^"\\]+)"\?\)$`)
 
-// fix returns what would be right in the place of a problem, or "".
-func (p *problems) fix(problem locatedProblem) string {
+// fix returns a replacement for the text that a problem marks, or "".
+func (p *reporter) fix(problem locatedProblem) string {
 	names := suggested.FindStringSubmatch(problem.message)
 	line := []rune(p.line(problem.at))
 	from := problem.at.column - 1
@@ -184,7 +185,7 @@ func (p *problems) fix(problem locatedProblem) string {
 	return strings.Replace(written, names[1], names[2], 1)
 }
 
-// firstSentence returns the beginning of a description as a part of another sentence.
+// firstSentence returns the first sentence of a description, in a form that fits into another sentence.
 func firstSentence(doc string) string {
 	first, _, _ := strings.Cut(strings.TrimSuffix(doc, "."), ". ")
 	if len(first) > 1 && (first[1] == ' ' || first[1] >= 'a' && first[1] <= 'z') {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// compileModel compiles a training with some settings of its model, and returns its step.
+// compileModel compiles a workflow whose train step has the given model and extra fields, and returns that step.
 func compileModel(t *testing.T, settings, more string) (*Workflow, *weirv1.Step, error) {
 	t.Helper()
 	w, err := Compile("spec.yaml", `apiVersion: weir/v1
@@ -27,13 +27,13 @@ steps:
 	return w, w.Steps()[1], nil
 }
 
-func TestAModelMayBeAProgram(t *testing.T) {
+func TestCustomModel(t *testing.T) {
 	w, step, err := compileModel(t, `{class: "models/net.py:Net", code: src, arguments: {hidden: "${inputs.width}", sizes: [1, {a: "x ${inputs.width}"}], rate: 0.5, bias: null}}`, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if w.Edition() < edition.Programs {
-		t.Errorf("it needs edition %d, which old nodes have", w.Edition())
+		t.Errorf("got edition %d, want one that old nodes do not have", w.Edition())
 	}
 	var config TrainConfig
 	if err := json.Unmarshal([]byte(step.Config[:strings.Index(step.Config, `"data":`)]+`"data":{}`+step.Config[strings.Index(step.Config, `"data":`)+len(`"data":"${steps.split.train}"`):]), &config); err != nil {
@@ -47,17 +47,17 @@ func TestAModelMayBeAProgram(t *testing.T) {
 		t.Errorf("workers have %d bytes of memory and servers %d", workers, servers)
 	}
 	if step.Reuse {
-		t.Error("the result of a program is taken from another run without being asked for")
+		t.Error("a custom model is cached by default")
 	}
-	if folders := SeenFolders("steps: {train: {operator: train, with: {model: {class: a:B, code: lib}}}, other: {operator: train, with: {}}}", nil, w.Steps()); !slices.Equal(folders, []string{"lib", "src"}) {
-		t.Errorf("the folders with code are %v", folders)
+	if dirs := SeenFolders("steps: {train: {operator: train, with: {model: {class: a:B, code: lib}}}, other: {operator: train, with: {}}}", nil, w.Steps()); !slices.Equal(dirs, []string{"lib", "src"}) {
+		t.Errorf("got the code directories %v", dirs)
 	}
 	if _, step, err = compileModel(t, `{command: [./net]}`, "cache: true, "); err != nil || !step.Reuse {
 		t.Errorf("cache: true has no effect: %v", err)
 	}
 }
 
-func TestMistakesInProgramsAreNamed(t *testing.T) {
+func TestInvalidCustomModels(t *testing.T) {
 	for settings, want := range map[string]string{
 		`{class: "net:Net", layers: [{type: dense, units: 3}]}`: "spec.yaml:7:124: 'layers' applies only to built-in models; net:Net defines its own layers",
 		`{class: net}`:                          `must be MODULE:CLASS, such as net:Net for the class Net in net.py, got "net"`,

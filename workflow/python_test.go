@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestPythonIsCurrent holds the functions that stand for operators in Python to the tables.
+// TestPythonIsCurrent checks that python/weir/steps.py matches the operator definitions, or regenerates it.
 func TestPythonIsCurrent(t *testing.T) {
 	const file = "../python/weir/steps.py"
 	want := pythonSteps(t)
@@ -19,18 +19,19 @@ func TestPythonIsCurrent(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(file); err != nil || string(got) != want {
-		t.Errorf("%s is not what the tables say: run go generate ./workflow (%v)", file, err)
+		t.Errorf("%s is out of date; run go generate ./workflow (%v)", file, err)
 	}
 }
 
-// pythonReserved are words of Python that settings may have as names: a function takes from_ for from.
+// pythonReserved are the Python keywords that could be names of settings. Such a parameter gets a trailing underscore,
+// as in from_.
 var pythonReserved = []string{"and", "as", "class", "def", "for", "from", "global", "if", "import", "in", "is", "lambda", "not", "or", "pass", "with", "while", "yield"}
 
-// notInPython are fields of a step that Python says in other ways.
+// notInPython are the fields of a step that the Python API expresses differently.
 var notInPython = []string{"operator", "steps", "with", "each", "at_most", "best", "search"}
 
-// pythonOptions are fields of a step that have another name in Python, since a setting has theirs there: transform keeps the rows where
-// something holds.
+// pythonOptions renames the step fields that would clash with an operator's setting in Python, such as the "where" of
+// transform.
 var pythonOptions = map[string]string{"where": "nodes"}
 
 const pythonHead = `"""The built-in operators. Inside a function decorated with @weir.workflow, each call adds a step:
@@ -99,8 +100,8 @@ func pythonSteps(t *testing.T) string {
 		fmt.Fprintf(&functions, "\n\ndef %s(\n    *,\n", o.Name)
 		var docs strings.Builder
 		for _, s := range bothSpellings(o.Settings.Settings) {
-			if options.setting(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
-				t.Errorf("%s: the setting %s has the name of an option of each step, and Python has one place for both", o.Name, s.Name)
+			if options.settingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
+				t.Errorf("%s: the setting %s clashes with a step option of the same name in Python", o.Name, s.Name)
 			}
 			annotation := p.typeOf(class+camel(s.Name), s.Type)
 			if s.Required {
@@ -127,7 +128,7 @@ func bothSpellings(settings []Setting) (all []Setting) {
 	return all
 }
 
-// pythonWriter collects the types of mappings, which stand before the functions.
+// pythonWriter collects the TypedDict definitions, which precede the functions.
 type pythonWriter struct {
 	t       *testing.T
 	objects strings.Builder
@@ -139,7 +140,7 @@ func (p *pythonWriter) object(name string, t Type, without []string, more string
 		if slices.Contains(without, s.Name) {
 			continue
 		}
-		if slices.Contains(pythonReserved, s.Name) { // no name of a field in a class
+		if slices.Contains(pythonReserved, s.Name) { // A keyword cannot be a field of a class.
 			fmt.Fprintf(&words, "%q: %s | type[Any], ", s.Name, p.typeOf(name+camel(s.Name), s.Type))
 			continue
 		}
@@ -154,7 +155,7 @@ func (p *pythonWriter) object(name string, t Type, without []string, more string
 	fmt.Fprintf(&p.objects, "\n    class %s(%s, total=False):\n%s", name, base, fields.String())
 }
 
-// typeOf returns the type of a setting. References have that of what they stand for.
+// typeOf returns the Python type of a setting. A reference has the type of its target.
 func (p *pythonWriter) typeOf(name string, t Type) string {
 	switch t.Kind {
 	case Text:
@@ -186,7 +187,7 @@ func (p *pythonWriter) typeOf(name string, t Type) string {
 		return "Mapping[str, " + items + "]"
 	case Object:
 		p.object(name, t, nil, "")
-		if t.setting("class") != nil {
+		if t.settingNamed("class") != nil {
 			return name + " | type[Any]" // the class itself
 		}
 		return name
@@ -218,7 +219,7 @@ func pythonDoc(s Setting) string {
 	if s.Default == nil {
 		return s.Doc
 	}
-	return fmt.Sprintf("%s Default: %s.", s.Doc, encode(s.Default))
+	return fmt.Sprintf("%s Default: %s.", s.Doc, encodeJSON(s.Default))
 }
 
 func pythonName(name string) string {

@@ -17,8 +17,9 @@ import (
 //go:embed testdata/reference.md.in
 var referenceIntroduction string
 
-// TestReadmeIsCurrent checks that the workflow reference matches its introduction and the tables of settings.
-func TestReadmeIsCurrent(t *testing.T) {
+// TestReferenceIsCurrent checks that the workflow reference matches its introduction and the setting definitions, or
+// regenerates it.
+func TestReferenceIsCurrent(t *testing.T) {
 	const file = "../docs/reference/workflow.md"
 	want := referenceIntroduction + settingsReference()
 	if *rewrite {
@@ -41,8 +42,8 @@ func TestReadmeIsCurrent(t *testing.T) {
 	}
 }
 
-// TestReadmeNamesFunctions checks that the expression reference documents every function of conditions and formulas.
-func TestReadmeNamesFunctions(t *testing.T) {
+// TestReferenceListsFunctions checks that the expression reference documents every function of conditions and formulas.
+func TestReferenceListsFunctions(t *testing.T) {
 	const file = "../docs/reference/expressions.md"
 	content, err := os.ReadFile(file)
 	if err != nil {
@@ -73,12 +74,12 @@ func settingsReference() string {
 	section("Top-level fields", "", specType)
 	section("Input fields", "", inputType)
 	section("Step fields", "", stepType)
-	for _, operator := range operators {
-		section("`"+operator.Name+"`", "\n"+markdown(operator.Doc)+"\n", operator.Settings)
-		if len(operator.Outputs) > 0 {
+	for _, op := range operators {
+		section("`"+op.Name+"`", "\n"+markdown(op.Doc)+"\n", op.Settings)
+		if len(op.Outputs) > 0 {
 			text.WriteString("\n| Output | Type | Description |\n| --- | --- | --- |\n")
 		}
-		for _, output := range operator.Outputs {
+		for _, output := range op.Outputs {
 			fmt.Fprintf(&text, "| `%s` | %s | %s |\n", output.Name, output.Kind, markdown(output.Doc))
 		}
 	}

@@ -8,31 +8,32 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// referent is what a reference means.
+// referent is what the compiler knows about the target of a reference.
 type referent struct {
-	// kind is empty for a value that exists and is of whatever kind it is.
+	// kind is empty if the value is known, or if it is a loop value of any kind.
 	kind Kind
-	// value is nil where it is not known yet.
+	// value is nil if it is not known yet.
 	value *node
-	// step is set for what a step makes. Such a value takes its place when the step begins that reads it, not before.
-	step bool
-	// here is set for one of the same workflow: its values are not known when the run begins.
-	here bool
-	// made is set for each value of a loop over a list that a step makes: the list may have mappings, whose parts have names.
-	made bool
+	// fromStep marks an output of a step. It is substituted only when the step that reads it is queued.
+	fromStep bool
+	// sameRun marks an output of a step of the same workflow, which is not known when the run starts.
+	sameRun bool
+	// dynamic marks the value of a loop over a list that a step outputs. The items may be mappings, so any field of it
+	// may be referenced.
+	dynamic bool
 }
 
-// refer finds what a reference means, and notes who needs it. It reports what there is not.
+// refer resolves a reference and records the dependency. It reports a target that does not exist.
 func (c *compiler) refer(path []string, at span) (referent, bool) {
 	name := strings.Join(path, ".")
 	if encoded, ok := c.known[name]; ok {
-		c.noteAround(c.outermost(), name)
-		value, err := decode(encoded)
+		c.capture(c.outermost(), name)
+		value, err := decodeJSON(encoded)
 		if err != nil {
 			c.report(at, "%s is not JSON: %v", name, err)
 			return referent{}, false
 		}
-		return referent{value: nodeOf(value, at), step: path[0] == "steps"}, true
+		return referent{value: nodeOf(value, at), fromStep: path[0] == "steps"}, true
 	}
 	switch path[0] {
 	case "inputs":
@@ -41,9 +42,9 @@ func (c *compiler) refer(path []string, at span) (referent, bool) {
 			return referent{}, false
 		}
 		if c.outer != nil {
-			c.noteAround(c.outermost(), name) // So whoever compares two runs sees that the step depends on it.
+			c.capture(c.outermost(), name) // This makes the dependency visible to Changed.
 		}
-		if in.later {
+		if in.deferred {
 			return referent{kind: in.Kind}, true
 		}
 		return referent{kind: in.Kind, value: in.node(at)}, true
@@ -55,13 +56,13 @@ func (c *compiler) refer(path []string, at span) (referent, bool) {
 	return c.referToStep(path, at)
 }
 
-// input finds a declared input that has a value.
+// input returns a declared input, or nil if it does not exist or has no value.
 func (c *compiler) input(name string, at span) *Input {
 	names := make([]string, len(c.inputs))
 	for i := range c.inputs {
 		if c.inputs[i].Name == name {
-			if c.inputs[i].Value == "" && !c.inputs[i].later {
-				return nil // Reported where it is declared.
+			if c.inputs[i].Value == "" && !c.inputs[i].deferred {
+				return nil // The problem was reported at the declaration.
 			}
 			return &c.inputs[i]
 		}
@@ -71,16 +72,16 @@ func (c *compiler) input(name string, at span) *Input {
 	return nil
 }
 
-// referToEach finds a value of a loop around.
+// referToEach resolves a variable of an enclosing loop.
 func (c *compiler) referToEach(name string, at span) (referent, bool) {
 	var names []string
 	for level := c; level != nil; level = level.outer {
 		if found, ok := level.each[name]; ok {
-			c.noteAround(level, name)
+			c.capture(level, name)
 			return found, true
 		}
-		if level.each["each"].made {
-			c.noteAround(level, name)
+		if level.each["each"].dynamic {
+			c.capture(level, name)
 			return referent{}, true
 		}
 		names = append(names, sortedKeys(level.each)...)
@@ -100,22 +101,22 @@ func (c *compiler) outermost() *compiler {
 	return c
 }
 
-// noteAround tells all workflows between this one and an outer one that they hand a value on.
-func (c *compiler) noteAround(owner *compiler, name string) {
+// capture records a value as captured by every workflow from c up to, but excluding, its owner.
+func (c *compiler) capture(owner *compiler, name string) {
 	for level := c; level != owner; level = level.outer {
-		level.around[name] = true
+		level.captured[name] = true
 	}
 }
 
-// referToStep finds an output of a step, here or around.
+// referToStep resolves an output of a step in this workflow or an enclosing one.
 func (c *compiler) referToStep(path []string, at span) (referent, bool) {
 	var names []string
 	owner := c
 	for ; owner != nil; owner = owner.outer {
-		if _, declared := owner.units[path[1]]; declared {
+		if _, declared := owner.signatures[path[1]]; declared {
 			break
 		}
-		names = append(names, sortedKeys(owner.units)...)
+		names = append(names, sortedKeys(owner.signatures)...)
 	}
 	if owner == nil {
 		c.report(at, "there is no step %q%s", path[1], suggest(path[1], names))
@@ -124,34 +125,34 @@ func (c *compiler) referToStep(path []string, at span) (referent, bool) {
 	if _, noted := owner.needs[path[1]]; !noted && owner.needs != nil {
 		owner.needs[path[1]] = at
 	}
-	u := owner.units[path[1]]
+	u := owner.signatures[path[1]]
 	kind, used, problem := u.output(path[2:])
 	if problem != "" && owner.inHandler && len(path) == 3 && path[2] == reasonOutput {
-		c.since = max(c.since, edition.FailureValues)
-		c.noteAround(owner, strings.Join(path, "."))
-		return referent{kind: Text, step: true, here: owner == c}, true
+		c.minEdition = max(c.minEdition, edition.FailureValues)
+		c.capture(owner, strings.Join(path, "."))
+		return referent{kind: Text, fromStep: true, sameRun: owner == c}, true
 	}
 	if problem == "" && kind != "" && used < len(path)-2 {
-		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+used], "."), article(kind))
+		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+used], "."), withArticle(kind))
 	}
-	if problem != "" || kind == "" { // An operator that there is not was reported before.
+	if problem != "" || kind == "" { // An unknown operator has already been reported.
 		if problem != "" {
 			c.report(at, "%s", problem)
 		}
 		return referent{}, false
 	}
-	if u != nil && u.consistsOfRuns() {
-		if owner.wanted[path[1]] == nil {
-			owner.wanted[path[1]] = new(weirv1.Children)
+	if u != nil && u.hasChildRuns() {
+		if owner.usedOutputs[path[1]] == nil {
+			owner.usedOutputs[path[1]] = new(weirv1.Children)
 		}
-		addWanted(owner.wanted[path[1]], strings.Join(path[2:], "."))
+		addUsedOutput(owner.usedOutputs[path[1]], strings.Join(path[2:], "."))
 	}
-	c.noteAround(owner, strings.Join(path, "."))
-	return referent{kind: kind, step: true, here: owner == c}, true
+	c.capture(owner, strings.Join(path, "."))
+	return referent{kind: kind, fromStep: true, sameRun: owner == c}, true
 }
 
-// length says how many names of a path are those of a value; the rest belongs to what is in it.
-func (c *compiler) length(path []string) int {
+// pathLength returns how many leading names of path identify a value. The rest select fields within it.
+func (c *compiler) pathLength(path []string) int {
 	for n := range path {
 		if _, ok := c.known[strings.Join(path[:n+1], ".")]; ok {
 			return n + 1
@@ -161,7 +162,7 @@ func (c *compiler) length(path []string) int {
 		return len(path)
 	}
 	for level := c; level != nil; level = level.outer {
-		if u, declared := level.units[path[1]]; declared {
+		if u, declared := level.signatures[path[1]]; declared {
 			_, used, _ := u.output(path[2:])
 			return 2 + max(used, 1)
 		}

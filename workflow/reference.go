@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// reference is the place of a "${inputs.NAME}", "${steps.STEP.OUTPUT}" or "${each.NAME}" in a string.
+// reference is an occurrence of "${inputs.NAME}", "${steps.STEP.OUTPUT}" or "${each.NAME}" in a string.
 type reference struct {
 	// start and end are byte offsets that enclose the whole reference, braces included.
 	start, end int
@@ -13,9 +13,9 @@ type reference struct {
 	path []string
 }
 
-// refersTo reports whether names make a reference: inputs.NAME, steps.STEP.OUTPUT with more names where the step consists of runs,
-// each, each.NAME, or one of runValues.
-func refersTo(path []string) bool {
+// isReferencePath reports whether path has the form of a reference: inputs.NAME, steps.STEP.OUTPUT (with more names for
+// nested steps), each, each.NAME, or one of runValues.
+func isReferencePath(path []string) bool {
 	switch path[0] {
 	case "inputs":
 		return len(path) == 2
@@ -27,7 +27,7 @@ func refersTo(path []string) bool {
 	return runValues[strings.Join(path, ".")] != ""
 }
 
-// maxPath bounds the names of a reference: steps within steps within steps.
+// maxPath bounds the names in a reference to deeply nested steps.
 const maxPath = 24
 
 func (r reference) String() string { return "${" + strings.Join(r.path, ".") + "}" }
@@ -43,7 +43,7 @@ type referenceError struct {
 
 func (e *referenceError) Error() string { return e.message }
 
-// references finds the references in s, left to right. "$${" stands for "${" itself and begins none.
+// references returns the references in s, from left to right. "$${" is the escape for a literal "${".
 func references(s string) ([]reference, *referenceError) {
 	const form = "a reference is ${inputs.NAME} or ${steps.STEP.OUTPUT}; write $${ for a plain ${"
 	var found []reference
@@ -57,7 +57,7 @@ func references(s string) ([]reference, *referenceError) {
 				return nil, &referenceError{i, i + 2, `"${" without "}": ` + form}
 			}
 			r := reference{start: i, end: i + length + 1, path: strings.Split(strings.TrimSpace(s[i+2:i+length]), ".")}
-			if !refersTo(r.path) {
+			if !isReferencePath(r.path) {
 				return nil, &referenceError{r.start, r.end, shorten(s[r.start:r.end]) + " refers to nothing: " + form}
 			}
 			if len(found) == maxReferences {
@@ -70,13 +70,14 @@ func references(s string) ([]reference, *referenceError) {
 	return found, nil
 }
 
-// escape writes s so that unescape, or expand, gives s again.
+// escape protects s from expansion, so that unescape and expand return the original string.
 func escape(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
+// unescape is the inverse of escape.
 func unescape(s string) string { return strings.ReplaceAll(s, "$${", "${") }
 
-// expand replaces the references in s. A string that is nothing but one reference becomes its value, whatever its type;
-// a value within other text is written there: strings as they are, the rest as JSON.
+// expand replaces the references in s. A string that is exactly one reference becomes its value, of any type. Within
+// other text, a string is inserted as it is, and any other value as JSON.
 func expand(s string, lookup func(reference) (any, error)) (any, error) {
 	found, malformed := references(s)
 	if malformed != nil {
@@ -100,15 +101,15 @@ func expand(s string, lookup func(reference) (any, error)) (any, error) {
 	return text.String(), nil
 }
 
-// textOf writes a JSON value into a text.
+// textOf formats a JSON value for insertion into a string.
 func textOf(value any) string {
 	if s, ok := value.(string); ok {
 		return s
 	}
-	return encode(value)
+	return encodeJSON(value)
 }
 
-// expandAll replaces the references in every string of a decoded JSON value.
+// expandAll replaces the references in every string of a decoded JSON value. It modifies lists and mappings in place.
 func expandAll(value any, lookup func(reference) (any, error)) (any, error) {
 	var err error
 	switch value := value.(type) {

@@ -11,15 +11,15 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// ReplicateConfig trains by a script that has a loop and data of its own. Outputs: model (trained model), digest (string), loss, versions,
-// skipped (number), and whatever the script of replica 0 writes as a JSON object to the file $WEIR_OUTPUTS.
+// ReplicateConfig holds the settings of the replicate operator, which runs a custom training loop. The script of
+// replica 0 can write further outputs as a JSON object to the file $WEIR_OUTPUTS.
 type ReplicateConfig struct {
-	// Command, Environment, Files and Code are as those of a CommandConfig. Files are made by replica 0.
+	// Command, Environment, Files and Code are as in CommandConfig. Files are taken from replica 0.
 	Command     []string          `json:"command"`
 	Environment map[string]string `json:"environment,omitempty"`
 	Files       map[string]string `json:"files,omitempty"`
 	Code        string            `json:"code,omitempty"`
-	// All others are as those of a TrainConfig.
+	// The remaining fields are as in the settings of train.
 	Replicas        int     `json:"replicas,omitempty"`
 	Partitions      int     `json:"partitions,omitempty"`
 	Workers         int     `json:"workers,omitempty"`
@@ -31,18 +31,18 @@ type ReplicateConfig struct {
 	NonFinite       string  `json:"non_finite,omitempty"`
 }
 
-// Loop is what a script says of its training.
+// Loop is the part of a training job's settings that the script declares.
 type Loop struct {
 	Optimizer optim.Spec `json:"optimizer"`
-	// Steps is the number of training steps that each replica makes.
+	// Steps is the number of training steps of each replica.
 	Steps int `json:"steps"`
 }
 
-// maxLoopSteps bounds a training: what it counts as records has to fit into an int.
+// maxLoopSteps bounds Loop.Steps, so that the number of records, steps times replicas, fits in an int.
 const maxLoopSteps = 1 << 40
 
-// Training returns the settings of the training that the scripts make together. A replica counts one record in each step, whatever its
-// batch has.
+// Training returns the settings of the equivalent training job. Each step of a replica counts as one record, regardless
+// of its real batch size.
 func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edition) (TrainConfig, error) {
 	if l.Steps < 1 || l.Steps > maxLoopSteps {
 		return TrainConfig{}, fmt.Errorf("the script declares %d training steps; the step count must be between 1 and 2^40", l.Steps)
@@ -70,7 +70,7 @@ var replicateOperator = Operator{
 	Summary: []string{"{versions} steps", "loss {loss}"},
 	Doc:     "Run a training script that has its own training loop and data loading. The script runs once per replica, and weir.DistributedOptimizer or weir.kv() aggregates the replicas' updates on sharded parameter servers. After a failure, a restarted script resumes at the training step that the other replicas have reached. See docs/guides/custom-loops.md.",
 	Since:   edition.Programs,
-	Settings: object(
+	Settings: objectOf(
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments, such as [python3, loop.py]. The command is not run in a shell."},
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
 		Setting{Name: "files", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the script outputs, such as {network: net.onnx}. They are taken from replica 0. An export step can register such a file as a model."},
@@ -91,5 +91,5 @@ var replicateOperator = Operator{
 }
 
 func replicateRule(config map[string]any, with *node) (setting, problem string) {
-	return gangRule(config, with, unsigned(config["replicas"]), "replicas")
+	return gangRule(config, with, toUint64(config["replicas"]), "replicas")
 }

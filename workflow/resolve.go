@@ -9,73 +9,74 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// resolve replaces references by the values that are known, and checks the others. deferred means that the value is known only
-// when the steps it refers to have ended. It returns nil after an error that it reported.
-func (c *checker) resolve(t Type, n *node, p place) (resolved *node, deferred bool) {
+// resolve substitutes the references in n whose values are known, and type-checks the others. deferred means that the
+// value is known only after the referenced steps have ended. It returns nil after reporting a problem.
+func (c *checker) resolve(t Type, n *node, p location) (resolved *node, deferred bool) {
 	text, isText := n.value.(string)
-	if !isText || c.refer == nil || n.given {
+	if !isText || c.refer == nil || n.literal {
 		return n, false
 	}
 	found, malformed := references(text)
 	if malformed != nil {
-		c.report(n.within(text, malformed.start, malformed.end), "%v", malformed)
+		c.report(n.subspan(text, malformed.start, malformed.end), "%v", malformed)
 		return nil, false
 	}
 	if len(found) == 0 {
 		return n, false
 	}
 	if len(found) == 1 && found[0].start == 0 && found[0].end == len(text) {
-		return c.whole(t, n, found[0], p)
+		return c.resolveWhole(t, n, found[0], p)
 	}
-	return c.embedded(t, n, text, found, p)
+	return c.resolveEmbedded(t, n, text, found, p)
 }
 
-// whole resolves a text that is nothing but one reference.
-func (c *checker) whole(t Type, n *node, r reference, p place) (*node, bool) {
-	what, ok := c.refer(r.path, n.at)
-	if c.uses != nil && r.path[0] == "inputs" {
-		c.uses(r.path[1], t)
+// resolveWhole resolves a string that is exactly one reference.
+func (c *checker) resolveWhole(t Type, n *node, r reference, p location) (*node, bool) {
+	target, ok := c.refer(r.path, n.at)
+	if c.onInput != nil && r.path[0] == "inputs" {
+		c.onInput(r.path[1], t)
 	}
 	switch {
 	case !ok:
 		return nil, false
-	case p.early && what.here:
+	case p.early && target.sameRun:
 		c.report(n.at, "%s must be known before the run starts, so it cannot come from a step", p.path)
 		return nil, false
-	case !t.Kind.takes(what.kind):
-		c.report(n.at, "%s must be %s, but %s is %s", p.path, t.want(), strings.Join(r.path, "."), article(what.kind))
+	case !t.Kind.accepts(target.kind):
+		c.report(n.at, "%s must be %s, but %s is %s", p.path, t.expectation(), strings.Join(r.path, "."), withArticle(target.kind))
 		return nil, false
-	case t.Kind == Text && what.isObject():
-		c.since = max(c.since, edition.Names)
-		return writtenOut(n), true
+	case t.Kind == Text && target.isComposite():
+		c.minEdition = max(c.minEdition, edition.Names)
+		return forceString(n), true
 	}
-	c.since = max(c.since, t.news(what.kind))
+	c.minEdition = max(c.minEdition, t.editionFor(target.kind))
 	switch {
-	case what.value != nil && (p.early || !what.step):
-		return what.value, false
+	case target.value != nil && (p.early || !target.fromStep):
+		return target.value, false
 	case p.early:
-		c.guess()
-		return someValue(t, n.at), false
+		c.onPlaceholder()
+		return placeholder(t, n.at), false
 	}
 	return n, true
 }
 
-// isObject reports whether a value that a step makes is a mapping, such as a model, or a list. A file is the path of one for its reader.
-func (r referent) isObject() bool {
-	return r.kind.made() || r.kind == List || r.kind == "" && r.step && r.value.form == formList || r.kind == "" && r.step && r.value.form == formMapping && r.value.get("$file") == nil
+// isComposite reports whether the target is a list or a mapping, such as a model. A file is not, because the step that
+// reads it gets a path.
+func (r referent) isComposite() bool {
+	return r.kind.isArtifact() || r.kind == List || r.kind == "" && r.fromStep && r.value.form == formList || r.kind == "" && r.fromStep && r.value.form == formMapping && r.value.get("$file") == nil
 }
 
-// writtenOut lets the value of a reference become a text: JSON, if it is none. It does so where there is other text around it, and JSON
-// may end in a space.
-func writtenOut(n *node) *node {
+// forceString makes a reference expand to a JSON string instead of a list or mapping. It appends a space, which turns
+// it into an embedded reference and keeps the JSON valid.
+func forceString(n *node) *node {
 	written := *n
 	written.text = n.value.(string) + " "
 	written.value = written.text
 	return &written
 }
 
-// someValue returns a value that a setting takes, for one that nobody knows yet.
-func someValue(t Type, at span) *node {
+// placeholder returns an arbitrary value of type t, to stand in for one that is not known yet.
+func placeholder(t Type, at span) *node {
 	switch {
 	case len(t.Choices) > 0:
 		return nodeOf(t.Choices[0], at)
@@ -95,10 +96,10 @@ func someValue(t Type, at span) *node {
 	return nodeOf("x", at)
 }
 
-// embedded resolves references within other text.
-func (c *checker) embedded(t Type, n *node, text string, found []reference, p place) (*node, bool) {
+// resolveEmbedded resolves references within other text.
+func (c *checker) resolveEmbedded(t Type, n *node, text string, found []reference, p location) (*node, bool) {
 	if t.Kind != Text && t.Kind != File && t.Kind != Size && t.Kind != JSON && t.Kind != Any {
-		c.report(n.at, "%s must be %s, but a reference embedded in other text yields a string", p.path, t.want())
+		c.report(n.at, "%s must be %s, but a reference embedded in other text yields a string", p.path, t.expectation())
 		return nil, false
 	}
 	var result strings.Builder
@@ -106,22 +107,22 @@ func (c *checker) embedded(t Type, n *node, text string, found []reference, p pl
 	for _, r := range found {
 		result.WriteString(text[end:r.start])
 		end = r.end
-		at := n.within(text, r.start, r.end)
-		what, known := c.refer(r.path, at)
+		at := n.subspan(text, r.start, r.end)
+		target, known := c.refer(r.path, at)
 		switch {
 		case !known:
 			ok = false
-		case p.early && what.here:
+		case p.early && target.sameRun:
 			c.report(at, "%s must be known before the run starts, so it cannot come from a step", p.path)
 			return nil, false
-		case what.value != nil && (p.early || !what.step):
-			result.WriteString(escape(what.value.plain()))
+		case target.value != nil && (p.early || !target.fromStep):
+			result.WriteString(escape(target.value.embeddedText()))
 		case p.early:
-			c.guess()
-			return someValue(t, n.at), false
+			c.onPlaceholder()
+			return placeholder(t, n.at), false
 		default:
 			deferred = true
-			c.since = max(c.since, t.news(what.kind))
+			c.minEdition = max(c.minEdition, t.editionFor(target.kind))
 			result.WriteString(text[r.start:r.end])
 		}
 	}
@@ -129,32 +130,32 @@ func (c *checker) embedded(t Type, n *node, text string, found []reference, p pl
 		return nil, false
 	}
 	result.WriteString(text[end:])
-	return &node{form: formText, value: result.String(), text: result.String(), at: n.at, size: 1}, deferred
+	return &node{form: formString, value: result.String(), text: result.String(), at: n.at, size: 1}, deferred
 }
 
-// plain returns a value that was made from JSON as it stands within a text.
-func (n *node) plain() string {
+// embeddedText formats a node that was built from JSON for insertion into a string.
+func (n *node) embeddedText() string {
 	if n.form == formList || n.form == formMapping || n.form == formNull {
-		return encode(n.value)
+		return encodeJSON(n.value)
 	}
 	return n.text
 }
 
-// within returns the place of text[start:end], where text is the value of n.
-func (n *node) within(text string, start, end int) span {
-	if n.lead < 0 {
-		return n.search(text[start:end], strings.Count(text[:start], text[start:end]))
+// subspan returns the position of text[start:end], where text is the value of n.
+func (n *node) subspan(text string, start, end int) span {
+	if n.offset < 0 {
+		return n.findInBlock(text[start:end], strings.Count(text[:start], text[start:end]))
 	}
 	return span{
 		line:   n.at.line,
-		column: n.at.column + n.lead + utf8.RuneCountInString(text[:start]),
+		column: n.at.column + n.offset + utf8.RuneCountInString(text[:start]),
 		width:  max(utf8.RuneCountInString(text[start:end]), 1),
 	}
 }
 
-// search finds a part of a text that the file folds or writes with escapes, after skipping so many equal ones. If the
-// part itself is written differently, the place is that of the whole.
-func (n *node) search(part string, skip int) span {
+// findInBlock returns the position of a part of a folded or escaped string, after skipping skip earlier occurrences. If
+// the part is spelled differently in the file, it returns the position of the whole string.
+func (n *node) findInBlock(part string, skip int) span {
 	const most = 200 // lines
 	for i, line := range n.block[:min(len(n.block), most)] {
 		for from := 0; part != ""; skip-- {
@@ -175,15 +176,15 @@ func (n *node) search(part string, skip int) span {
 	return n.at
 }
 
-// nodeOf turns a decoded JSON value into a node at the given place.
+// nodeOf converts a decoded JSON value to a literal node at the given position.
 func nodeOf(value any, at span) *node {
-	n := &node{at: at, size: 1, given: true, lead: -1}
+	n := &node{at: at, size: 1, literal: true, offset: -1}
 	switch value := value.(type) {
 	case nil:
 	case bool:
-		n.form, n.value, n.text = formBoolean, value, encode(value)
+		n.form, n.value, n.text = formBoolean, value, encodeJSON(value)
 	case string:
-		n.form, n.value, n.text = formText, value, value
+		n.form, n.value, n.text = formString, value, value
 	case json.Number:
 		n.form, n.value = parseNumber(value)
 		n.text = value.String()
@@ -201,7 +202,7 @@ func nodeOf(value any, at span) *node {
 	return n
 }
 
-// parseNumber keeps whole numbers whole.
+// parseNumber converts a JSON number to an int64 or uint64 if possible, and otherwise to a float64.
 func parseNumber(number json.Number) (form, any) {
 	if value, err := strconv.ParseInt(number.String(), 10, 64); err == nil {
 		return formInteger, value
@@ -211,7 +212,7 @@ func parseNumber(number json.Number) (form, any) {
 	}
 	value, err := number.Float64()
 	if err != nil {
-		return formText, number.String() // Beyond the range of a float64: a number for nobody.
+		return formString, number.String() // It overflows a float64, so no numeric setting accepts it.
 	}
 	return formNumber, value
 }

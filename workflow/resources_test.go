@@ -2,8 +2,8 @@ package workflow
 
 import "testing"
 
-// A deployed model keeps no CPU from others unless its spec says so. All other processes keep what a step keeps by default.
-func TestResourcesOfStepsThatDoNotSay(t *testing.T) {
+// A deployment reserves no CPU unless the spec requests it. All other steps get the default resources.
+func TestDefaultResources(t *testing.T) {
 	const spec = `apiVersion: weir/v1
 kind: Workflow
 name: w

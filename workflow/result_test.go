@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestResultsFollowFromContent(t *testing.T) {
+func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 	run := &weirv1.Run{Seed: 1, Edition: 2, Numerics: "f32", Files: []*weirv1.InputFile{{Path: "/home/ann/days/1.csv", Sha256: "aa"}, {Path: "/home/ann/days/2.csv", Sha256: "bb"}}}
 	step := &weirv1.Step{
 		Name: "train", Operator: "train", Reuse: true,
@@ -26,10 +26,10 @@ func TestResultsFollowFromContent(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change func(run *weirv1.Run, step *weirv1.Step)
-		want   bool // the same key
+		want   bool // whether the key stays the same
 	}{
-		"another name of the step": {func(_ *weirv1.Run, s *weirv1.Step) { s.Name = "again" }, true},
-		"more workers":             {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"workers": 2`, `"workers": 3`) }, true},
+		"another step name": {func(_ *weirv1.Run, s *weirv1.Step) { s.Name = "again" }, true},
+		"more workers":      {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"workers": 2`, `"workers": 3`) }, true},
 		"more copies": {func(_ *weirv1.Run, s *weirv1.Step) {
 			s.Config = replaced(s.Config, `"workers": 2`, `"workers": 2, "copies": 2`)
 		}, true},
@@ -43,13 +43,13 @@ func TestResultsFollowFromContent(t *testing.T) {
 		"one file more": {func(r *weirv1.Run, _ *weirv1.Step) {
 			r.Files = append(r.Files, &weirv1.InputFile{Path: "/home/ann/days/3.csv", Sha256: "ee"})
 		}, false},
-		"another model":      {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"cc"`, `"dd"`) }, false},
-		"another operator":   {func(_ *weirv1.Run, s *weirv1.Step) { s.Operator = "split" }, false},
-		"a planned fault":    {func(_ *weirv1.Run, s *weirv1.Step) { s.Faults = []*weirv1.Fault{{}} }, false},
-		"a mode with chance": {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"sync"`, `"async"`) }, false},
-		"cache: false":       {func(_ *weirv1.Run, s *weirv1.Step) { s.Reuse = false }, false},
-		"a fresh run":        {func(r *weirv1.Run, _ *weirv1.Step) { r.Fresh = true }, false},
-		"unknown content":    {func(r *weirv1.Run, _ *weirv1.Step) { r.Files[0].Sha256 = "" }, false},
+		"another model":           {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"cc"`, `"dd"`) }, false},
+		"another operator":        {func(_ *weirv1.Run, s *weirv1.Step) { s.Operator = "split" }, false},
+		"a planned fault":         {func(_ *weirv1.Run, s *weirv1.Step) { s.Faults = []*weirv1.Fault{{}} }, false},
+		"a nondeterministic mode": {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, `"sync"`, `"async"`) }, false},
+		"cache: false":            {func(_ *weirv1.Run, s *weirv1.Step) { s.Reuse = false }, false},
+		"a fresh run":             {func(r *weirv1.Run, _ *weirv1.Step) { r.Fresh = true }, false},
+		"unknown content":         {func(r *weirv1.Run, _ *weirv1.Step) { r.Files[0].Sha256 = "" }, false},
 	} {
 		r, s := proto.CloneOf(run), proto.CloneOf(step)
 		c.change(r, s)
@@ -59,7 +59,7 @@ func TestResultsFollowFromContent(t *testing.T) {
 	}
 	command := &weirv1.Step{Operator: "command", Reuse: true, Config: `{"command": ["python3", "clean.py"]}`}
 	if key := ResultKey(run, command); key != "" {
-		t.Errorf("a command that runs anywhere has the key %q", key)
+		t.Errorf("a command without a work directory has the key %q", key)
 	}
 	run.OwnFolders, run.Code = true, []*weirv1.CodeFolder{{Content: &weirv1.Content{Digest: "aa"}}}
 	one := ResultKey(run, command)
@@ -73,11 +73,11 @@ func TestResultsFollowFromContent(t *testing.T) {
 			t.Errorf("a check of %s has the key %q", data, key)
 		}
 	}
-	// The outputs of a split name its files.
+	// The outputs of a split contain the paths of its files.
 	split := &weirv1.Step{Operator: "split", Reuse: true, Config: `{"data": "/home/ann/days/*.csv"}`}
 	before := ResultKey(run, split)
 	if elsewhere(run, split); before == "" || ResultKey(run, split) == before {
-		t.Errorf("the key of a split is %q wherever its files are", before)
+		t.Errorf("the key of a split is %q regardless of the paths", before)
 	}
 }
 

@@ -12,34 +12,34 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Retry lets a run go on that has ended: every step that failed or was cancelled is tried again, and what succeeded stays.
-// Steps that are named are tried again in any case, and so are all that depend on them.
+// Retry reopens a run that has ended. It resets the steps that failed or were cancelled, the steps in names, and all
+// steps that depend on those. Other steps keep their results.
 //
-// submitted are the steps of the run as they were submitted: a step that is tried again resolves its references anew and
-// has all its tries. It keeps the count of its attempts, so that what an old process still says is never taken for new, and
-// its checkpoint, so that a training can go on from there. Proceed must follow.
+// submitted holds the steps as they were submitted, so that a retried step resolves its references again and gets all
+// its attempts. The step keeps its attempt counter, which fences off late reports from old processes, and its
+// checkpoint, from which a training job resumes. The caller must call Proceed afterward.
 func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	if !RunEnded(run.State) {
 		return fmt.Errorf("run %d is %s: only a finished run can be retried", run.Number, runStateName(run.State))
 	}
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 	for _, name := range names {
-		if _, err := find(run, name); err != nil {
+		if _, err := findStep(run, name); err != nil {
 			return err
 		}
 	}
-	again := make(map[string]bool)
+	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
-	for i, step := range steps { // each stands behind those that it needs
+	for i, step := range steps { // The steps are in topological order.
 		failed := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
-		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(needed string) bool { return again[needed] }) {
+		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(needed string) bool { return retried[needed] }) {
 			continue
 		}
 		at := slices.IndexFunc(submitted, func(s *weirv1.Step) bool { return s.GetName() == step.Name })
 		if at < 0 {
 			return fmt.Errorf("run %d was submitted without a step %q", run.Number, step.Name)
 		}
-		again[step.Name] = true
+		retried[step.Name] = true
 		next := proto.CloneOf(submitted[at])
 		next.Attempt, next.Preemptions = step.Attempt, step.Preemptions
 		next.MaxAttempts += step.Attempt
@@ -52,7 +52,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		steps[i] = next
 	}
-	if len(again) == 0 {
+	if len(retried) == 0 {
 		return fmt.Errorf("run %d succeeded; specify the step to retry from", run.Number)
 	}
 	run.Steps = steps
@@ -61,7 +61,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	return nil
 }
 
-// Awaited reports whether the settings of a waiting step refer to an output of a step.
+// Awaited reports whether the settings of a waiting step reference the given output of a step.
 func Awaited(run *weirv1.Run, step, output string) bool {
 	return slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
 		if s.State != weirv1.StepState_STEP_STATE_WAITING {
@@ -72,14 +72,14 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 	})
 }
 
-// Changed returns the steps that would do something else in a run with another workflow, other inputs or other files. Those behind them
-// are not among them. was and is are the files of both runs: a path says nothing of what lies there.
+// Changed returns the steps that would behave differently in a run with another workflow, other inputs or other file
+// contents. It does not include their dependents. was and is are the input files of the two runs.
 func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 	values, others := before.Values(), after.Values()
 	old, recent := byPath(was), byPath(is)
-	sees := func(config string) bool { // Only steps that consist of runs still refer to inputs.
+	readsChangedInput := func(config string) bool { // Only steps with child runs still have references to inputs.
 		for name := range others {
-			if strings.Contains(config, "${inputs."+name+"}") && (values[name] != others[name] || readsOther(others[name], old, recent) || readsOtherTree(others[name], nil, old, recent)) {
+			if strings.Contains(config, "${inputs."+name+"}") && (values[name] != others[name] || filesChanged(others[name], old, recent) || treeChanged(others[name], nil, old, recent)) {
 				return true
 			}
 		}
@@ -88,33 +88,34 @@ func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 	var changed []string
 	for _, step := range after.steps {
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
-		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameWork(before, after, step.Name) ||
-			sees(step.Config) || readsOther(step.Config, old, recent) || readsOtherTree(step.Config, others, old, recent) ||
-			looksAtChanged(step.When, values, others) {
+		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name) ||
+			readsChangedInput(step.Config) || filesChanged(step.Config, old, recent) || treeChanged(step.Config, others, old, recent) ||
+			conditionInputsChanged(step.When, values, others) {
 			changed = append(changed, step.Name)
 		}
 	}
 	return changed
 }
 
-// means are settings of a step that say with what it works, and not what it does.
-var means = []string{"resources", "where", "timeout", "retries", "restarts", "grace", "preemptible", "cache"}
+// operationalFields are the fields of a step that affect how it is run, but not what it computes.
+var operationalFields = []string{"resources", "where", "timeout", "retries", "restarts", "grace", "preemptible", "cache"}
 
-// ChangesWork reports whether a step does something else with another value of a setting, named as for WriteSettings.
+// ChangesWork reports whether a setting, named as for WriteSettings, affects what a step computes.
 func ChangesWork(setting string) bool {
 	_, name, _ := strings.Cut(setting, ".")
 	first, _, _ := strings.Cut(name, ".")
-	return !slices.Contains(means, first)
+	return !slices.Contains(operationalFields, first)
 }
 
-// sameWork reports whether the runs of a step do the same in two workflows. Their settings are not among those of the step.
-func sameWork(before, after *Workflow, step string) bool {
-	return maps.Equal(before.texts, after.texts) &&
+// sameBody reports whether the child runs of a step are defined identically in two workflows. It compares the sources,
+// because the compiled step does not contain its body.
+func sameBody(before, after *Workflow, step string) bool {
+	return maps.Equal(before.sources, after.sources) &&
 		stepWithoutAliases(before.document.root.get("steps").get(step)).equal(stepWithoutAliases(after.document.root.get("steps").get(step)))
 }
 
-// looksAtChanged reports whether a condition refers to an input that has another value now.
-func looksAtChanged(condition string, before, after map[string]string) bool {
+// conditionInputsChanged reports whether a condition references an input whose value has changed.
+func conditionInputsChanged(condition string, before, after map[string]string) bool {
 	if condition == "" {
 		return false
 	}
@@ -124,22 +125,23 @@ func looksAtChanged(condition string, before, after map[string]string) bool {
 	})
 }
 
-// TakeOver lets a new run have the outputs of another one, for steps that would do the same again. changed are those that would not.
+// TakeOver completes the steps of a new run with the outputs of the run from, except for the steps in changed, those
+// that did not succeed there, and their dependents.
 func TakeOver(run, from *weirv1.Run, changed []string) {
-	again := make(map[string]bool)
-	for i, step := range run.Steps { // each stands behind those that it needs
-		before, err := find(from, step.Name)
+	rerun := make(map[string]bool)
+	for i, step := range run.Steps { // The steps are in topological order.
+		before, err := findStep(from, step.Name)
 		if err != nil || before.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) ||
-			slices.ContainsFunc(step.Needs, func(needed string) bool { return again[needed] }) {
-			again[step.Name] = true
+			slices.ContainsFunc(step.Needs, func(needed string) bool { return rerun[needed] }) {
+			rerun[step.Name] = true
 			continue
 		}
-		run.Steps[i] = takenFrom(from, before, step)
+		run.Steps[i] = reusedStep(from, before, step)
 	}
 }
 
-// takenFrom returns a step that has the outputs of another run.
-func takenFrom(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
+// reusedStep returns step, completed with the result that it had in the run from.
+func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	return &weirv1.Step{
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
@@ -147,17 +149,18 @@ func takenFrom(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	}
 }
 
-// Reproduce lets a new run do again what another one has computed. What that one has registered and serves stays as it is.
+// Reproduce prepares a new run to recompute the results of the run from. Steps with side effects, such as export and
+// deploy, are not repeated but take their earlier outputs.
 func Reproduce(run, from *weirv1.Run) {
 	for i, step := range run.Steps {
-		before, err := find(from, step.Name)
+		before, err := findStep(from, step.Name)
 		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && TraitsOf(step.Operator).SideEffects {
-			run.Steps[i] = takenFrom(from, before, step)
+			run.Steps[i] = reusedStep(from, before, step)
 		}
 	}
 }
 
-// OnlyMissing reports whether a run has failed for nothing but one run that a step of it has started.
+// OnlyMissing reports whether a run has failed solely because of the given child run of a step.
 func OnlyMissing(parent *weirv1.Run, step, child string) bool {
 	if parent.State != weirv1.RunState_RUN_STATE_FAILED {
 		return false

@@ -45,24 +45,24 @@ func TestRetry(t *testing.T) {
 		step   string
 		want   string // or the error
 	}{
-		{"what failed and what it cancelled", failed, "", "running: a succeeded, b queued, c waiting, d succeeded"},
-		{"a step that succeeded, with all behind it", failed, "a", "running: a queued, b waiting, c waiting, d succeeded"},
-		{"a step beside the failed one", failed, "d", "running: a succeeded, b queued, c waiting, d queued"},
+		{"failed and cancelled steps", failed, "", "running: a succeeded, b queued, c waiting, d succeeded"},
+		{"a step that succeeded, with its dependents", failed, "a", "running: a queued, b waiting, c waiting, d succeeded"},
+		{"a step that is independent of the failed one", failed, "d", "running: a succeeded, b queued, c waiting, d queued"},
 		{"a cancelled run", func(t *testing.T, run *weirv1.Run) {
 			succeed(t, run, "a")
 			if err := Cancel(run, epoch); err != nil {
 				t.Fatal(err)
 			}
 		}, "", "running: a succeeded, b queued, c waiting, d queued"},
-		{"a run that goes on", func(*testing.T, *weirv1.Run) {}, "", "run 7 is running: only a finished run can be retried"},
+		{"an active run", func(*testing.T, *weirv1.Run) {}, "", "run 7 is running: only a finished run can be retried"},
 		{"an unknown step", failed, "x", `run r has no step "x"`},
 		{"a run that succeeded", succeeded, "", "run 7 succeeded; specify the step to retry from"},
-		{"a step of such a run", succeeded, "a", "running: a queued, b waiting, c waiting, d succeeded"},
+		{"a step of a run that succeeded", succeeded, "a", "running: a queued, b waiting, c waiting, d succeeded"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			run := start(t, steps)
+			run := startRun(t, steps)
 			run.Number = 7
-			submitted := proto.CloneOf(start(t, steps)).Steps
+			submitted := proto.CloneOf(startRun(t, steps)).Steps
 			for _, step := range submitted {
 				step.State, step.Attempt = weirv1.StepState_STEP_STATE_WAITING, 0
 			}
@@ -82,10 +82,10 @@ func TestRetry(t *testing.T) {
 	}
 }
 
-// TestRetriedStepGoesOnCounting makes sure that a new try is never taken for an old one, and has all its tries.
-func TestRetriedStepGoesOnCounting(t *testing.T) {
+// A retried step must get all its attempts again, with new attempt numbers.
+func TestRetryContinuesAttemptNumbers(t *testing.T) {
 	const steps = "  a: {operator: command, retries: 2, with: {command: [make]}}\n"
-	run := start(t, steps)
+	run := startRun(t, steps)
 	run.Steps[0].Checkpoint = &weirv1.Checkpoint{Version: 50}
 	for want := uint32(3); want <= 9; want += 3 {
 		for run.State == weirv1.RunState_RUN_STATE_RUNNING {
@@ -110,15 +110,15 @@ func TestRetriedStepGoesOnCounting(t *testing.T) {
 		}
 	}
 	if run.Steps[0].Checkpoint.GetVersion() != 50 {
-		t.Error("the step has forgotten its checkpoint")
+		t.Error("the step has lost its checkpoint")
 	}
 }
 
-// A loop that failed goes on with the runs that it has. One that a person names begins anew.
+// A failed loop keeps its child runs when it is retried, unless the user names the step.
 func TestRetriedLoopKeepsItsRuns(t *testing.T) {
 	const steps = "  a: {each: [1, 2], steps: {inner: {operator: command, with: {command: [make]}}}}\n"
 	for name, want := range map[string]int{"": 2, "a": 0} {
-		run, submitted := start(t, steps), start(t, steps).Steps
+		run, submitted := startRun(t, steps), startRun(t, steps).Steps
 		submitted[0].Children.List = nil
 		run.Steps[0].Children.List = []*weirv1.Child{{RunId: "R1"}, {RunId: "R2"}}
 		if err := FailStep(run, "a", &weirv1.Failure{Message: "no luck"}, epoch); err != nil {
@@ -126,19 +126,19 @@ func TestRetriedLoopKeepsItsRuns(t *testing.T) {
 		}
 		Proceed(run, epoch)
 		if err := Retry(run, nil, name); err == nil {
-			t.Error("a step goes on that nobody has submitted")
+			t.Error("Retry accepts a step that was not submitted")
 		}
 		if err := Retry(run, submitted, name); err != nil {
 			t.Fatal(err)
 		}
 		if got := len(run.Steps[0].Children.List); got != want {
-			t.Errorf("retried by the name %q it has %d runs, want %d", name, got, want)
+			t.Errorf("after a retry from %q, the loop has %d runs, want %d", name, got, want)
 		}
 	}
 }
 
-// A run like another one, with other inputs, does only what sees them.
-func TestOnlyWhatSeesTheChangeRunsAgain(t *testing.T) {
+// A run that is based on an earlier one with other inputs repeats only the affected steps.
+func TestOnlyAffectedStepsRerun(t *testing.T) {
 	const spec = `apiVersion: weir/v1
 kind: Workflow
 name: x
@@ -181,8 +181,8 @@ steps:
 	}
 }
 
-// What a step does follows from more than its own settings: the seed, the content of files, and the steps and files that its runs consist of.
-func TestChangedSeesAllThatStepsFollowFrom(t *testing.T) {
+// A step also depends on the seed, the content of files, and the bodies of its child runs.
+func TestChangedCoversSeedFilesAndBodies(t *testing.T) {
 	const spec = `apiVersion: weir/v1
 kind: Workflow
 name: x
@@ -212,7 +212,7 @@ steps:
 		}
 		return w, []*weirv1.InputFile{{Path: "/data/a.csv", Sha256: s.content}, {Path: "/data/b.csv", Sha256: "1"}}
 	}
-	for what, c := range map[string]struct {
+	for target, c := range map[string]struct {
 		is   source
 		want string
 	}{
@@ -230,12 +230,12 @@ steps:
 		slices.Sort(changed)
 		slices.Sort(want)
 		if !slices.Equal(changed, want) {
-			t.Errorf("another version of %s changes %v, want %v", what, changed, want)
+			t.Errorf("another version of %s changes %v, want %v", target, changed, want)
 		}
 	}
 }
 
-func TestChangedCodeIsThatOfTheCommandsOwnFolder(t *testing.T) {
+func TestChangedCodeIsPerDirectory(t *testing.T) {
 	const spec = `apiVersion: weir/v1
 kind: Workflow
 name: x

@@ -8,33 +8,33 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// ofStep are the fields of a step that say when and how often it runs. All others are about what it runs.
-var ofStep = []string{"description", "when", "after", "each", "at_most", "best", "search"}
+// controlFields are the fields of a step that determine when and how often it runs. The other fields are its body.
+var controlFields = []string{"description", "when", "after", "each", "at_most", "best", "search"}
 
-// divide separates the fields of a step from those of what it runs.
-func divide(step *node) (of, work *node) {
-	of = &node{form: formMapping, at: step.at, size: step.size}
-	work = &node{form: formMapping, at: step.at, size: step.size}
+// splitStep separates the control fields of a step from its body.
+func splitStep(step *node) (control, body *node) {
+	control = &node{form: formMapping, at: step.at, size: step.size}
+	body = &node{form: formMapping, at: step.at, size: step.size}
 	for _, f := range step.fields {
-		if slices.Contains(ofStep, f.name) {
-			of.fields = append(of.fields, f)
+		if slices.Contains(controlFields, f.name) {
+			control.fields = append(control.fields, f)
 		} else {
-			work.fields = append(work.fields, f)
+			body.fields = append(body.fields, f)
 		}
 	}
-	return of, work
+	return control, body
 }
 
-// compileRuns checks a step that consists of runs. What they do is compiled here as well, with the values that are known, though
-// each run is compiled again when it begins: so a mistake in it ends here.
-func (c *compiler) compileRuns(f field, u *unit) *weirv1.Step {
+// compileChildRuns compiles a step that consists of child runs. Each child run is compiled again when it starts, but
+// the body is also compiled here with every known loop value, so that a problem fails the submission.
+func (c *compiler) compileChildRuns(f field, u *signature) *weirv1.Step {
 	before := len(c.list)
-	of, work := divide(f.value)
-	value, _ := c.checker.value(stepType, of, place{path: "steps." + f.name, at: f.at, early: true})
-	when, survives := c.compileCondition(f.value.get("when"))
+	control, body := splitStep(f.value)
+	value, _ := c.checker.check(stepType, control, location{path: "steps." + f.name, at: f.at, early: true})
+	when, isHandler := c.compileCondition(f.value.get("when"))
 	draws := drawsOf(value)
 	loop := c.compileEach(f.value.get("each"), draws > 0)
-	children := &weirv1.Children{Loop: u.loop, Body: c.bodyOf(f.name), Halving: halves(value)}
+	children := &weirv1.Children{Loop: u.loop, Body: c.bodyOf(f.name), Halving: usesHalving(value)}
 	u.children = children
 	config := make(map[string]any)
 	if u.loop {
@@ -48,14 +48,14 @@ func (c *compiler) compileRuns(f field, u *unit) *weirv1.Step {
 		return nil
 	}
 	around := make(map[string]any)
-	for pass := range loop.passes(c.brief) {
-		inner := c.level(c.document, c)
-		inner.each, inner.brief = loop.at(pass), c.brief || pass > 0
-		steps := inner.compileWork(f, work, u)
+	for pass := range loop.passes(c.firstPassOnly) {
+		inner := c.newCompiler(c.document, c)
+		inner.each, inner.firstPassOnly = loop.at(pass), c.firstPassOnly || pass > 0
+		steps := inner.compileBody(f, body, u)
 		if pass == 0 && len(c.list) == before {
 			c.checkSearch(f, children, draws, steps)
 		}
-		for name := range inner.around {
+		for name := range inner.captured {
 			around[name] = "${" + name + "}"
 		}
 	}
@@ -67,32 +67,32 @@ func (c *compiler) compileRuns(f field, u *unit) *weirv1.Step {
 		return nil
 	}
 	settings := value.(map[string]any)
-	children.AtMost = uint32(count(settings["at_most"], 0))
+	children.AtMost = uint32(intOr(settings["at_most"], 0))
 	step := &weirv1.Step{
-		Name: f.name, Operator: OperatorWorkflow, Config: encode(config), Children: children,
-		When: when, OutlivesFailure: survives, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
+		Name: f.name, Operator: OperatorWorkflow, Config: encodeJSON(config), Children: children,
+		When: when, OutlivesFailure: isHandler, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
 	}
 	c.addAfter(step, f.value.get("after"), settings["after"])
 	return step
 }
 
-// drawsOf returns how many combinations a step tries; 0 for all.
+// drawsOf returns the number of combinations that a random search samples, or 0 for all.
 func drawsOf(step any) int {
 	settings, _ := step.(map[string]any)
 	search, _ := settings["search"].(map[string]any)
-	return count(search["draws"], 0)
+	return intOr(search["draws"], 0)
 }
 
-// bodyOf returns where the work of a step stands, see Children.
+// bodyOf returns the location of a step's body; see Children.body.
 func (c *compiler) bodyOf(step string) string {
-	if c.inPlace == "" {
+	if c.inlinePath == "" {
 		return c.path + "#" + step
 	}
-	return c.inPlace + "/" + step
+	return c.inlinePath + "/" + step
 }
 
-// compileBest checks by what a run is chosen.
-func (c *compiler) compileBest(f field, u *unit) {
+// compileBest compiles the "best" field of a loop.
+func (c *compiler) compileBest(f field, u *signature) {
 	n := f.value.get("best")
 	if n == nil {
 		return
@@ -105,57 +105,57 @@ func (c *compiler) compileBest(f field, u *unit) {
 	score = strings.TrimSpace(score)
 	names := strings.Split(score, ".")
 	kind, used, problem := u.outputOfOne(names)
-	if problem == "" && (kind != "" && !Number.takes(kind) && kind != Any || used < len(names)) {
-		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, article(kind))
+	if problem == "" && (kind != "" && !Number.accepts(kind) && kind != Any || used < len(names)) {
+		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, withArticle(kind))
 	}
 	if problem != "" {
 		c.report(n.at, "%s", problem)
 		return
 	}
 	u.children.Best, u.children.Score = order, score
-	addWanted(u.children, score)
+	addUsedOutput(u.children, score)
 }
 
-// compileWork checks what a step runs, and returns its steps.
-func (c *compiler) compileWork(f field, work *node, u *unit) (steps []*weirv1.Step) {
-	c.inPlace = c.outer.bodyOf(f.name)
+// compileBody compiles the body of a step that consists of child runs, and returns its steps.
+func (c *compiler) compileBody(f field, body *node, u *signature) (steps []*weirv1.Step) {
+	c.inlinePath = c.outer.bodyOf(f.name)
 	switch {
 	case u.steps != nil:
-		c.refuse(work, "an inline workflow", "steps", "timeout")
+		c.rejectFields(body, "an inline workflow", "steps", "timeout")
 		for name := range u.steps {
 			c.checkName(f, name, u.loop)
 		}
-		steps = c.compileSteps(work.get("steps"))
+		steps = c.compileSteps(body.get("steps"))
 	case u.file != nil:
-		c.refuse(work, u.file.file, "operator", "with", "timeout")
-		steps = c.compileFile(f, work, u)
+		c.rejectFields(body, u.file.file, "operator", "with", "timeout")
+		steps = c.compileFile(f, body, u)
 	default:
-		steps = c.compileSteps(&node{form: formMapping, at: f.at, size: work.size, fields: []field{{f.name, f.at, work}}})
+		steps = c.compileSteps(&node{form: formMapping, at: f.at, size: body.size, fields: []field{{f.name, f.at, body}}})
 	}
-	if n := work.get("timeout"); n != nil && u.operator == nil {
-		if value, ok := c.checker.value(stepType.setting("timeout").Type, n, place{path: "timeout", at: n.at, early: true}); ok {
-			u.children.TimeoutMs = unsigned(value)
+	if n := body.get("timeout"); n != nil && u.operator == nil {
+		if value, ok := c.checker.check(stepType.settingNamed("timeout").Type, n, location{path: "timeout", at: n.at, early: true}); ok {
+			u.children.TimeoutMs = toUint64(value)
 		}
 	}
 	return steps
 }
 
-// refuse reports fields that belong to single steps.
-func (c *compiler) refuse(work *node, what string, allowed ...string) {
-	for _, f := range work.fields {
+// rejectFields reports the fields of a body that are not in allowed.
+func (c *compiler) rejectFields(body *node, target string, allowed ...string) {
+	for _, f := range body.fields {
 		switch {
 		case slices.Contains(allowed, f.name) || strings.HasPrefix(f.name, freePrefix):
-		case stepType.setting(f.name) == nil:
+		case stepType.settingNamed(f.name) == nil:
 			c.report(f.at, "unknown field %q%s", f.name, suggest(f.name, stepType.names()))
 		case f.name == "with" || f.name == "operator":
-			c.report(f.at, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", what, f.name)
+			c.report(f.at, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", target, f.name)
 		default:
-			c.report(f.at, "%s cannot have '%s'; set it on the nested steps instead", what, f.name)
+			c.report(f.at, "%s cannot have '%s'; set it on the nested steps instead", target, f.name)
 		}
 	}
 }
 
-// checkName refuses names that could mean two things.
+// checkName rejects a nested step whose name would make references ambiguous.
 func (c *compiler) checkName(f field, name string, loop bool) {
 	at := f.at
 	for _, inner := range f.value.get("steps").fields {
@@ -164,7 +164,7 @@ func (c *compiler) checkName(f field, name string, loop bool) {
 		}
 	}
 	for level := c.outer; level != nil; level = level.outer {
-		if _, taken := level.units[name]; taken {
+		if _, taken := level.signatures[name]; taken {
 			c.report(at, "an enclosing workflow also has a step named %s; rename one of them", name)
 			return
 		}
@@ -174,21 +174,21 @@ func (c *compiler) checkName(f field, name string, loop bool) {
 	}
 }
 
-// compileFile checks a workflow of another file with the inputs that a step gives it, and returns its steps.
-func (c *compiler) compileFile(f field, work *node, u *unit) []*weirv1.Step {
+// compileFile compiles a workflow file with the inputs that a step passes to it, and returns its steps.
+func (c *compiler) compileFile(f field, body *node, u *signature) []*weirv1.Step {
 	d := u.file
 	if d.root == nil {
 		return nil
 	}
 	inputs := d.declaredInputs()
-	with := work.get("with")
+	with := body.get("with")
 	if with != nil && with.form != formMapping && with.form != formNull {
 		c.report(with.at, "'with' must be a mapping of the inputs of %s, got %s", d.file, with)
 		return nil
 	}
-	// What the runs share keeps the references to the loop, since each run has other values.
-	shared := c.level(c.document, c.outer)
-	shared.around, shared.each = c.around, make(map[string]referent)
+	// The stored inputs are shared by all child runs, so they keep their references to loop variables.
+	shared := c.newCompiler(c.document, c.outer)
+	shared.captured, shared.each = c.captured, make(map[string]referent)
 	for name := range c.each {
 		shared.each[name] = referent{}
 	}
@@ -199,20 +199,20 @@ func (c *compiler) compileFile(f field, work *node, u *unit) []*weirv1.Step {
 		names[i] = in.Name
 		n := with.get(in.Name)
 		if n == nil {
-			c.giveDefault(f, d, in, values)
+			c.applyDefault(f, d, in, values)
 			continue
 		}
-		value, ok := c.checker.value(Type{Kind: in.Kind}, n, place{path: "with." + in.Name, at: n.at})
+		value, ok := c.checker.check(Type{Kind: in.Kind}, n, location{path: "with." + in.Name, at: n.at})
 		if !ok || in.Kind == "" {
-			in.Kind = "" // Nothing is known of it, and nothing more is said.
+			in.Kind = "" // This suppresses follow-up problems.
 			continue
 		}
-		values[in.Name], _ = shared.checker.value(Type{Kind: in.Kind}, n, place{path: "with." + in.Name, at: n.at})
+		values[in.Name], _ = shared.checker.check(Type{Kind: in.Kind}, n, location{path: "with." + in.Name, at: n.at})
 		text, _ := value.(string)
 		if found, _ := references(text); len(found) > 0 {
-			in.later = true
+			in.deferred = true
 		} else {
-			in.Value = encode(plainText(value))
+			in.Value = encodeJSON(unescapeValue(value))
 		}
 	}
 	if with != nil {
@@ -222,33 +222,34 @@ func (c *compiler) compileFile(f field, work *node, u *unit) []*weirv1.Step {
 			}
 		}
 	}
-	u.children.With = encode(values)
+	u.children.With = encodeJSON(values)
 	u.children.Body = d.path
-	inner := c.session.level(d, nil)
-	inner.inputs, inner.depth, inner.brief = inputs, c.depth, c.brief
+	inner := c.session.newCompiler(d, nil)
+	inner.inputs, inner.depth, inner.firstPassOnly = inputs, c.depth, c.firstPassOnly
 	return inner.compileWorkflow().steps
 }
 
-// plainText is the value of a setting in which "$${" still stands for "${".
-func plainText(value any) any {
+// unescapeValue unescapes a checked value if it is a string.
+func unescapeValue(value any) any {
 	if text, ok := value.(string); ok {
 		return unescape(text)
 	}
 	return value
 }
 
-// giveDefault gives an input the value that it has without the step.
-func (c *compiler) giveDefault(f field, d *document, in *Input, values map[string]any) {
+// applyDefault sets an input that the calling step omits to its default.
+func (c *compiler) applyDefault(f field, d *document, in *Input, values map[string]any) {
 	if in.Kind == "" {
 		return
 	}
-	// The path of a file is relative to the workflow that names it, so whoever submits the run has made it a whole one.
+	// A default path is relative to the referenced workflow. The client passes the absolute path as an input; see
+	// DefaultFiles.
 	in.Value = in.Default
 	name := d.path + "#" + in.Name
 	if given, ok := c.Inputs[name]; ok {
 		in.Value = given
 	} else if in.Kind == File && in.Default != "" {
-		c.relative = append(c.relative, Input{Name: name, Kind: File, Default: in.Default})
+		c.defaultFiles = append(c.defaultFiles, Input{Name: name, Kind: File, Default: in.Default})
 	}
 	if in.Value == "" {
 		c.report(locateSetting(f.value, "with", f.at), "input %s of %s has no default; set it under 'with'", in.Name, d.file)

@@ -11,18 +11,19 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// play carries a workflow out in one place: every command ends at once, as work says, and every run that a step starts is played, too.
-type play struct {
+// simulator executes a workflow in process. Commands complete immediately with the result of work, and child runs are
+// executed recursively.
+type simulator struct {
 	t *testing.T
 	// work returns the outputs of a command as JSON by name, or its failure.
 	work func(run *weirv1.Run, command []string) (map[string]string, error)
 	runs []*weirv1.Run
-	// order takes one of several open places; nil for the first.
-	order func(places []int) int
+	// order chooses one of the open slots of a step. If it is nil, the first is used.
+	order func(slots []int) int
 }
 
-// run plays a workflow with the files that it names to its end.
-func (p *play) run(spec string, files map[string]string) *weirv1.Run {
+// run executes a workflow, with the files that it references, to completion.
+func (p *simulator) run(spec string, files map[string]string) *weirv1.Run {
 	p.t.Helper()
 	w, err := Compile("spec.yaml", "apiVersion: weir/v1\nkind: Workflow\nname: x\n"+spec, Options{Workflows: files})
 	if err != nil {
@@ -35,7 +36,7 @@ func (p *play) run(spec string, files map[string]string) *weirv1.Run {
 	return run
 }
 
-func (p *play) finish(run, origin *weirv1.Run) {
+func (p *simulator) finish(run, origin *weirv1.Run) {
 	p.t.Helper()
 	for Proceed(run, epoch); !RunEnded(run.State); Proceed(run, epoch) {
 		moved := false
@@ -47,12 +48,12 @@ func (p *play) finish(run, origin *weirv1.Run) {
 			}
 		}
 		if !moved {
-			p.t.Fatalf("nothing can happen any more: %s", states(run))
+			p.t.Fatalf("the run is stuck: %s", states(run))
 		}
 	}
 }
 
-func (p *play) step(run, origin *weirv1.Run, step *weirv1.Step) {
+func (p *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
 	p.t.Helper()
 	if step.Children == nil {
 		var config CommandConfig
@@ -71,8 +72,8 @@ func (p *play) step(run, origin *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	var open []int
-	for i, place := range step.Children.List {
-		if place.State == weirv1.RunState_RUN_STATE_PENDING {
+	for i, slot := range step.Children.List {
+		if slot.State == weirv1.RunState_RUN_STATE_PENDING {
 			open = append(open, i)
 		}
 	}
@@ -80,41 +81,42 @@ func (p *play) step(run, origin *weirv1.Run, step *weirv1.Step) {
 	if p.order != nil {
 		index = p.order(open)
 	}
-	place := step.Children.List[index]
+	slot := step.Children.List[index]
 	child, err := NewChild(run, step, index)
 	var w *Workflow
 	if err == nil {
 		w, err = CompileRun(child, origin, nil)
 	}
 	if err != nil {
-		place.State, place.Reason = weirv1.RunState_RUN_STATE_FAILED, err.Error()
+		slot.State, slot.Reason = weirv1.RunState_RUN_STATE_FAILED, err.Error()
 		return
 	}
 	w.Fill(child)
 	p.runs = append(p.runs, child)
 	child.Id, child.Number = fmt.Sprint("r", len(p.runs)), uint64(len(p.runs))
-	place.RunId, place.Number = child.Id, child.Number
+	slot.RunId, slot.Number = child.Id, child.Number
 	p.finish(child, origin)
-	Report(step, place, child)
+	Report(step, slot, child)
 }
 
-// echo gives back what it is told, and says of numbers how large they are.
+// echo returns its arguments as the output "said", and also as "value" if they are valid JSON. The command "fail"
+// fails.
 func echo(_ *weirv1.Run, command []string) (map[string]string, error) {
 	text := strings.Join(command[1:], " ")
 	if command[0] == "fail" {
 		return nil, errors.New(text)
 	}
-	outputs := map[string]string{"said": encode(text)}
-	if _, err := decode(text); err == nil {
+	outputs := map[string]string{"said": encodeJSON(text)}
+	if _, err := decodeJSON(text); err == nil {
 		outputs["value"] = text
 	}
 	return outputs, nil
 }
 
-// said returns what the last command of a run was told.
-func said(run *weirv1.Run) string {
+// lastEcho returns the arguments of the last command of a run.
+func lastEcho(run *weirv1.Run) string {
 	last := run.Steps[len(run.Steps)-1]
-	text, _ := decode(last.Outputs["said"])
+	text, _ := decodeJSON(last.Outputs["said"])
 	return fmt.Sprint(text)
 }
 
@@ -128,17 +130,17 @@ steps:
 outputs: {greeting: "${steps.hello.said}", again: "${steps.second.said}"}
 `
 
-func TestStepsThatConsistOfRuns(t *testing.T) {
+func TestChildRuns(t *testing.T) {
 	for _, test := range []struct{ name, spec, want string }{
 		{"a loop over an operator gives lists in the order of each", `
 steps:
   a: {operator: command, each: [3, 1, 2], with: {command: [echo, "${each}"]}}
   z: {operator: command, with: {command: [echo, "=${steps.a.value}"]}}`, "=[3,1,2]"},
-		{"a list as a text of its own", `
+		{"a list as a whole argument", `
 steps:
   a: {operator: command, each: [3, 1], with: {command: [echo, "${each}"]}}
   z: {operator: command, with: {command: [echo, "${steps.a.value}"]}}`, "[3,1] "},
-		{"what a command has made, as a text of its own", `
+		{"a command's output as a whole argument", `
 steps:
   a: {operator: command, with: {command: [echo, '[{"x": 3}, 1]']}}
   z: {operator: command, with: {command: [echo, "${steps.a.value}"]}}`, `[{"x":3},1]`},
@@ -146,7 +148,7 @@ steps:
 steps:
   a: {operator: command, each: {x: [a, b], n: 1..3}, with: {command: [echo, "${each.x}${each.n}"]}}
   z: {operator: command, with: {command: [echo, "=${steps.a.said}"]}}`, `=["a1","a2","a3","b1","b2","b3"]`},
-		{"the best of a workflow in place, with its value", `
+		{"the best run of an inline workflow, with its loop value", `
 steps:
   a: {operator: command, with: {command: [echo, "7"]}}
   t:
@@ -156,7 +158,7 @@ steps:
       score: {operator: command, with: {command: [echo, "${each.n}${steps.a.value}"]}}
       tell: {operator: command, when: steps.score.value > 30 and each.n < 9, with: {command: [echo, "${steps.score.value} of ${steps.a.value}"]}}
   z: {operator: command, with: {command: [echo, "${steps.t.best.tell.said}; ${steps.t.best.each.n}; ${steps.t.tell.said}"]}}`, `57 of 7; 5; [null,"57 of 7","37 of 7"]`},
-		{"the lowest, and of equal ones the first", `
+		{"the lowest score, and the first in a tie", `
 steps:
   t: {operator: command, each: {n: [4, 2, 9, 2], m: [x]}, best: lowest value, with: {command: [echo, "${each.n}"]}}
   z: {operator: command, with: {command: [echo, "${steps.t.best.value} ${steps.t.best.each.m}"]}}`, "2 x"},
@@ -164,7 +166,7 @@ steps:
 steps:
   a: {operator: ./child.yaml, with: {who: you}}
   z: {operator: command, with: {command: [echo, "${steps.a.greeting}!"]}}`, "hello you 1!"},
-		{"what a skipped step would have made skips its readers", `
+		{"a step that reads an output of a skipped step is skipped", `
 steps:
   a: {operator: ./child.yaml}
   b: {operator: command, with: {command: [echo, "${steps.a.again}"]}}
@@ -174,7 +176,7 @@ steps:
   list: {operator: command, with: {command: [echo, "[2, 3]"]}}
   a: {operator: ./child.yaml, each: {n: "${steps.list.value}"}, with: {who: "no. ${each.n}", n: "${each.n}"}}
   z: {operator: command, with: {command: [echo, "=${steps.a.again}"]}}`, `=["hello no. 2 2","hello no. 3 3"]`},
-		{"loops in loops see the values around them", `
+		{"nested loops capture outer values", `
 inputs: {base: {type: integer, default: 10}}
 steps:
   first: {operator: command, with: {command: [echo, "5"]}}
@@ -187,19 +189,19 @@ steps:
         steps:
           sum: {operator: command, with: {command: [echo, "${each.a}${each.b}${steps.first.value}${inputs.base}"]}}
   z: {operator: command, with: {command: [echo, "=${steps.outer.inner.best.sum.value}"]}}`, `=[14510,24510]`},
-		{"a failed one is out of the race", `
+		{"best ignores failed runs", `
 steps:
   t:
     each: {how: [echo, fail, echo], n: [1]}
     best: highest go.value
     steps: {go: {operator: command, with: {command: ["${each.how}", "${each.n}"]}}}
   z: {operator: command, with: {command: [echo, "${steps.t.best.go.value} ${steps.t.go.value}"]}}`, "1 [1,null,1]"},
-		{"values that belong together", `
+		{"a list of mappings", `
 steps:
   t: {operator: command, each: [{a: 1, b: x}, {a: 3, b: y, c: z}], best: highest value, with: {command: [echo, "${each.a}"]}}
   u: {operator: command, each: [{a: 1, b: x}, {a: 3, b: y}], with: {command: [echo, "${each.b}${each.a}"]}}
   z: {operator: command, with: {command: [echo, "${steps.t.best.each.b} ${steps.u.said}"]}}`, `y ["x1","y3"]`},
-		{"values that belong together, made by a step", `
+		{"a list of mappings from a step", `
 steps:
   list: {operator: command, with: {command: [echo, '[{"a": 1, "b": 2}, {"a": 3, "b": 4}]']}}
   t: {each: "${steps.list.value}", steps: {go: {operator: command, with: {command: [echo, "${each.a}${each.b}"]}}}}
@@ -208,7 +210,7 @@ steps:
 steps:
   t: {operator: command, each: {x: "0..1000000", y: "log(0.1..10)"}, search: {draws: 3}, best: highest value, with: {command: [echo, "${each.x}"]}}
   z: {operator: command, when: steps.t.best.value > 1 and steps.t.best.each.y < 10, with: {command: [echo, ok]}}`, "ok"},
-		{"settings that are needed early", `
+		{"settings that must be known when the child run starts", `
 steps:
   n: {operator: command, with: {command: [echo, "2"]}}
   t:
@@ -217,25 +219,25 @@ steps:
   z: {operator: command, after: [t], with: {command: [echo, ok]}}`, "ok"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := &play{t: t, work: echo}
+			p := &simulator{t: t, work: echo}
 			run := p.run(test.spec, map[string]string{"child.yaml": childFile})
-			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || said(run) != test.want {
-				t.Errorf("%s: %v\ngot  %s\nwant %s", states(run), run.Failure, said(run), test.want)
+			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || lastEcho(run) != test.want {
+				t.Errorf("%s: %v\ngot  %s\nwant %s", states(run), run.Failure, lastEcho(run), test.want)
 			}
 		})
 	}
 }
 
-func TestFailuresOfRuns(t *testing.T) {
+func TestChildRunFailures(t *testing.T) {
 	for _, test := range []struct{ name, spec, want string }{
-		{"without a race all are wanted", `
+		{"without best, every run must succeed", `
 steps: {t: {operator: command, each: [echo, fail], with: {command: ["${each}", "x"]}}}`, "1 of 2 runs did not succeed, the first: run 3 failed: step t: x"},
-		{"nobody is left in the race", `
+		{"with best, all runs fail", `
 steps: {t: {operator: command, each: [fail, fail], best: highest value, with: {command: ["${each}", "x"]}}}`, "2 of 2 runs did not succeed, the first: run 2 failed: step t: x"},
-		{"nobody has a number", `
+		{"no score is numeric", `
 steps: {t: {operator: command, each: [a, b], best: highest said, with: {command: [echo, "${each}"]}}}`, "no run has a number as its said"},
 		{
-			"a value that a setting does not take ends one run", `
+			"an invalid loop value fails only its run", `
 steps:
   a: {operator: command, with: {command: [echo, "[1, -1]"]}}
   t: {operator: command, each: "${steps.a.value}", retries: "${each}", with: {command: [echo, x]}}`,
@@ -243,7 +245,7 @@ steps:
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := &play{t: t, work: echo}
+			p := &simulator{t: t, work: echo}
 			run := p.run(test.spec, nil)
 			message, _, _ := strings.Cut(run.GetFailure().GetMessage(), "\n")
 			if run.State != weirv1.RunState_RUN_STATE_FAILED || message != test.want {
@@ -253,8 +255,8 @@ steps:
 	}
 }
 
-// The files that a workflow names have mistakes of their own, each with its place.
-func TestMistakesInNamedWorkflows(t *testing.T) {
+// Problems in referenced workflows are reported with their own file and position.
+func TestProblemsInReferencedWorkflows(t *testing.T) {
 	spec := func(steps string) string {
 		return "apiVersion: weir/v1\nkind: Workflow\nname: x\nsteps: {" + steps + "}\n"
 	}

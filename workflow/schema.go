@@ -10,34 +10,35 @@ import (
 
 //go:generate go test -run IsCurrent -rewrite .
 
-// Patterns of references, for a schema that reads a file as it is written.
+// Patterns of references and workflow names. The schema validates a file as it is written, before they are resolved.
 const (
 	anyReference    = `\$\{(inputs\..+|steps\..+|each(\..+)?)\}`
 	outputReference = `^\$\{(steps\.[a-z0-9_-]+\..+|each(\..+)?)\}$`
 	workflowName    = `/|@|\.ya?ml$`
 )
 
-// jsonSchema is a JSON Schema; encoding/json writes its keys in order.
+// jsonSchema is a JSON Schema. encoding/json sorts its keys, so the output is stable.
 type jsonSchema = map[string]any
 
-// Schema returns the JSON Schema (2020-12) of a spec, for editors and other tools. It is made from the tables that
-// Compile uses and accepts whatever Compile accepts; what lies between settings, steps and types only Compile knows.
+// Schema returns the JSON Schema (2020-12) of a spec, for editors and other tools. It is generated from the same
+// definitions that Compile uses, and accepts everything that Compile accepts. Only Compile checks constraints between
+// settings or steps.
 func Schema() ([]byte, error) {
 	root := schemaOfObject(specType)
 	root["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	root["title"] = "Weir workflow"
 	definitions := jsonSchema{}
 	choices := make([]any, 0, len(operators))
-	for _, operator := range operators {
-		definition := schemaOfObject(operator.Settings)
-		definition["description"] = operator.Doc + outputsDoc(&operator)
-		definitions[operator.Name] = definition
-		then := jsonSchema{"properties": jsonSchema{"with": jsonSchema{"$ref": "#/$defs/" + operator.Name}}}
+	for _, op := range operators {
+		definition := schemaOfObject(op.Settings)
+		definition["description"] = op.Doc + outputsDoc(&op)
+		definitions[op.Name] = definition
+		then := jsonSchema{"properties": jsonSchema{"with": jsonSchema{"$ref": "#/$defs/" + op.Name}}}
 		if definition["required"] != nil {
 			then["required"] = []string{"with"}
 		}
 		choices = append(choices, jsonSchema{
-			"if":   jsonSchema{"properties": jsonSchema{"operator": jsonSchema{"const": operator.Name}}, "required": []string{"operator"}},
+			"if":   jsonSchema{"properties": jsonSchema{"operator": jsonSchema{"const": op.Name}}, "required": []string{"operator"}},
 			"then": then,
 		})
 	}
@@ -70,7 +71,7 @@ func Schema() ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// addSteps says how steps are written.
+// addSteps adds the constraints of a "steps" section.
 func addSteps(steps jsonSchema) {
 	steps["type"], steps["minProperties"], steps["maxProperties"] = "object", 1, maxSteps
 	steps["propertyNames"] = jsonSchema{"pattern": stepPattern}
@@ -81,15 +82,15 @@ func property(object jsonSchema, name string) jsonSchema {
 	return object["properties"].(jsonSchema)[name].(jsonSchema)
 }
 
-// outputsDoc names what other steps can refer to.
-func outputsDoc(operator *Operator) string {
-	if len(operator.Outputs) == 0 {
+// outputsDoc lists the outputs of an operator for its description.
+func outputsDoc(op *Operator) string {
+	if len(op.Outputs) == 0 {
 		return ""
 	}
-	return " Outputs: " + strings.Join(operator.outputNames(), ", ") + "."
+	return " Outputs: " + strings.Join(op.outputNames(), ", ") + "."
 }
 
-// schemaOf returns the schema of a type. A value may also be a reference.
+// schemaOf returns the schema of a type, which also accepts references.
 func schemaOf(t Type) jsonSchema {
 	var value jsonSchema
 	switch t.Kind {

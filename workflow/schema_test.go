@@ -28,7 +28,7 @@ func TestSchemaIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s is not what the tables say: run go generate ./workflow", schemaFile)
+		t.Errorf("%s is out of date; run go generate ./workflow", schemaFile)
 	}
 }
 
@@ -49,7 +49,7 @@ func compiledSchema(t *testing.T) *jsonschema.Schema {
 	return compiler.MustCompile(schemaFile)
 }
 
-// validate checks a spec as an editor does: as YAML, with nothing known of Weir.
+// validate checks a spec against the JSON Schema only, as an editor does.
 func validate(t *testing.T, schema *jsonschema.Schema, source string) error {
 	t.Helper()
 	text, err := yaml.YAMLToJSON([]byte(source))
@@ -70,8 +70,8 @@ func TestEveryExampleIsValid(t *testing.T) {
 		t.Fatalf("examples: %v, %v", examples, err)
 	}
 	for _, path := range examples {
-		if folder := filepath.Base(filepath.Dir(path)); folder == "drills" || folder == "queue" {
-			continue // These are no workflows.
+		if dir := filepath.Base(filepath.Dir(path)); dir == "drills" || dir == "queue" {
+			continue // These are not workflows.
 		}
 		source, err := os.ReadFile(path)
 		if err != nil {
@@ -90,7 +90,8 @@ func TestEveryExampleIsValid(t *testing.T) {
 	}
 }
 
-// TestSchemaAndCompilerAgree takes one spec apart: what one of them refuses in a single setting, the other must too.
+// TestSchemaAndCompilerAgree changes one setting at a time. The schema and the compiler must agree on whether the
+// result is valid.
 func TestSchemaAndCompilerAgree(t *testing.T) {
 	schema := compiledSchema(t)
 	const spec = `
@@ -113,7 +114,7 @@ steps:
 		{"", "", true},
 		{"holdout: 0.5", "holdout: 1", false},
 		{"holdout: 0.5", "holdout: half", false},
-		{"holdout: 0.5", "holdout: '${inputs.n}'", false}, // Only the compiler knows values.
+		{"holdout: 0.5", "holdout: '${inputs.n}'", false}, // Only the compiler knows the value of an input.
 		{"label: 5", "lable: 5", false},
 		{"label: 5, ", "", false},
 		{"holdout: 0.5", "missing: mean", true},

@@ -12,18 +12,19 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
-// maxStepScriptBytes bounds the script of a step: every run of a loop has a copy in the state.
+// maxStepScriptBytes bounds the batch script of a step, because every run of a loop has a copy in the replicated state.
 const maxStepScriptBytes = 64 << 10
 
-// ofWorkflow are the options of a script that a workflow says in its own way. Without them a step would do something else.
-var ofWorkflow = []struct{ option, instead string }{
+// unsupportedOptions are the sbatch options that a workflow expresses differently. Ignoring them would change what the
+// step does.
+var unsupportedOptions = []struct{ option, instead string }{
 	{"array", "the 'each' setting"}, {"dependency", "the 'after' setting"}, {"hold", "'sbatch --hold' on the workflow"}, {"begin", "the 'start' setting, or 'sbatch --begin' on the workflow"},
 }
 
-// withoutEffect are the options of a script that a step can do without.
-var withoutEffect = []string{"output", "error", "input", "open-mode", "chdir", "export", "account", "qos", "nice", "wait", "parsable", "test-only"}
+// ignoredOptions are the sbatch options that a step can safely ignore.
+var ignoredOptions = []string{"output", "error", "input", "open-mode", "chdir", "export", "account", "qos", "nice", "wait", "parsable", "test-only"}
 
-// scriptOf returns the program of a step that says sbatch, as it is written; nil for other steps.
+// scriptOf returns the node with the script path of a step that sets "sbatch", or nil for other steps.
 func scriptOf(step *node) *node {
 	with := step.get("with")
 	if sbatch, command := with.get("sbatch"), with.get("command"); sbatch != nil && sbatch.value == true && command != nil && len(command.items) > 0 {
@@ -32,24 +33,25 @@ func scriptOf(step *node) *node {
 	return nil
 }
 
-// namedScripts returns the scripts for Slurm that steps name.
-func namedScripts(steps *node) (names []string) {
+// scriptFiles returns the Slurm batch scripts that steps use.
+func scriptFiles(steps *node) (names []string) {
 	if steps == nil {
 		return nil
 	}
 	for _, f := range steps.fields {
-		if script := scriptOf(f.value); script != nil && script.form == formText {
+		if script := scriptOf(f.value); script != nil && script.form == formString {
 			names = append(names, script.value.(string))
 		}
-		names = append(names, namedScripts(f.value.get("steps"))...)
+		names = append(names, scriptFiles(f.value.get("steps"))...)
 	}
 	return names
 }
 
-// compileScript lets a command be a batch job, as the #SBATCH lines of its script say. It returns false after an error that it reported.
+// compileScript turns a command step into a batch job according to the #SBATCH directives of its script. It returns
+// false after reporting a problem.
 func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
 	program := scriptOf(f.value)
-	if program == nil || program.form != formText || strings.Contains(program.value.(string), "${") {
+	if program == nil || program.form != formString || strings.Contains(program.value.(string), "${") {
 		c.report(f.at, "'sbatch' and the script path must be literal values, because the #SBATCH directives are read before the run starts")
 		return false
 	}
@@ -58,8 +60,8 @@ func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
 		return false
 	}
 	name := program.value.(string)
-	key := beside(c.path, name)
-	text, ok := c.texts[key]
+	key := resolvePath(c.path, name)
+	text, ok := c.sources[key]
 	if !ok {
 		c.report(program.at, "script %s not found next to the workflow file", name)
 		return false
@@ -78,21 +80,21 @@ func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
 		c.report(program.at, "%s: %s", name, strings.ReplaceAll(err.Error(), "\n", " "))
 		return false
 	}
-	// What the step says itself wins, as the command line of sbatch does.
-	own, stated := step.Groups[0].Resources, f.value.get("resources")
+	// The step's own fields override the directives, as the command line of sbatch does.
+	local, stated := step.Groups[0].Resources, f.value.get("resources")
 	if stated.get("cpu") != nil {
-		shape.Each.CpuMillis = own.CpuMillis
+		shape.Each.CpuMillis = local.CpuMillis
 	}
 	if stated.get("memory") != nil {
-		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = own.MemoryBytes, 0, 0, 0
+		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = local.MemoryBytes, 0, 0, 0
 	}
 	if stated.get("gpus") != nil {
-		shape.Each.Gpus = own.Gpus
+		shape.Each.Gpus = local.Gpus
 	}
 	if stated.get("devices") != nil {
-		shape.Each.Devices = own.Devices
+		shape.Each.Devices = local.Devices
 	}
-	shape.Each.DiskBytes = own.DiskBytes
+	shape.Each.DiskBytes = local.DiskBytes
 	if step.TimeoutMs > 0 {
 		spec.TimeLimitMs = step.TimeoutMs
 	}
@@ -108,7 +110,7 @@ func (c *compiler) compileScript(step *weirv1.Step, f field) bool {
 	return true
 }
 
-// readScript returns what a script asks for as a step.
+// readScript parses the directives of a step's batch script.
 func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	if len(script) > maxStepScriptBytes {
 		return nil, fmt.Errorf("the script exceeds the limit of %d bytes for a step; move code into other files in the workflow's directory", maxStepScriptBytes)
@@ -124,14 +126,14 @@ func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range ofWorkflow {
+	for _, o := range unsupportedOptions {
 		if request.Has(o.option) {
 			return nil, fmt.Errorf("--%s is not supported in a workflow step; use %s", o.option, o.instead)
 		}
 	}
 	spec := request.Spec
 	spec.Notes = append(notes, request.Notes...)
-	if ignored := slices.DeleteFunc(slices.Clone(withoutEffect), func(option string) bool { return !request.Has(option) }); len(ignored) > 0 {
+	if ignored := slices.DeleteFunc(slices.Clone(ignoredOptions), func(option string) bool { return !request.Has(option) }); len(ignored) > 0 {
 		spec.Notes = append(spec.Notes, "a step has its own work directory, log, team and priority, so these options are ignored: --"+strings.Join(ignored, ", --"))
 	}
 	if spec.AllMemory && !spec.Exclusive {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestStepTakesWhatItsScriptAsksFor(t *testing.T) {
+func TestStepAppliesSbatchDirectives(t *testing.T) {
 	for _, c := range []struct{ directives, step, want string }{
 		{"-N2 -n4 -c2 --mem=1G -t5 -p gpu", "", "2 × 4000 millis, 1024 MiB, 0 GPUs; 300000 ms; [partition]; preemptible false; []"},
 		{"-G1 -t5 -C zone=a --requeue", "timeout: 1m, resources: {memory: 2GiB}, where: {zone: b, rack: r},", "1 × 1000 millis, 2048 MiB, 1 GPUs; 60000 ms; [rack zone]; preemptible true; []"},
@@ -37,7 +37,7 @@ func TestStepTakesWhatItsScriptAsksFor(t *testing.T) {
 	}
 }
 
-func TestScriptOfAStepHasToBeThere(t *testing.T) {
+func TestMissingBatchScriptIsReported(t *testing.T) {
 	const spec = `{apiVersion: weir/v1, kind: Workflow, name: flow, steps: {s: {operator: command, with: {sbatch: true, command: [job.sh]}}}}`
 	if _, err := Compile("flow.yaml", spec, Options{}); err == nil || !strings.Contains(err.Error(), "script job.sh not found") {
 		t.Error(err)

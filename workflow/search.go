@@ -15,21 +15,22 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-var searchType = object(
+var searchType = objectOf(
 	Setting{Name: "draws", Alias: "samples", Type: Type{Kind: Integer, Range: between(1, maxEach)}, Doc: "Number of combinations to sample for random search. The sample is determined by the run's seed. Default: all combinations."},
 	Setting{Name: "halving", Since: edition.Halving, Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one training job: a train or replicate step."},
 )
 
-// interval is where a search draws numbers from: "0.001..0.3", or "log(0.001..0.3)" for numbers whose logarithms are spread evenly.
+// interval is a range from which a random search samples numbers: "0.001..0.3" uniformly, or "log(0.001..0.3)"
+// log-uniformly.
 type interval struct {
 	low, high float64
-	// whole numbers include high, others come as near as their digits allow.
+	// whole is set if both bounds are integers. The samples are then integers, and include high.
 	whole, log bool
 }
 
 var intervalForm = regexp.MustCompile(`^(log\()?\s*([-+0-9.eE]+?)\s*\.\.\s*([-+0-9.eE]+)\s*(\))?$`)
 
-// parseInterval reads an interval; ok is false if the text is none.
+// parseInterval parses an interval. ok is false if text does not have that form.
 func parseInterval(text string) (i interval, ok bool, err error) {
 	parts := intervalForm.FindStringSubmatch(strings.TrimSpace(text))
 	if parts == nil || (parts[1] == "") != (parts[4] == "") {
@@ -51,8 +52,8 @@ func parseInterval(text string) (i interval, ok bool, err error) {
 	return i, true, nil
 }
 
-// at returns the number at a share from 0 to 1 of the interval. Coordinators of all kinds have to come to the same one, so logarithms are
-// ours, and no product is fused with a sum.
+// at returns the quantile of the interval at share, from 0 to 1. The result must be identical on every architecture, so
+// it uses the logarithm and exponential of package kernel, and the conversions prevent fused multiply-add.
 func (i interval) at(share float64) json.Number {
 	low, high := i.low, i.high
 	if i.whole {
@@ -69,22 +70,22 @@ func (i interval) at(share float64) json.Number {
 	if i.whole {
 		return json.Number(strconv.FormatFloat(math.Floor(min(max(x, i.low), i.high)), 'f', 0, 64))
 	}
-	return json.Number(strconv.FormatFloat(min(max(x, i.low), i.high), 'g', 4, 64)) // More digits say nothing to people.
+	return json.Number(strconv.FormatFloat(min(max(x, i.low), i.high), 'g', 4, 64)) // Four digits are enough, and easier to read.
 }
 
-// draw returns random combinations of the values of a loop, in the order in which they were drawn. Where all values are listed none comes
-// twice.
-func draw(each any, count int, seed uint64, step string) ([]any, error) {
-	dimensions := named(each)
+// sample returns count random combinations of the values of a loop, in the order in which they were drawn. If all
+// variables have finite lists, it samples without replacement.
+func sample(each any, count int, seed uint64, step string) ([]any, error) {
+	dimensions := dimensionsOf(each)
 	plain := dimensions == nil
 	if plain {
 		dimensions = []dimension{{Name: "each", Values: each}}
 	}
-	pools := make([]pool, len(dimensions))
-	total := uint64(1) // of all combinations; 0 if they cannot be counted
+	pools := make([]domain, len(dimensions))
+	total := uint64(1) // number of combinations; 0 if there is an interval or the product overflows
 	for i, d := range dimensions {
 		var err error
-		if pools[i], err = poolOf(d.Values); err != nil {
+		if pools[i], err = domainOf(d.Values); err != nil {
 			return nil, fmt.Errorf("%s: %w", d.Name, err)
 		}
 		over, product := bits.Mul64(total, uint64(len(pools[i].list)))
@@ -123,27 +124,27 @@ func draw(each any, count int, seed uint64, step string) ([]any, error) {
 	return drawn, nil
 }
 
-// pool is what one name of a search is drawn from: a list or an interval.
-type pool struct {
+// domain is the set of values of one search variable: a list or an interval.
+type domain struct {
 	list     []any
 	interval interval
 }
 
-func poolOf(values any) (pool, error) {
+func domainOf(values any) (domain, error) {
 	if text, ok := values.(string); ok {
 		if i, ok, err := parseInterval(text); ok && (err != nil || !i.whole || i.log || i.high-i.low >= maxEach) {
-			return pool{interval: i}, err
+			return domain{interval: i}, err
 		}
 	}
-	list, err := listed(values)
+	list, err := enumerateValues(values)
 	if err == nil && len(list) == 0 {
 		err = fmt.Errorf("there is nothing to draw from")
 	}
-	return pool{list: list}, err
+	return domain{list: list}, err
 }
 
-// pick returns a value for a random number.
-func (p pool) pick(draw uint64) any {
+// pick maps a uniformly random number to a value.
+func (p domain) pick(draw uint64) any {
 	if p.list != nil {
 		index, _ := bits.Mul64(draw, uint64(len(p.list)))
 		return p.list[index]

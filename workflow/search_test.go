@@ -8,7 +8,7 @@ import (
 
 func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 	values := func(text string) any {
-		value, err := decode(text)
+		value, err := decodeJSON(text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -16,12 +16,12 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 	}
 	numbers := func(each string, count int) (drawn []float64) {
 		t.Helper()
-		found, err := draw(values(each), count, 1, "trial")
+		found, err := sample(values(each), count, 1, "trial")
 		if err != nil || len(found) != count {
 			t.Fatalf("%s: %d values, %v", each, len(found), err)
 		}
 		for _, value := range found {
-			x, err := strconv.ParseFloat(encode(value), 64)
+			x, err := strconv.ParseFloat(encodeJSON(value), 64)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -30,7 +30,7 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 		slices.Sort(drawn)
 		return drawn
 	}
-	// The middle of many draws is that of the interval, or of the logarithms, within a few percent.
+	// The median of many samples is close to the middle of the interval, or of its logarithms.
 	for _, test := range []struct {
 		each              string
 		low, middle, high float64
@@ -43,24 +43,24 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 		drawn := numbers(test.each, 1000)
 		middle := drawn[500]
 		if drawn[0] < test.low || drawn[999] > test.high || middle < test.middle-(test.high-test.low)/10 || middle > test.middle+(test.high-test.low)/10 {
-			t.Errorf("%s: from %v by %v to %v", test.each, drawn[0], middle, drawn[999])
+			t.Errorf("%s: minimum %v, median %v, maximum %v", test.each, drawn[0], middle, drawn[999])
 		}
 	}
-	// All of a few combinations, each once, and the same ones again.
+	// A small grid is sampled without replacement, and deterministically.
 	each := values(`{"names": [{"name": "a", "values": [1, 2, 3]}, {"name": "b", "values": "1..4"}]}`)
-	first, err := draw(each, 40, 1, "trial")
+	first, err := sample(each, 40, 1, "trial")
 	if err != nil || len(first) != 12 {
 		t.Fatalf("%d of 12 combinations, %v", len(first), err)
 	}
-	few, _ := draw(each, 5, 1, "trial")
-	if encode(few) != encode(first[:5]) {
-		t.Errorf("fewer draws are other ones: %s, %s", encode(few), encode(first[:5]))
+	few, _ := sample(each, 5, 1, "trial")
+	if encodeJSON(few) != encodeJSON(first[:5]) {
+		t.Errorf("a smaller sample is not a prefix of a larger one: %s, %s", encodeJSON(few), encodeJSON(first[:5]))
 	}
-	if other, _ := draw(each, 40, 2, "trial"); encode(other) == encode(first) {
-		t.Errorf("another seed draws the same")
+	if other, _ := sample(each, 40, 2, "trial"); encodeJSON(other) == encodeJSON(first) {
+		t.Errorf("another seed gives the same sample")
 	}
-	const known = `[0.02291,0.0003841,0.3795]` // whatever the machine and the release
-	if got, _ := draw(values(`"log(0.0001..1)"`), 3, 7, "x"); encode(got) != known {
-		t.Errorf("got %s, want %s", encode(got), known)
+	const known = `[0.02291,0.0003841,0.3795]` // on every machine and in every release
+	if got, _ := sample(values(`"log(0.0001..1)"`), 3, 7, "x"); encodeJSON(got) != known {
+		t.Errorf("got %s, want %s", encodeJSON(got), known)
 	}
 }

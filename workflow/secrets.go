@@ -19,10 +19,10 @@ var secretName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 })
 
-// IsSecretName reports whether a secret can have this name, and so its variable.
+// IsSecretName reports whether name is valid for a secret and for its environment variable.
 func IsSecretName(name string) bool { return secretName().MatchString(name) }
 
-// compileSecrets notes what a step gets of its team's secrets.
+// compileSecrets compiles the "secrets" field of a step.
 func (c *compiler) compileSecrets(step *weirv1.Step, f field) {
 	n := f.value.get("secrets")
 	if n == nil || n.form == formNull {
@@ -33,25 +33,25 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f field) {
 		return
 	}
 	var uses []*weirv1.SecretUse
-	var places []*node
+	var nodes []*node
 	switch n.form {
 	case formList:
 		for _, item := range n.items {
-			uses, places = append(uses, &weirv1.SecretUse{Variable: secretText(item), Name: secretText(item)}), append(places, item)
+			uses, nodes = append(uses, &weirv1.SecretUse{Variable: secretText(item), Name: secretText(item)}), append(nodes, item)
 		}
 	case formMapping:
 		for _, f := range n.fields {
-			uses, places = append(uses, &weirv1.SecretUse{Variable: f.name, Name: secretText(f.value)}), append(places, f.value)
+			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.name, Name: secretText(f.value)}), append(nodes, f.value)
 		}
 	default:
 		c.report(n.at, "'secrets' must be a list of names such as [HF_TOKEN], or a mapping from variables to names, got %s", n)
 		return
 	}
 	for i, use := range uses {
-		at := places[i].at
+		at := nodes[i].at
 		switch {
 		case !IsSecretName(use.Name) || !IsSecretName(use.Variable):
-			c.report(at, "a secret name must contain only letters, digits and '_', such as HF_TOKEN, got %s", places[i])
+			c.report(at, "a secret name must contain only letters, digits and '_', such as HF_TOKEN, got %s", nodes[i])
 		case strings.HasPrefix(use.Variable, "WEIR_") || use.Variable == "PATH":
 			c.report(at, "the variable %s is reserved; choose another name, as in {MY_TOKEN: %s}", use.Variable, use.Name)
 		case slices.ContainsFunc(uses[:i], func(other *weirv1.SecretUse) bool { return other.Variable == use.Variable }):
@@ -69,6 +69,6 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f field) {
 }
 
 func secretText(n *node) string {
-	text, _ := n.value.(string) // All else is no name.
+	text, _ := n.value.(string) // Other values yield "", which is not a valid name.
 	return text
 }

@@ -15,37 +15,40 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// DeployConfig serves a registered model version. Outputs: name (string), endpoint (string), version (number).
+// DeployConfig holds the settings of the deploy operator.
 type DeployConfig struct {
 	Model model.Exported `json:"model"`
-	// Name of the deployment; empty for the model's name.
+	// Name is the name of the deployment; empty for the model's name.
 	Name string `json:"name,omitempty"`
-	// Replicas says how many serving processes have the model in memory.
+	// Replicas is the number of serving processes that keep the model loaded.
 	Replicas Replicas `json:"replicas,omitzero"`
-	// Isolated gives the deployment processes of its own.
+	// Isolated gives the deployment dedicated processes.
 	Isolated bool `json:"isolated,omitempty"`
-	// Traffic is the share of the requests that the new version gets beside the one in place; 0 for all.
+	// Traffic is the fraction of the requests that goes to the new version as a candidate; 0 replaces the current
+	// version.
 	Traffic float64 `json:"traffic,omitempty"`
-	// Shadow is the share of the requests of which the new version gets copies; 0 for none.
+	// Shadow is the fraction of the requests that is mirrored to the candidate.
 	Shadow float64         `json:"shadow,omitempty"`
 	Canary *traffic.Canary `json:"canary,omitempty"`
 	Test   *traffic.Test   `json:"test,omitempty"`
-	// By names the input by which equal callers get the same version.
+	// By names the input that is the routing key.
 	By string `json:"by,omitempty"`
-	// Log is the share of the requests that are kept.
+	// Log is the fraction of the requests that is stored in the request log.
 	Log float64 `json:"log,omitempty"`
-	// Metrics are formulas of one record by name, and Slices columns: what is told of the records.
+	// Metrics maps names to per-record formulas whose means are reported, and Slices lists the inputs by which they are
+	// broken down.
 	Metrics map[string]string `json:"metrics,omitempty"`
 	Slices  []string          `json:"slices,omitempty"`
-	// Follow deploys whatever version the alias of the model names from now on.
+	// Follow redeploys whenever the alias of the model moves to another version.
 	Follow bool `json:"follow,omitempty"`
-	// Training is "<run>/<step>" if each checkpoint of a training shall be deployed. The coordinators set it.
+	// Training is "<run>/<step>" if the checkpoints of that training job are deployed as they appear. The coordinators
+	// set it.
 	Training string `json:"training,omitempty"`
-	// Memory is that of each process, in bytes; 0 for as much as the models need.
+	// Memory is the memory of each process in bytes; 0 for as much as the models need.
 	Memory int64 `json:"memory,omitempty"`
-	// AwaitDecision lets the step go on until the version on trial answers alone, or is taken back.
+	// AwaitDecision keeps the step running until the candidate is promoted or rolled back.
 	AwaitDecision bool `json:"await_decision,omitempty"`
-	// ChangeInputs allows a version that takes or gives something else than the one in place.
+	// ChangeInputs allows a version whose signature differs from that of the current version.
 	ChangeInputs bool `json:"change_inputs,omitempty"`
 	// Keep lists the settings that keep the deployment's current values, see UnnamedSettings. The coordinators set it.
 	Keep []string `json:"keep,omitempty"`
@@ -59,7 +62,8 @@ func UnnamedSettings(config string) []string {
 	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices"}, func(name string) bool { return named[name] != nil })
 }
 
-// DropKeptMeasures removes the metrics and slices that were kept rather than named, and reports whether there were any.
+// DropKeptMeasures removes the metrics and slices that were kept from the previous settings rather than specified, and
+// reports whether there were any.
 func (c *DeployConfig) DropKeptMeasures() bool {
 	before := len(c.Metrics) + len(c.Slices)
 	if slices.Contains(c.Keep, "metrics") {
@@ -72,8 +76,8 @@ func (c *DeployConfig) DropKeptMeasures() bool {
 	return len(c.Metrics)+len(c.Slices) < before
 }
 
-// AliasedVersion returns the registered version that an export step with these settings only gives an alias: one that is
-// exported under its own name.
+// AliasedVersion reports whether an export step with these settings only assigns an alias, because it exports a
+// registered version under its own name. It returns that version.
 func AliasedVersion(config string) (version model.Exported, ok bool) {
 	var c struct {
 		Model       model.Exported
@@ -85,15 +89,16 @@ func AliasedVersion(config string) (version model.Exported, ok bool) {
 	return c.Model, c.Model.Name == c.Name && c.Model.Version > 0 && strings.HasPrefix(c.Model.Prefix, "models/"+c.Name+"/")
 }
 
-// Tried reports whether the version shall answer beside the one in place, and not instead of it.
+// Tried reports whether the version is deployed as the candidate of a rollout, instead of replacing the current
+// version.
 func (c *DeployConfig) Tried() bool {
 	return c.Traffic > 0 || c.Shadow > 0 || c.Canary != nil || c.Test != nil
 }
 
-// Plan returns what decides about the trial by itself.
+// Plan returns the policy that promotes or rolls back the candidate automatically.
 func (c *DeployConfig) Plan() traffic.Plan { return traffic.Plan{Canary: c.Canary, Test: c.Test} }
 
-// Share returns the share of the requests with which a trial begins.
+// Share returns the fraction of the requests that the candidate receives at the start of a rollout.
 func (c *DeployConfig) Share() float64 {
 	switch {
 	case c.Shadow > 0:
@@ -106,10 +111,10 @@ func (c *DeployConfig) Share() float64 {
 	return c.Traffic
 }
 
-// Replicas is a number of processes, or a range within which it follows the load.
+// Replicas is a number of processes, or an autoscaling range if Least is less than Most.
 type Replicas struct{ Least, Most int }
 
-// ParseReplicas reads a number such as 2, or a range such as 0..8.
+// ParseReplicas parses a number such as 2, or a range such as 0..8. The error completes "must be …".
 func ParseReplicas(text string) (r Replicas, err error) {
 	least, most, isRange := strings.Cut(text, "..")
 	if r.Least, err = strconv.Atoi(strings.TrimSpace(least)); err == nil {
@@ -131,7 +136,7 @@ func ParseReplicas(text string) (r Replicas, err error) {
 	return r, nil
 }
 
-// wantReplicas completes "must be …".
+// wantReplicas describes the valid values of "replicas", to complete "must be …".
 const wantReplicas = "a number such as 2, or a range such as 0..8"
 
 var errNoReplicas = errors.New(wantReplicas)
@@ -143,7 +148,7 @@ func (r Replicas) String() string {
 	return fmt.Sprintf("%d..%d", r.Least, r.Most)
 }
 
-// MarshalJSON writes a plain number as one.
+// MarshalJSON encodes a fixed count as a number, and a range as a string.
 func (r Replicas) MarshalJSON() ([]byte, error) {
 	if r.Least == r.Most {
 		return json.Marshal(r.Least)
@@ -151,15 +156,15 @@ func (r Replicas) MarshalJSON() ([]byte, error) {
 	return json.Marshal(r.String())
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON is the inverse of MarshalJSON.
 func (r *Replicas) UnmarshalJSON(content []byte) (err error) {
 	*r, err = ParseReplicas(strings.Trim(string(content), `"`))
 	return err
 }
 
-// replicas checks a setting of the kind Span.
-func (c *checker) replicas(t Type, n *node, p place) (any, bool) {
-	if n.form != formInteger && n.form != formText {
+// replicas checks a setting of kind Span.
+func (c *checker) replicas(t Type, n *node, p location) (any, bool) {
+	if n.form != formInteger && n.form != formString {
 		return c.mismatch(t, n, p)
 	}
 	r, err := ParseReplicas(n.text)
@@ -170,15 +175,15 @@ func (c *checker) replicas(t Type, n *node, p place) (any, bool) {
 	if n.form == formInteger && r.Least > 0 {
 		return n.value, true
 	}
-	c.since = max(c.since, edition.Trials)
+	c.minEdition = max(c.minEdition, edition.Trials)
 	if r.Least == r.Most {
 		return int64(r.Least), true
 	}
 	return r.String(), true
 }
 
-// share checks a setting of the kind Share, for which true stands for 1.
-func (c *checker) share(t Type, n *node, p place) (any, bool) {
+// share checks a setting of kind Share, for which true means 1 and false means 0.
+func (c *checker) share(t Type, n *node, p location) (any, bool) {
 	switch n.value {
 	case true:
 		return 1.0, true
@@ -221,25 +226,27 @@ var deployOperator = Operator{
 	Gang: []Place{{weirv1.Role_ROLE_SERVE, "replicas"}}, Outlives: true, rule: deployRule,
 }
 
+// withHints is objectOf with Type.Hints.
 func withHints(hints map[string]string, settings ...Setting) Type {
-	t := object(settings...)
+	t := objectOf(settings...)
 	t.Hints = hints
 	return t
 }
 
-// Settings of trials have their defaults in package traffic: a field that a step leaves out is left out of its JSON, too.
-var canaryType, testType = trialTypes(traffic.DefaultCanary(), traffic.DefaultTest())
+// The defaults of rollouts are applied by package traffic, so a setting that a step omits is also omitted from its
+// JSON.
+var canaryType, testType = rolloutTypes(traffic.DefaultCanary(), traffic.DefaultTest())
 
-func trialTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
+func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 	metric := func(doc string) Setting { return Setting{Name: "metric", Type: Type{Kind: Text}, Doc: doc} }
-	goal := Setting{Name: "goal", Type: choice(traffic.GoalHigher, traffic.GoalLower), Doc: "Whether higher or lower values of the metric are better. Default: " + traffic.GoalHigher + "."}
-	window := func(standard traffic.Milliseconds) Setting {
-		return Setting{Name: "window", Type: Type{Kind: Duration, Range: atLeast(1)}, Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. Default: " + brief(standard) + "."}
+	goal := Setting{Name: "goal", Type: oneOf(traffic.GoalHigher, traffic.GoalLower), Doc: "Whether higher or lower values of the metric are better. Default: " + traffic.GoalHigher + "."}
+	window := func(defaultValue traffic.Milliseconds) Setting {
+		return Setting{Name: "window", Type: Type{Kind: Duration, Range: atLeast(1)}, Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. Default: " + shortDuration(defaultValue) + "."}
 	}
 	share := Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, AboveLow: true}}
-	canary = object(
+	canary = objectOf(
 		Setting{Name: "steps", Type: Type{Kind: List, Items: &share, AtLeast: 1, AtMost: 100}, Doc: fmt.Sprintf("Fraction of the requests that the candidate receives in each stage. After the last stage, it is promoted. Default: %s.", strings.ReplaceAll(fmt.Sprint(c.Steps), " ", ", "))},
-		Setting{Name: "pause", Type: Type{Kind: Duration, Range: atLeast(0)}, Doc: "Minimum duration of each stage. Default: " + brief(c.Pause) + "."},
+		Setting{Name: "pause", Type: Type{Kind: Duration, Range: atLeast(0)}, Doc: "Minimum duration of each stage. Default: " + shortDuration(c.Pause) + "."},
 		Setting{Name: "requests", Type: Type{Kind: Integer, Range: between(1, 1<<31)}, Doc: fmt.Sprintf("Minimum number of requests that the candidate must serve in each stage. Default: %d.", c.Requests)},
 		Setting{Name: "errors", Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}}, Doc: fmt.Sprintf("Maximum amount by which the candidate's error rate can exceed that of the current version. Default: %g.", c.Errors)},
 		Setting{Name: "slower", Alias: "max_latency_ratio", Type: Type{Kind: Number, Range: between(0, 1000)}, Doc: fmt.Sprintf("Maximum ratio of the candidate's latency to that of the current version, at p50 and at p99. 0 disables the check. Default: %g.", c.Slower)},
@@ -249,7 +256,7 @@ func trialTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 		Setting{Name: "worse", Alias: "max_regression", Type: Type{Kind: Number, Range: atLeast(0)}, Doc: "Maximum amount by which the candidate's mean of the metric can be worse than that of the current version. Default: 0."},
 		window(c.Window),
 	)
-	test = object(
+	test = objectOf(
 		metric("Feedback metric to compare, such as clicked. Default: feedback that is sent without a metric name."),
 		goal,
 		Setting{Name: "share", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: fmt.Sprintf("Fraction of the routing keys that are routed to the candidate. Default: %g, which reaches a result fastest.", t.Share)},
@@ -257,13 +264,13 @@ func trialTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 		Setting{Name: "otherwise", Type: Type{Kind: Number}, Doc: "Value of the metric for a routing key that receives no feedback. Default: 0."},
 		Setting{Name: "margin", Type: Type{Kind: Number, Range: atLeast(0)}, Doc: "Equivalence margin: the largest difference at which the versions count as equal. Default: 0, which disables the equivalence test."},
 		Setting{Name: "confidence", Type: Type{Kind: Number, Range: between(0.5, 0.9999)}, Doc: fmt.Sprintf("Confidence level required for a verdict. Default: %g.", t.Confidence)},
-		Setting{Name: "promote", Type: choice(traffic.PromoteNever, traffic.PromoteBetter, traffic.PromoteEqual), Doc: "When to promote the candidate automatically: 'better' promotes it if it is better, and 'equal' also promotes it if the difference is within 'margin'. In both cases, a worse candidate is rolled back automatically. Default: never."},
+		Setting{Name: "promote", Type: oneOf(traffic.PromoteNever, traffic.PromoteBetter, traffic.PromoteEqual), Doc: "When to promote the candidate automatically: 'better' promotes it if it is better, and 'equal' also promotes it if the difference is within 'margin'. In both cases, a worse candidate is rolled back automatically. Default: never."},
 	)
 	return canary, test
 }
 
-// brief writes 10m0s as 10m.
-func brief(m traffic.Milliseconds) string {
+// shortDuration formats a duration without trailing zero units: 10m instead of 10m0s.
+func shortDuration(m traffic.Milliseconds) string {
 	text := m.Duration().String()
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")
@@ -274,24 +281,25 @@ func brief(m traffic.Milliseconds) string {
 	return text
 }
 
-// trials are the settings that each try a new version in another way.
-var trials = []string{"traffic", "canary", "test", "shadow"}
+// rolloutSettings are the mutually exclusive settings that select a rollout strategy.
+var rolloutSettings = []string{"traffic", "canary", "test", "shadow"}
 
-// deployRule refuses settings that are wrong in themselves or together.
+// deployRule validates the settings of deploy.
 func deployRule(config map[string]any, with *node) (setting, problem string) {
 	if setting, problem = measureRule(config); problem != "" {
 		return setting, problem
 	}
-	return trialRule(config, with)
+	return rolloutRule(config, with)
 }
 
-// trialRule refuses settings that contradict each other. What another step gives is not known until then: the deployment is checked once more.
-func trialRule(config map[string]any, with *node) (setting, problem string) {
-	if name, is := ParseName(with.get("model").plainName()); config["follow"] == true && (!is || name.Number() > 0) {
+// rolloutRule rejects conflicting rollout settings. Values that come from another step are validated when the
+// deployment is created.
+func rolloutRule(config map[string]any, with *node) (setting, problem string) {
+	if name, is := ParseName(with.get("model").stringValue()); config["follow"] == true && (!is || name.Number() > 0) {
 		return "follow", "'follow' requires a model referenced by an alias, such as digits@latest or digits@champion"
 	}
 	var used []string
-	for _, name := range trials {
+	for _, name := range rolloutSettings {
 		if value := config[name]; value != nil && value != 0.0 {
 			used = append(used, name)
 		}
@@ -305,7 +313,7 @@ func trialRule(config map[string]any, with *node) (setting, problem string) {
 		return "await_decision", "'await_decision' applies only to a rollout, so it requires 'traffic', 'canary', 'test' or 'shadow'"
 	}
 	var c DeployConfig
-	if json.Unmarshal([]byte(encode(map[string]any{"canary": config["canary"], "test": config["test"]})), &c) != nil {
+	if json.Unmarshal([]byte(encodeJSON(map[string]any{"canary": config["canary"], "test": config["test"]})), &c) != nil {
 		return "", ""
 	}
 	if err := c.Plan().Validate(); err != nil {
@@ -315,19 +323,20 @@ func trialRule(config map[string]any, with *node) (setting, problem string) {
 	return "", ""
 }
 
-// CompileDeployment checks settings of the operator deploy that no spec has, as a JSON object, and returns them complete. names finds the
-// model. The error says what is wrong in all of them.
+// CompileDeployment validates settings of the deploy operator that are given as a JSON object instead of in a spec. It
+// returns them with defaults filled in, and the edition that they require. names resolves the model. The error lists
+// all problems.
 func CompileDeployment(settings string, names Names) (config string, since edition.Edition, err error) {
-	decoded, err := decode(settings)
+	decoded, err := decodeJSON(settings)
 	if err != nil {
 		return "", 0, fmt.Errorf("not a JSON object: %w", err)
 	}
 	var problems []string
-	c := checker{names: names, since: edition.First, report: func(_ span, format string, args ...any) {
+	c := checker{names: names, minEdition: edition.First, report: func(_ span, format string, args ...any) {
 		problems = append(problems, fmt.Sprintf(format, args...))
 	}}
 	with := nodeOf(decoded, span{})
-	value, ok := c.value(deployOperator.Settings, with, place{path: ""})
+	value, ok := c.check(deployOperator.Settings, with, location{path: ""})
 	if ok {
 		if _, problem := deployRule(value.(map[string]any), with); problem != "" {
 			problems = append(problems, problem)
@@ -338,5 +347,5 @@ func CompileDeployment(settings string, names Names) (config string, since editi
 		preferred := strings.NewReplacer("canary.worse", "canary.max_regression", "canary.slower", "canary.max_latency_ratio")
 		return "", 0, errors.New(preferred.Replace(wording.Display(strings.Join(problems, "; "))))
 	}
-	return encode(value), c.since, nil
+	return encodeJSON(value), c.minEdition, nil
 }

@@ -22,13 +22,13 @@ func TestReplicas(t *testing.T) {
 	}
 	for _, text := range []string{"", "x", "-1", "5..2", "0..0", "1..", "70000"} {
 		if got, err := ParseReplicas(text); err == nil {
-			t.Errorf("%q is taken for %v", text, got)
+			t.Errorf("%q is accepted as %v", text, got)
 		}
 	}
 }
 
-// TestSecondCheckTakesWhatTheFirstReturns is about all kinds of values that are written in one way and kept in another.
-func TestSecondCheckTakesWhatTheFirstReturns(t *testing.T) {
+// TestRecheckAcceptsCompiledValues covers the kinds whose compiled form differs from the written one.
+func TestRecheckAcceptsCompiledValues(t *testing.T) {
 	for _, c := range []struct {
 		kind  Kind
 		value any
@@ -42,22 +42,22 @@ func TestSecondCheckTakesWhatTheFirstReturns(t *testing.T) {
 		{Share, true, "1"},
 		{Share, json.Number("0.1"), "0.1"},
 	} {
-		typ := object(Setting{Name: "x", Type: Type{Kind: c.kind}})
+		typ := objectOf(Setting{Name: "x", Type: Type{Kind: c.kind}})
 		settings := any(map[string]any{"x": c.value})
 		for _, late := range []bool{false, true, true} {
-			check := checker{late: late, report: func(_ span, format string, args ...any) {
+			check := checker{recheck: late, report: func(_ span, format string, args ...any) {
 				t.Errorf("%s %v, second check %v: "+format, append([]any{c.kind, c.value, late}, args...)...)
 			}}
-			checked, _ := check.value(typ, nodeOf(settings, span{}), place{})
-			if got := encode(checked); got != `{"x":`+c.want+`}` {
+			checked, _ := check.check(typ, nodeOf(settings, span{}), location{})
+			if got := encodeJSON(checked); got != `{"x":`+c.want+`}` {
 				t.Fatalf("%s %v became %s", c.kind, c.value, got)
 			}
-			settings, _ = decode(encode(checked))
+			settings, _ = decodeJSON(encodeJSON(checked))
 		}
 	}
 }
 
-// TestDeploymentSettings checks settings that no spec has around them.
+// TestDeploymentSettings checks deploy settings that are given outside a spec.
 func TestDeploymentSettings(t *testing.T) {
 	find := func(_ Kind, name Name) (string, error) {
 		return `{"name":"` + name.Base + `","version":3,"prefix":"p","digest":"d"}`, nil

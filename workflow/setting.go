@@ -9,56 +9,56 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Kind is a kind of value: of a setting, of an input, or of what flows from one step to another.
+// Kind is the type of a setting, an input or an output.
 type Kind string
 
-// The kinds. Data sets and models are made by steps; a spec refers to them, or has their names.
+// The kinds. Datasets and models cannot be written literally; a spec references a step's output or a registered name.
 const (
 	Text     Kind = "string"
 	Integer  Kind = "integer"
 	Number   Kind = "number"
 	Boolean  Kind = "boolean"
 	File     Kind = "file"             // The path of an input, whose content is recorded with the run.
-	Size     Kind = "size"             // Bytes: a number, or text such as "256MiB".
-	Duration Kind = "duration"         // Milliseconds; written as text such as "30m".
-	List     Kind = "list"             // Of Items.
-	Map      Kind = "map"              // From names to Items.
-	Object   Kind = "object"           // With Settings.
-	Dataset  Kind = "dataset"          // dataloader.Dataset
-	Trained  Kind = "trained model"    // model.Trained
-	Exported Kind = "exported model"   // model.Exported
-	Model    Kind = "model"            // Of a setting: either of them, as model.Trained.
-	Records  Kind = "dataset or table" // Of a setting with a model beside it: a table is read as that model needs it. dataloader.Dataset
-	Span     Kind = "integer or range" // Of a setting: Replicas.
-	Elastic  Kind = "number or range"  // Of a setting: the workers of a training.
-	Share    Kind = "share"            // Of a setting: a number from 0 to 1, or true for all.
-	JSON     Kind = "JSON"             // Of a setting: whatever there is, with references in it.
-	Any      Kind = "value"            // Of an output: whatever a command says. Of a setting: one with rules of its own.
+	Size     Kind = "size"             // Bytes: a number, or a string such as "256MiB".
+	Duration Kind = "duration"         // Milliseconds, written as a string such as "30m".
+	List     Kind = "list"             // A list of Type.Items.
+	Map      Kind = "map"              // A mapping from names to Type.Items.
+	Object   Kind = "object"           // A mapping with Type.Settings.
+	Dataset  Kind = "dataset"          // A dataloader.Dataset.
+	Trained  Kind = "trained model"    // A model.Trained.
+	Exported Kind = "exported model"   // A model.Exported.
+	Model    Kind = "model"            // Settings only: Trained or Exported.
+	Records  Kind = "dataset or table" // Settings only: a dataset, or a table read with the model's preprocessing.
+	Span     Kind = "integer or range" // Settings only: Replicas.
+	Elastic  Kind = "number or range"  // Settings only: the workers of a training job.
+	Share    Kind = "share"            // Settings only: a number from 0 to 1, or true for 1.
+	JSON     Kind = "JSON"             // Settings only: any value, which may contain references.
+	Any      Kind = "value"            // Any output of a command, or a setting that the caller validates.
 )
 
-// made reports whether only steps make values of this kind.
-func (k Kind) made() bool {
+// isArtifact reports whether k is a dataset or a model, which only steps can create.
+func (k Kind) isArtifact() bool {
 	return k == Dataset || k == Trained || k == Exported || k == Model || k == Records
 }
 
-// news returns the edition that brought it that a setting takes a value of kind from.
-func (t Type) news(from Kind) edition.Edition {
+// editionFor returns the first edition in which a setting of type t accepts a value of kind from.
+func (t Type) editionFor(from Kind) edition.Edition {
 	first := cmp.Or(t.First, t.Kind)
-	if from == "" || from == first || first == Any || !first.made() && !from.made() {
+	if from == "" || from == first || first == Any || !first.isArtifact() && !from.isArtifact() {
 		return edition.First
 	}
 	return edition.Names
 }
 
-// takes reports whether a setting of kind k takes a value of kind from.
-func (k Kind) takes(from Kind) bool {
+// accepts reports whether a setting of kind k can reference a value of kind from.
+func (k Kind) accepts(from Kind) bool {
 	switch {
-	case k == from, k == Any, k == JSON, from == "": // What exists already is looked at itself.
+	case k == from, k == Any, k == JSON, from == "": // A known value has no kind here, and is checked directly.
 		return true
 	case from == Any:
-		return true // It is looked at when it is there.
+		return true // The value is checked when it exists.
 	case k == Model:
-		return from == Trained || from == Exported || from == File // A file is one from elsewhere.
+		return from == Trained || from == Exported || from == File // A file is an imported model.
 	case k == Records:
 		return from == Dataset || from == File
 	case k == Number:
@@ -68,7 +68,7 @@ func (k Kind) takes(from Kind) bool {
 	case k == Share:
 		return from == Integer || from == Number || from == Boolean
 	case k == Text:
-		return from == Integer || from == Number || from == Boolean || from == File || from == List || from.made()
+		return from == Integer || from == Number || from == Boolean || from == File || from == List || from.isArtifact()
 	case k == Size:
 		return from == Integer || from == Text
 	case k == Duration:
@@ -77,46 +77,50 @@ func (k Kind) takes(from Kind) bool {
 	return false
 }
 
-// Type says which values a setting takes.
+// Type describes the valid values of a setting.
 type Type struct {
 	Kind Kind
-	// First is the kind that the first edition takes here, if it is another one.
+	// First is the kind that the first edition accepts, if it differs from Kind.
 	First Kind
-	// Choices are the only texts allowed, unless empty.
+	// Choices, if not empty, are the only valid strings.
 	Choices []string
-	// Pattern is a regular expression that a text has to match; Form says the same in words.
+	// Pattern is a regular expression that a string must match, and Form describes it for messages.
 	Pattern, Form string
-	// JSON says that a text can be a list or mapping that a step has made, as JSON.
+	// JSON lets a string setting take a list or mapping from another step, encoded as JSON.
 	JSON bool
 	// Range bounds numbers and sizes.
 	Range Range
 	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value: the replicated state
 	// checks those, and must do so as earlier releases do.
 	ZeroSince edition.Edition
-	// Items is the type of the values of a list or map. There have to be AtLeast so many, and AtMost, unless it is 0.
+	// Items is the type of the values of a list or map. AtLeast and AtMost bound their number; an AtMost of 0 means no
+	// limit.
 	Items           *Type
 	AtLeast, AtMost int
-	// All is the name in a map that stands for all others. Then a map may also be written as one value, which is that of this name.
+	// All is the wildcard key of a map. If it is set, a single value is shorthand for a map with only that key.
 	All string
 	// Settings are the fields of an object.
 	Settings []Setting
-	// Hints say what to write instead of fields that people know from elsewhere.
+	// Hints maps field names from other systems to advice on what to write instead.
 	Hints map[string]string
-	// Free objects may have more fields, whose names begin with freePrefix. They mean nothing: people keep anchors there.
+	// Free lets an object have extension fields whose names start with "x-". They are ignored, and can hold YAML
+	// anchors.
 	Free bool
 	// since returns the first edition that accepts a value of a string setting. It is nil if all editions accept all.
 	since func(text string) edition.Edition
 }
 
+// freePrefix starts the name of an extension field; see Type.Free.
 const freePrefix = "x-"
 
+// withFree returns t with Free set.
 func withFree(t Type) Type {
 	t.Free = true
 	return t
 }
 
-// Setting is one field of an object. The tables of settings are the one place for names, defaults, ranges and
-// descriptions: checks, schema and reference documentation follow from them.
+// Setting is a field of an object. Settings are the single source of names, defaults, ranges and descriptions:
+// validation, the JSON Schema, the Python functions and the reference page are all derived from them.
 type Setting struct {
 	// Name is the name in compiled steps, and therefore in cache keys, on agents and in the replicated state.
 	Name string
@@ -127,31 +131,37 @@ type Setting struct {
 	Type  Type
 	// Required settings have no default.
 	Required bool
-	// Default is used where the spec says nothing; nil leaves the setting out. An object has none but those of its fields.
+	// Default applies if the spec omits the setting; nil leaves it unset. An object has only the defaults of its
+	// fields.
 	Default any
-	// Optional objects are left out where the spec says nothing. Others then have the defaults of their fields.
+	// Optional leaves an object unset if the spec omits it. Otherwise it gets the defaults of its fields.
 	Optional bool
-	// Since is the edition that brought the setting; 0 for those of the first. A run that uses it needs nodes that know it.
+	// Since is the edition that added the setting, or 0 for the first. A run that uses it needs nodes of that edition.
 	Since edition.Edition
-	// Early settings decide which processes a step needs, so they cannot come from another step.
+	// Early marks a setting that determines the processes of a step, and so cannot come from another step.
 	Early bool
 }
 
 // Range bounds a number. The zero value allows every number.
 type Range struct {
-	// Low and High are the bounds, given if HasLow and HasHigh say so; AboveLow and BelowHigh exclude them.
+	// Low and High are the bounds, if HasLow and HasHigh are set. AboveLow and BelowHigh make them exclusive.
 	Low, High           float64
 	HasLow, HasHigh     bool
 	AboveLow, BelowHigh bool
 }
 
+// atLeast returns the range [low, ∞).
 func atLeast(low float64) Range { return Range{Low: low, HasLow: true} }
-func above(low float64) Range   { return Range{Low: low, HasLow: true, AboveLow: true} }
+
+// above returns the range (low, ∞).
+func above(low float64) Range { return Range{Low: low, HasLow: true, AboveLow: true} }
+
+// between returns the range [low, high].
 func between(low, high float64) Range {
 	return Range{Low: low, High: high, HasLow: true, HasHigh: true}
 }
 
-// inside excludes both bounds.
+// inside returns the range (low, high).
 func inside(low, high float64) Range {
 	return Range{Low: low, High: high, HasLow: true, HasHigh: true, AboveLow: true, BelowHigh: true}
 }
@@ -160,7 +170,7 @@ func (r Range) contains(x float64) bool {
 	return !(r.HasLow && (x < r.Low || r.AboveLow && x == r.Low)) && !(r.HasHigh && (x > r.High || r.BelowHigh && x == r.High))
 }
 
-// String completes "must be …".
+// String describes the range, to complete "must be …".
 func (r Range) String() string {
 	low, high := "at least", "at most"
 	if r.AboveLow {
@@ -171,25 +181,25 @@ func (r Range) String() string {
 	}
 	switch {
 	case r.HasLow && r.HasHigh && !r.AboveLow && !r.BelowHigh:
-		return fmt.Sprintf("from %s to %s", digits(r.Low), digits(r.High))
+		return fmt.Sprintf("from %s to %s", formatBound(r.Low), formatBound(r.High))
 	case r.HasLow && r.HasHigh:
-		return fmt.Sprintf("%s %s and %s %s", low, digits(r.Low), high, digits(r.High))
+		return fmt.Sprintf("%s %s and %s %s", low, formatBound(r.Low), high, formatBound(r.High))
 	case r.HasLow:
-		return low + " " + digits(r.Low)
+		return low + " " + formatBound(r.Low)
 	default:
-		return high + " " + digits(r.High)
+		return high + " " + formatBound(r.High)
 	}
 }
 
-func digits(x float64) string { return strconv.FormatFloat(x, 'f', -1, 64) }
+func formatBound(x float64) string { return strconv.FormatFloat(x, 'f', -1, 64) }
 
-// demands reports whether an object has fields that a spec must give.
-func (t Type) demands() bool {
+// hasRequired reports whether an object has a required field.
+func (t Type) hasRequired() bool {
 	return slices.ContainsFunc(t.Settings, func(s Setting) bool { return s.Required })
 }
 
-// setting returns the field of that name, or nil.
-func (t Type) setting(name string) *Setting {
+// settingNamed returns the field with the given stored name, or nil. It ignores aliases.
+func (t Type) settingNamed(name string) *Setting {
 	i := slices.IndexFunc(t.Settings, func(s Setting) bool { return s.Name == name })
 	if i < 0 {
 		return nil
@@ -197,6 +207,7 @@ func (t Type) setting(name string) *Setting {
 	return &t.Settings[i]
 }
 
+// names returns the stored names of the fields.
 func (t Type) names() []string {
 	names := make([]string, len(t.Settings))
 	for i, s := range t.Settings {

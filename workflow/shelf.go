@@ -2,23 +2,24 @@ package workflow
 
 import "sync"
 
-// The same text is read again and again: by the client and the leader, and for each run of a loop. What was read is never changed, so the
-// last texts without a mistake are kept.
 const (
-	shelfTexts     = 64
-	shelfTextBytes = 64 << 10
+	maxCachedSources     = 64
+	maxCachedSourceBytes = 64 << 10
 )
 
-type shelf struct {
-	mu    sync.Mutex       // guards the fields below
-	roots map[string]*node // by text
-	texts []string         // in the order in which they came; the first goes first
+// parseCache is a FIFO cache of parsed documents. The same source is parsed many times: by the client, by the leader,
+// and for each run of a loop. Nodes are immutable, so they can be shared. Only sources without problems are cached,
+// because a hit reports none.
+type parseCache struct {
+	mu      sync.Mutex       // guards the fields below
+	roots   map[string]*node // by source
+	sources []string         // oldest first
 }
 
-var known = shelf{roots: make(map[string]*node)}
+var parsed = parseCache{roots: make(map[string]*node)}
 
-// read returns what parse makes of the text of a file, without calling it if the text is known.
-func (s *shelf) read(p *problems, parse func(*problems) *node) *node {
+// get returns the cached tree for the source of p, or else the result of parse.
+func (s *parseCache) get(p *reporter, parse func(*reporter) *node) *node {
 	s.mu.Lock()
 	root := s.roots[p.source]
 	s.mu.Unlock()
@@ -26,18 +27,18 @@ func (s *shelf) read(p *problems, parse func(*problems) *node) *node {
 		return root
 	}
 	root = parse(p)
-	if root == nil || p.err() != nil || len(p.source) > shelfTextBytes {
+	if root == nil || p.err() != nil || len(p.source) > maxCachedSourceBytes {
 		return root
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.roots[p.source] == nil {
-		s.texts = append(s.texts, p.source)
+		s.sources = append(s.sources, p.source)
 	}
 	s.roots[p.source] = root
-	if len(s.texts) > shelfTexts {
-		delete(s.roots, s.texts[0])
-		s.texts = s.texts[1:]
+	if len(s.sources) > maxCachedSources {
+		delete(s.roots, s.sources[0])
+		s.sources = s.sources[1:]
 	}
 	return root
 }

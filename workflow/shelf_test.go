@@ -6,28 +6,28 @@ import (
 	"testing"
 )
 
-func TestShelfKeepsTheLastTextsWithoutAMistake(t *testing.T) {
-	s := shelf{roots: make(map[string]*node)}
+func TestParseCacheKeepsRecentValidSources(t *testing.T) {
+	s := parseCache{roots: make(map[string]*node)}
 	read := 0
-	parse := func(p *problems) *node { read++; return parseText(p) }
+	parse := func(p *reporter) *node { read++; return parseText(p) }
 	for range 3 {
-		if root := s.read(newProblems("a.yaml", "a: 1"), parse); !reflect.DeepEqual(root, parseText(newProblems("", "a: 1"))) {
+		if root := s.get(newReporter("a.yaml", "a: 1"), parse); !reflect.DeepEqual(root, parseText(newReporter("", "a: 1"))) {
 			t.Errorf("got %v", root)
 		}
 	}
 	if read != 1 {
-		t.Errorf("a text was read %d times", read)
+		t.Errorf("the source was parsed %d times, want 1", read)
 	}
 	for range 2 {
-		p := newProblems("b.yaml", "a: 1\na: 2")
-		if s.read(p, parse); p.err() == nil {
-			t.Error("a mistake is told only once")
+		p := newReporter("b.yaml", "a: 1\na: 2")
+		if s.get(p, parse); p.err() == nil {
+			t.Error("the problem is not reported on every parse")
 		}
 	}
-	for i := range 2 * shelfTexts {
-		s.read(newProblems("c.yaml", fmt.Sprint("c: ", i)), parse)
+	for i := range 2 * maxCachedSources {
+		s.get(newReporter("c.yaml", fmt.Sprint("c: ", i)), parse)
 	}
-	if len(s.roots) != shelfTexts || len(s.texts) != shelfTexts {
-		t.Errorf("%d texts are kept, %d in order", len(s.roots), len(s.texts))
+	if len(s.roots) != maxCachedSources || len(s.sources) != maxCachedSources {
+		t.Errorf("the cache has %d trees and %d keys in its queue", len(s.roots), len(s.sources))
 	}
 }

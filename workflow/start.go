@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/datetime/cron"
 )
 
-// Ways in which a firing can meet a run of its own schedule that still goes on.
+// The policies for a trigger that fires while the schedule's previous run is still active.
 const (
 	OverlapQueue   = "queue"
 	OverlapSkip    = "skip"
@@ -26,13 +26,14 @@ var startType = Type{Kind: List, AtLeast: 1, AtMost: 100, Items: &Type{Kind: Obj
 	{Name: "run", Type: Type{Kind: Text, Pattern: namePattern, Form: nameForm}, Doc: "Start a run when a run of the named workflow succeeds."},
 }}}
 
-// These belong to the workflow as a whole.
+// The top-level fields that configure a schedule.
 var (
 	startSetting   = Setting{Name: "start", Type: startType, Doc: "Triggers that start the workflow automatically after it is registered with 'weir schedule add'. Any one of them starts a run."}
-	overlapSetting = Setting{Name: "overlap", Type: choice(OverlapQueue, OverlapSkip, OverlapReplace), Doc: "Concurrency policy for a trigger that fires while the previous run is still active: 'queue' waits for that run to finish, 'skip' drops the trigger, and 'replace' cancels that run first. Default: queue."}
+	overlapSetting = Setting{Name: "overlap", Type: oneOf(OverlapQueue, OverlapSkip, OverlapReplace), Doc: "Concurrency policy for a trigger that fires while the previous run is still active: 'queue' waits for that run to finish, 'skip' drops the trigger, and 'replace' cancels that run first. Default: queue."}
 )
 
-// compileStarts reads what starts a workflow. settings are its checked ones, and n is where start is written.
+// compileStarts compiles the triggers of a workflow. settings are the checked top-level fields, and n is the "start"
+// node.
 func compileStarts(settings map[string]any, n *node, report func(at span, format string, args ...any)) (starts []*weirv1.Start, overlap string) {
 	items, _ := settings["start"].([]any)
 	overlap, _ = settings["overlap"].(string)
@@ -50,7 +51,7 @@ func compileStarts(settings map[string]any, n *node, report func(at span, format
 			report(at, "start[%d] must have exactly one of 'cron', 'data', 'model' and 'run'; write a separate entry for each trigger", i)
 			continue
 		}
-		if _, err := newClock(start); err != nil {
+		if _, err := parseCronTrigger(start); err != nil {
 			report(locateSetting(n.items[i], err.setting, at), "%s", err.message)
 		}
 		for name, target := range map[string]string{"data": start.Data, "model": start.Model} {
@@ -68,43 +69,43 @@ func compileStarts(settings map[string]any, n *node, report func(at span, format
 	return starts, cmp.Or(overlap, OverlapQueue)
 }
 
-// Clock knows when a workflow starts by the time of the day.
-type Clock []clock
+// Clock computes the firing times of a workflow's cron triggers.
+type Clock []cronTrigger
 
-type clock struct {
+type cronTrigger struct {
 	schedule cron.Schedule
 	zone     *time.Location
 }
 
-// clockError is about a setting of a start.
-type clockError struct{ setting, message string }
+// triggerError is a problem with one setting of a trigger.
+type triggerError struct{ setting, message string }
 
-func newClock(start *weirv1.Start) (clock, *clockError) {
+func parseCronTrigger(start *weirv1.Start) (cronTrigger, *triggerError) {
 	if start.Cron == "" {
 		if start.Zone != "" {
-			return clock{}, &clockError{"zone", "'zone' applies only to a 'cron' trigger"}
+			return cronTrigger{}, &triggerError{"zone", "'zone' applies only to a 'cron' trigger"}
 		}
-		return clock{}, nil
+		return cronTrigger{}, nil
 	}
 	schedule, err := cron.Parse(start.Cron)
 	if err != nil {
-		return clock{}, &clockError{"cron", err.Error()}
+		return cronTrigger{}, &triggerError{"cron", err.Error()}
 	}
 	zone, err := datetime.Zone(start.Zone)
 	if err != nil {
-		return clock{}, &clockError{"zone", err.Error()}
+		return cronTrigger{}, &triggerError{"zone", err.Error()}
 	}
-	return clock{schedule, zone}, nil
+	return cronTrigger{schedule, zone}, nil
 }
 
-// NewClock returns the clock of a workflow that starts for these causes. It is empty if none of them is a time.
+// NewClock returns the clock for the cron triggers among starts. It is empty if there are none.
 func NewClock(starts []*weirv1.Start) (Clock, error) {
 	var all Clock
 	for _, start := range starts {
 		if start.GetCron() == "" {
 			continue
 		}
-		one, err := newClock(start)
+		one, err := parseCronTrigger(start)
 		if err != nil {
 			return nil, fmt.Errorf("%s", err.message)
 		}
@@ -113,7 +114,7 @@ func NewClock(starts []*weirv1.Start) (Clock, error) {
 	return all, nil
 }
 
-// Next returns the first instant after another one at which the workflow starts, or the zero time.
+// Next returns the first firing time later than after, or the zero time.
 func (c Clock) Next(after time.Time) (next time.Time) {
 	for _, one := range c {
 		if t := one.schedule.Next(after, one.zone); !t.IsZero() && (next.IsZero() || t.Before(next)) {
@@ -123,14 +124,14 @@ func (c Clock) Next(after time.Time) (next time.Time) {
 	return next
 }
 
-// Bounds of the search for instants that have passed.
+// Bounds of the search for missed firings: after maxCounted of them, it skips ahead to the last maxPassed.
 const (
 	maxCounted = 1000
 	maxPassed  = 48 * time.Hour
 )
 
-// Last returns the last instant after another one that has come by now, and how many there were before it, as far as they can be
-// counted quickly. It is the zero time if none has come.
+// Last returns the latest firing time in (after, now], or the zero time if there is none. missed is the number of
+// earlier firings in that interval, or a lower bound if there are very many.
 func (c Clock) Last(after, now time.Time) (last time.Time, missed uint64) {
 	for {
 		next := c.Next(after)
@@ -147,7 +148,7 @@ func (c Clock) Last(after, now time.Time) (last time.Time, missed uint64) {
 	}
 }
 
-// DescribeStarts says for what a workflow starts, in words.
+// DescribeStarts describes each trigger in words.
 func DescribeStarts(starts []*weirv1.Start) (all []string) {
 	for _, start := range starts {
 		base, alias, hasAlias := strings.Cut(cmp.Or(start.GetData(), start.GetModel()), "@")

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-var stepType = withFree(object(
+var stepType = withFree(objectOf(
 	Setting{Name: "operator", Type: Type{Kind: Text}, Doc: "Operator to run: a built-in operator, or another workflow such as ./train.yaml. Every step needs either 'operator' or 'steps'."},
 	Setting{Name: "steps", Type: Type{Kind: Any}, Doc: "Inline workflow to run instead of an operator. It can reference the inputs and steps of the enclosing workflow. Its outputs are ${steps.STEP.INNER_STEP.OUTPUT}."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the step."},
@@ -32,19 +32,19 @@ var stepType = withFree(object(
 ))
 
 const (
-	// bestPattern is that of "highest evaluate.accuracy".
+	// bestPattern matches a value such as "highest evaluate.accuracy".
 	bestPattern = `^(highest|lowest) +[^ ]+$`
 
-	// gangRestarts is how often the processes of a command begin again by default, if there are several.
+	// gangRestarts is the default of "restarts" for a command that sets "processes".
 	gangRestarts = 3
 
 	defaultCPU    = 0.25
 	defaultMemory = 256 << 20
-	// pythonMemory is that of a worker beside which PyTorch computes: half of it is PyTorch itself.
+	// pythonMemory is the default memory per PyTorch process. PyTorch itself uses half of it.
 	pythonMemory = 1 << 30
 )
 
-var resourcesType = object(
+var resourcesType = objectOf(
 	Setting{Name: "cpu", Default: defaultCPU, Type: Type{Kind: Number, Range: between(0.001, 1024)}, Doc: "CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores."},
 	Setting{Name: "memory", Default: int64(defaultMemory), Type: Type{Kind: Size, Range: atLeast(16 << 20)}, Doc: "Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module, and to 1GiB per replica in a replicate step."},
 	Setting{Name: "disk", Since: edition.Placing, Type: Type{Kind: Size, Range: atLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
@@ -52,18 +52,18 @@ var resourcesType = object(
 	Setting{Name: "devices", Since: edition.Placing, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
 )
 
-// compileStep returns nil after an error that it reported.
+// compileStep compiles one step. It returns nil after reporting a problem.
 func (c *compiler) compileStep(f field) *weirv1.Step {
 	if !compiledPattern(stepPattern).MatchString(f.name) {
 		c.report(f.at, "a step name must be %s, got %q", stepForm, f.name)
 	}
-	u := c.units[f.name]
-	if u.consistsOfRuns() {
-		return c.compileRuns(f, u)
+	u := c.signatures[f.name]
+	if u.hasChildRuns() {
+		return c.compileChildRuns(f, u)
 	}
-	p := place{path: "steps." + f.name, at: f.at, early: true}
-	c.guessed = false
-	value, ok := c.checker.value(stepType, f.value, p)
+	p := location{path: "steps." + f.name, at: f.at, early: true}
+	c.hasPlaceholder = false
+	value, ok := c.checker.check(stepType, f.value, p)
 	if ok && f.value.get("operator") == nil {
 		c.report(f.at, "the field \"operator\" is missing; set it to the operator that the step runs")
 	}
@@ -72,37 +72,37 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 			c.report(n.at, "'%s' applies only to a loop, but this step has no 'each'", name)
 		}
 	}
-	operator := u.operator
-	if operator == nil {
+	op := u.operator
+	if op == nil {
 		return nil
 	}
-	config, valid := c.compileConfig(operator, f)
-	when, survives := c.compileCondition(f.value.get("when"))
+	config, valid := c.compileConfig(op, f)
+	when, isHandler := c.compileCondition(f.value.get("when"))
 	for _, name := range []string{"retries", "restarts", "timeout", "grace", "preemptible"} {
-		if n := f.value.get(name); n != nil && operator.Outlives && name != "timeout" {
-			c.report(n.at, "%s does not support '%s': its processes are always restarted while the deployment exists", operator.Name, name)
+		if n := f.value.get(name); n != nil && op.Outlives && name != "timeout" {
+			c.report(n.at, "%s does not support '%s': its processes are always restarted while the deployment exists", op.Name, name)
 		}
 	}
-	if n := f.value.get("resources").get("disk"); n != nil && operator.Outlives {
-		c.report(n.at, "%s does not support resources.disk: serving processes have no scratch space; remove it", operator.Name)
+	if n := f.value.get("resources").get("disk"); n != nil && op.Outlives {
+		c.report(n.at, "%s does not support resources.disk: serving processes have no scratch space; remove it", op.Name)
 	}
 	if !ok || !valid {
 		return nil
 	}
 	settings := value.(map[string]any)
 	resources := settings["resources"].(map[string]any)
-	if operator.Outlives && f.value.get("resources").get("cpu") == nil {
-		resources["cpu"] = 0 // A model that nobody asks must keep no room from a training.
+	if op.Outlives && f.value.get("resources").get("cpu") == nil {
+		resources["cpu"] = 0 // An idle model must not keep CPUs from training jobs.
 	}
-	mostWorkers := takeRange(config)
+	mostWorkers := extractMaxWorkers(config)
 	step := &weirv1.Step{
-		Name: f.name, Operator: operator.Name, Config: encode(config),
-		When: when, OutlivesFailure: survives,
+		Name: f.name, Operator: op.Name, Config: encodeJSON(config),
+		When: when, OutlivesFailure: isHandler,
 		State:       weirv1.StepState_STEP_STATE_WAITING,
-		MaxAttempts: 1 + uint32(count(settings["retries"], operator.Retries)),
-		MaxRestarts: uint32(count(settings["restarts"], operator.Restarts)),
-		TimeoutMs:   uint64(count(settings["timeout"], 0)),
-		GraceMs:     uint64(count(settings["grace"], 0)),
+		MaxAttempts: 1 + uint32(intOr(settings["retries"], op.Retries)),
+		MaxRestarts: uint32(intOr(settings["restarts"], op.Restarts)),
+		TimeoutMs:   uint64(intOr(settings["timeout"], 0)),
+		GraceMs:     uint64(intOr(settings["grace"], 0)),
 		Where:       whereOf(settings["where"]),
 	}
 	if preemptible, given := settings["preemptible"].(bool); given {
@@ -110,24 +110,24 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 	}
 	if config["processes"] != nil {
 		step.Gang = new(weirv1.CommandGang)
-		step.MaxRestarts = uint32(count(settings["restarts"], gangRestarts))
+		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}
-	_, runsCode := CodeOf(step) // What that computes may follow from more than is known of it.
-	step.Reuse = operator.Computes && !runsCode && settings["cache"] != false || (operator.Computes || operator.OpenOutputs) && settings["cache"] == true
+	_, runsCode := CodeOf(step) // User code may have inputs that the cache key does not cover.
+	step.Reuse = op.Computes && !runsCode && settings["cache"] != false || (op.Computes || op.OpenOutputs) && settings["cache"] == true
 	if settings["cache"] == true && !step.Reuse {
-		c.report(f.value.get("cache").at, "%s has side effects, so it cannot be cached; remove 'cache'", operator.Name)
+		c.report(f.value.get("cache").at, "%s has side effects, so it cannot be cached; remove 'cache'", op.Name)
 	}
 	c.addAfter(step, f.value.get("after"), settings["after"])
 	c.compileSecrets(step, f)
-	for _, place := range operator.Gang {
+	for _, place := range op.Gang {
 		needed := resourcesOf(resources)
 		if place.Role == weirv1.Role_ROLE_PS {
 			needed.Gpus, needed.Devices, needed.DiskBytes = 0, nil, 0
 		}
-		if n := countPython(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && f.value.get("resources").get("memory") == nil {
+		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && f.value.get("resources").get("memory") == nil {
 			needed.MemoryBytes = uint64(n) * pythonMemory
 		}
-		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processes(config[place.Count])), Resources: needed}
+		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: needed}
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		}
@@ -139,13 +139,13 @@ func (c *compiler) compileStep(f field) *weirv1.Step {
 	return step
 }
 
-// addAfter notes the steps that are named without a reference, and completes what the step needs.
+// addAfter adds the dependencies in "after" to a step, and sets step.Needs to all its dependencies.
 func (c *compiler) addAfter(step *weirv1.Step, n *node, names any) {
 	if n != nil && names != nil {
 		for i, name := range names.([]any) {
 			name, at := name.(string), n.items[i].at
-			if _, declared := c.units[name]; !declared {
-				c.report(at, "there is no step %q%s", name, suggest(name, sortedKeys(c.units)))
+			if _, declared := c.signatures[name]; !declared {
+				c.report(at, "there is no step %q%s", name, suggest(name, sortedKeys(c.signatures)))
 				continue
 			}
 			if slices.Contains(step.After, name) {
@@ -162,22 +162,22 @@ func (c *compiler) addAfter(step *weirv1.Step, n *node, names any) {
 	step.Needs = sortedKeys(c.needs)
 }
 
-// count returns a setting that may be absent.
-func count(value any, otherwise int) int {
+// intOr returns a checked integer setting, or otherwise if it is absent.
+func intOr(value any, otherwise int) int {
 	if value == nil {
 		return otherwise
 	}
-	return int(unsigned(value))
+	return int(toUint64(value))
 }
 
-// processes returns how many processes a setting asks for. Of a range that is the least number, but one: a cluster without room for it could
-// never answer.
-func processes(value any) int {
+// processCount returns the number of processes to reserve for a setting. For a range, that is its minimum. It is at
+// least 1, because a cluster without capacity for one process could never serve a request.
+func processCount(value any) int {
 	if text, isRange := value.(string); isRange {
-		r, _ := ParseReplicas(text) // The text was checked.
+		r, _ := ParseReplicas(text) // The value was checked.
 		return max(r.Least, 1)
 	}
-	return max(count(value, 1), 1)
+	return max(intOr(value, 1), 1)
 }
 
 // LimitsDisk reports whether a step sets resources.disk.
@@ -191,49 +191,50 @@ func resourcesOf(settings map[string]any) *weirv1.Resources {
 	case float64:
 		cpu = value
 	default:
-		cpu = float64(unsigned(value))
+		cpu = float64(toUint64(value))
 	}
-	r := &weirv1.Resources{CpuMillis: uint32(cpu*1000 + 0.5), MemoryBytes: unsigned(settings["memory"]), Gpus: uint32(count(settings["gpus"], 0))}
+	r := &weirv1.Resources{CpuMillis: uint32(cpu*1000 + 0.5), MemoryBytes: toUint64(settings["memory"]), Gpus: uint32(intOr(settings["gpus"], 0))}
 	if disk := settings["disk"]; disk != nil {
-		r.DiskBytes = unsigned(disk)
+		r.DiskBytes = toUint64(disk)
 	}
 	devices, _ := settings["devices"].(map[string]any)
 	for kind, n := range devices {
 		if r.Devices == nil {
 			r.Devices = make(map[string]uint32)
 		}
-		r.Devices[kind] = uint32(unsigned(n))
+		r.Devices[kind] = uint32(toUint64(n))
 	}
 	return r
 }
 
-// compileConfig checks what stands below "with".
-func (c *compiler) compileConfig(operator *Operator, f field) (map[string]any, bool) {
+// compileConfig validates the "with" section of a step, and returns the complete settings.
+func (c *compiler) compileConfig(op *Operator, f field) (map[string]any, bool) {
 	with := f.value.get("with")
 	if with == nil {
 		with = &node{at: f.at, size: 1}
 	}
 	at := locateSetting(f.value, "with", f.at)
-	if with.form == formText {
-		c.report(with.at, "'with' must be %s, got %s", operator.Settings.want(), with)
+	if with.form == formString {
+		c.report(with.at, "'with' must be %s, got %s", op.Settings.expectation(), with)
 		return nil, false
 	}
-	value, ok := c.checker.value(operator.Settings, with, place{at: at})
+	value, ok := c.checker.check(op.Settings, with, location{at: at})
 	if !ok {
 		return nil, false
 	}
 	config := value.(map[string]any)
-	if rule := operator.rule; rule != nil && !c.guessed {
-		stored := operator.Settings.withoutAliases(with)
+	if rule := op.rule; rule != nil && !c.hasPlaceholder {
+		stored := op.Settings.withoutAliases(with)
 		if setting, problem := rule(config, stored); problem != "" {
-			c.report(locateSetting(stored, setting, at), "%s", operator.Settings.asWritten(with, setting, problem))
+			c.report(locateSetting(stored, setting, at), "%s", op.Settings.respellProblem(with, setting, problem))
 			return nil, false
 		}
 	}
 	return config, true
 }
 
-// locateSetting finds a setting by its path; where the spec does not write it, the place is that of what holds it.
+// locateSetting returns the position of the setting at a dotted path. If the spec omits it, that is the position of the
+// closest enclosing setting, or at.
 func locateSetting(n *node, path string, at span) span {
 	for name := range strings.SplitSeq(path, ".") {
 		i := slices.IndexFunc(n.fields, func(f field) bool { return f.name == name })
@@ -245,8 +246,8 @@ func locateSetting(n *node, path string, at span) span {
 	return at
 }
 
-// compileCondition checks a "when" against the types of what it refers to. survives reports whether it asks for always or failed.
-func (c *compiler) compileCondition(n *node) (source string, survives bool) {
+// compileCondition type-checks the "when" of a step. isHandler reports whether it uses the keyword always or failed.
+func (c *compiler) compileCondition(n *node) (source string, isHandler bool) {
 	if n == nil || n.value == invalid {
 		return "", false
 	}
@@ -255,39 +256,39 @@ func (c *compiler) compileCondition(n *node) (source string, survives bool) {
 		c.report(n.at, "'when' must be a condition such as steps.evaluate.accuracy >= 0.95, got %s", n)
 		return "", false
 	}
-	survives, err := c.checkCondition(source, n)
+	isHandler, err := c.checkCondition(source, n)
 	if err != nil {
 		at := n.at
 		if located, ok := err.(*conditionError); ok {
 			runes := []rune(source)
 			start := min(located.start, len(runes))
-			at = n.within(source, len(string(runes[:start])), len(string(runes[:min(max(located.end, start), len(runes))])))
+			at = n.subspan(source, len(string(runes[:start])), len(string(runes[:min(max(located.end, start), len(runes))])))
 		}
 		c.report(at, "condition: %v", err)
 	}
-	return source, survives
+	return source, isHandler
 }
 
-func (c *compiler) checkCondition(source string, n *node) (survives bool, err error) {
-	found, survives, err := conditionReferences(source, c.length)
+func (c *compiler) checkCondition(source string, n *node) (isHandler bool, err error) {
+	found, isHandler, err := conditionReferences(source, c.pathLength)
 	if err != nil {
-		return survives, err
+		return isHandler, err
 	}
-	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, wordAlways: Boolean, wordFailed: Boolean}
+	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, keywordAlways: Boolean, keywordFailed: Boolean}
 	runes := []rune(source)
 	for _, r := range found {
-		at := n.within(source, len(string(runes[:r.start])), len(string(runes[:r.end])))
-		what, ok := c.refer(r.path, at)
+		at := n.subspan(source, len(string(runes[:r.start])), len(string(runes[:r.end])))
+		target, ok := c.refer(r.path, at)
 		switch {
 		case !ok:
-			return survives, nil
-		case what.kind.made():
-			return survives, &conditionError{r.start, r.end, fmt.Sprintf("%s is %s, which cannot be used in a condition", strings.Join(r.path, "."), article(what.kind))}
-		case what.kind == "":
-			what.kind = Any
+			return isHandler, nil
+		case target.kind.isArtifact():
+			return isHandler, &conditionError{r.start, r.end, fmt.Sprintf("%s is %s, which cannot be used in a condition", strings.Join(r.path, "."), withArticle(target.kind))}
+		case target.kind == "":
+			target.kind = Any
 		}
-		put(env, r.path, what.kind)
+		setPath(env, r.path, target.kind)
 	}
 	_, err = compileCondition(source, conditionTypes(env))
-	return survives, err
+	return isHandler, err
 }

@@ -7,9 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// explainSyntax says how to mend a file that is no YAML. The parser tells where it gave up, which is often behind the
-// mistake, and in words of its grammar; the slips that people make most are looked for in the text itself. at is the
-// place of the parser.
+// explainSyntax improves a YAML syntax error at position at. The parser reports where it gave up, often well after the
+// mistake, and in terms of its grammar. explainSyntax searches the source for the most common mistakes instead.
 func explainSyntax(lines []string, at span, message string) (span, string) {
 	if at.line > len(lines) {
 		return at, message
@@ -17,10 +16,10 @@ func explainSyntax(lines []string, at span, message string) (span, string) {
 	if line := lines[at.line-1]; strings.Contains(line[:indentation(line)], "\t") {
 		return at, "YAML does not allow tabs for indentation; use spaces"
 	}
-	if began, quote, found := openQuote(lines); found {
+	if began, quote, found := unclosedQuote(lines); found {
 		return began, fmt.Sprintf("the string that starts here has no closing %c", quote)
 	}
-	if reference, text, found := bareReference(lines, at); found {
+	if reference, text, found := unquotedReference(lines, at); found {
 		return reference, fmt.Sprintf(`a reference inside { } or [ ] must be quoted: "%s"`, text)
 	}
 	if strings.Contains(message, "not allowed in this context") {
@@ -35,10 +34,10 @@ func explainSyntax(lines []string, at span, message string) (span, string) {
 // indentation returns the number of bytes before the first character of a line.
 func indentation(line string) int { return len(line) - len(strings.TrimLeft(line, " \t")) }
 
-// scalarScanner follows quotes, comments and brackets through the lines of a file, as far as finding slips needs it.
+// scalarScanner tracks quotes, comments and brackets across lines, just accurately enough to find common mistakes.
 type scalarScanner struct {
-	quote byte // the one that is open, or 0
-	began span // where it was opened
+	quote byte // the open quote, or 0
+	began span // position of the open quote
 	depth int  // of { } and [ ]
 }
 
@@ -52,7 +51,7 @@ func (s *scalarScanner) scan(number int, line string, visit func(offset int)) {
 			if c == s.quote {
 				s.quote = 0
 			}
-		case (c == '"' || c == '\'') && opensText(line[:i]):
+		case (c == '"' || c == '\'') && opensString(line[:i]):
 			s.quote, s.began = c, span{number, utf8.RuneCountInString(line[:i]) + 1, 1}
 		case c == '#' && (i == 0 || line[i-1] == ' ' || line[i-1] == '\t'):
 			return
@@ -68,14 +67,15 @@ func (s *scalarScanner) scan(number int, line string, visit func(offset int)) {
 	}
 }
 
-// opensText reports whether a quote behind this text begins a value: within a plain one, as in "don't", it is a letter.
-func opensText(before string) bool {
+// opensString reports whether a quote after before starts a quoted string. Within a plain scalar, as in don't, it is an
+// ordinary character.
+func opensString(before string) bool {
 	before = strings.TrimRight(before, " \t")
 	return before == "" || strings.ContainsRune("{[,:-?", rune(before[len(before)-1]))
 }
 
-// bareReference finds the last "${…}" without quotes, within brackets, up to the line in which the parser gave up.
-func bareReference(lines []string, at span) (place span, text string, found bool) {
+// unquotedReference finds the last unquoted "${…}" inside brackets, if it is on the line where the parser gave up.
+func unquotedReference(lines []string, at span) (position span, text string, found bool) {
 	var s scalarScanner
 	for number, line := range lines[:at.line] {
 		s.scan(number+1, line, func(i int) {
@@ -87,16 +87,16 @@ func bareReference(lines []string, at span) (place span, text string, found bool
 				text = text[:end+1]
 			}
 			found = true
-			place = span{number + 1, utf8.RuneCountInString(line[:i]) + 1, utf8.RuneCountInString(text)}
+			position = span{number + 1, utf8.RuneCountInString(line[:i]) + 1, utf8.RuneCountInString(text)}
 		})
 	}
-	// One far above was no problem for the parser.
-	return place, text, found && place.line == at.line
+	// A reference on an earlier line did not stop the parser.
+	return position, text, found && position.line == at.line
 }
 
-// openQuote finds the text that was never closed. Quotes come in pairs, so behind a missing one every text ends where the
-// next one should begin.
-func openQuote(lines []string) (began span, quote byte, found bool) {
+// unclosedQuote finds a string without a closing quote. The parser pairs its opening quote with that of the next
+// string, and so reports the error much later.
+func unclosedQuote(lines []string) (began span, quote byte, found bool) {
 	for number, line := range lines {
 		var s scalarScanner
 		if s.scan(number+1, line, func(int) {}); s.quote == 0 {
@@ -104,8 +104,8 @@ func openQuote(lines []string) (began span, quote byte, found bool) {
 		}
 		next := slices.IndexFunc(lines[number+1:], func(line string) bool { return strings.IndexByte(line, s.quote) >= 0 })
 		if next >= 0 {
-			if before, _, _ := strings.Cut(lines[number+1+next], string(s.quote)); !opensText(before) {
-				continue // a text over several lines
+			if before, _, _ := strings.Cut(lines[number+1+next], string(s.quote)); !opensString(before) {
+				continue // a multi-line string
 			}
 		}
 		return s.began, s.quote, true
@@ -113,9 +113,9 @@ func openQuote(lines []string) (began span, quote byte, found bool) {
 	return span{}, 0, false
 }
 
-// explainIndentation finds the line that cannot begin where it does: the one in which the parser gave up, or the next.
+// explainIndentation finds a wrongly indented line: the one where the parser gave up, or the next.
 func explainIndentation(lines []string, at span, message string) (span, string) {
-	above := 0 // the number of the last line with something in it
+	above := 0 // number of the last line that is not blank or a comment
 	for number := 1; number <= len(lines) && number <= at.line+1; number++ {
 		line := lines[number-1]
 		begin := indentation(line)
@@ -123,13 +123,13 @@ func explainIndentation(lines []string, at span, message string) (span, string) 
 			continue
 		}
 		if number >= at.line && above > 0 {
-			place := span{number, begin + 1, utf8.RuneCountInString(line[begin:])}
+			position := span{number, begin + 1, utf8.RuneCountInString(line[begin:])}
 			switch before := lines[above-1]; {
 			case begin > indentation(before) && !strings.HasSuffix(strings.TrimRight(before, " \t"), ":"):
-				return place, fmt.Sprintf("this line is indented deeper than line %d, which already has a value; align the two lines", above)
+				return position, fmt.Sprintf("this line is indented deeper than line %d, which already has a value; align the two lines", above)
 			case begin < indentation(before):
 				if shallower, deeper := columnsAround(lines[:above], begin); deeper > begin {
-					return place, fmt.Sprintf("inconsistent indentation: this line starts in column %d, but the lines above start in column %d or %d",
+					return position, fmt.Sprintf("inconsistent indentation: this line starts in column %d, but the lines above start in column %d or %d",
 						begin+1, shallower+1, deeper+1)
 				}
 			}
@@ -139,22 +139,22 @@ func explainIndentation(lines []string, at span, message string) (span, string) 
 	return at, message
 }
 
-// columnsAround returns where the lines begin that a line below them with this indentation would stand between. They are equal
-// to it if it goes on with one of them.
+// columnsAround returns the indentation levels of the preceding lines that enclose the indentation begin. If begin
+// continues one of those levels, both results are begin.
 func columnsAround(lines []string, begin int) (shallower, deeper int) {
 	deeper = -1
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
-		switch own := indentation(line); {
-		case own == len(line) || line[own] == '#':
-		case own > begin:
-			if deeper < 0 || own < deeper {
-				deeper = own
+		switch local := indentation(line); {
+		case local == len(line) || line[local] == '#':
+		case local > begin:
+			if deeper < 0 || local < deeper {
+				deeper = local
 			}
-		case own == begin:
+		case local == begin:
 			return begin, begin
 		default:
-			return own, deeper
+			return local, deeper
 		}
 	}
 	return begin, begin

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestWindowsFiles reads a file as editors on Windows save it: a mark at its beginning, and lines that end otherwise.
+// TestWindowsFiles compiles files with a byte order mark and CRLF line endings.
 func TestWindowsFiles(t *testing.T) {
 	const source = "# A comment.\napiVersion: weir/v1\nkind: Workflow\nname: hello\nsteps:\n  a: {operator: command, with: {command: [echo, hi]}}\n"
 	for _, written := range []string{"\ufeff" + source, strings.ReplaceAll(source, "\n", "\r\n"), "\ufeff" + strings.ReplaceAll(source, "\n", "\r\n")} {
@@ -14,11 +14,11 @@ func TestWindowsFiles(t *testing.T) {
 		}
 	}
 	if _, err := Compile("", "\ufeffapiVersion: weir/v2", Options{}); err == nil || !strings.Contains(err.Error(), ":1:13: ") {
-		t.Errorf("the mark moves the place of a mistake: %v", err)
+		t.Errorf("the byte order mark shifts the position of a problem: %v", err)
 	}
 }
 
-// FuzzExplainSyntax looks for slips in any text: the explanation must name a place within the file.
+// FuzzExplainSyntax checks that the explanation for any source has a position within the file.
 func FuzzExplainSyntax(f *testing.F) {
 	f.Add("a: [b, ${c}\n", 1, 3)
 	f.Add("a: \"b\n  c: d", 2, 9)

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-func TestTableSettingsReachTheTask(t *testing.T) {
+func TestEmbeddingTableSettings(t *testing.T) {
 	w, err := Compile("spec.yaml", `
 apiVersion: weir/v1
 kind: Workflow

@@ -8,17 +8,17 @@ import (
 	"github.com/weir-ml/weir/internal/formula"
 )
 
-// CheckConfig says what a table must be like. Outputs: passed (boolean), failures (list), records (integer).
+// CheckConfig holds the settings of the check operator.
 type CheckConfig struct {
-	// Data is the path of a file or folder, or a glob.
+	// Data is a file, directory or glob.
 	Data string `json:"data"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
-	// Header names the columns of CSV files whose first line is a record.
+	// Header names the columns of CSV files without a header row.
 	Header []string `json:"header,omitempty"`
-	// Expect has formulas that must be true: for each record, or for all together.
+	// Expect lists the conditions that must hold, for each record or for the whole table.
 	Expect []string `json:"expect,omitempty"`
-	// Like is an earlier data set, and Drift how far means may be from it, in its deviations.
+	// Like is a reference dataset, and Drift the maximum difference from its means, in its standard deviations.
 	Like  *dataloader.Dataset `json:"like,omitempty"`
 	Drift float64             `json:"drift,omitempty"`
 	// Otherwise is "fail" or "warn".
@@ -31,21 +31,21 @@ var checkOperator = Operator{
 	Doc:      "Validate a table against data quality expectations before it is used for training.",
 	Since:    edition.Tables,
 	Computes: true,
-	Settings: object(
+	Settings: objectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
 		Setting{Name: "expect", Type: Type{Kind: List, Items: &formulaType, AtMost: 1000}, Doc: "Conditions to check. A condition applies either to every record ('age in 0..120', 'city in [\"Rome\", \"Oslo\"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md."},
 		Setting{Name: "like", Type: Type{Kind: Dataset}, Doc: "Reference dataset for schema and drift checks. The table must have all columns of this dataset, and its numeric columns must have similar means."},
 		Setting{Name: "drift", Default: 0.5, Type: Type{Kind: Number, Range: above(0)}, Doc: "Maximum difference between a column's mean and its mean in the reference dataset, in standard deviations of the reference column."},
-		Setting{Name: "otherwise", Default: "fail", Type: choice("fail", "warn"), Doc: "Action if a check fails: 'fail' fails the step, and 'warn' only reports a warning."},
+		Setting{Name: "otherwise", Default: "fail", Type: oneOf("fail", "warn"), Doc: "Action if a check fails: 'fail' fails the step, and 'warn' only reports a warning."},
 	),
 	Outputs: []Output{
 		{Name: "passed", Kind: Boolean, Doc: "Whether all checks passed."},
 		{Name: "failures", Kind: List, Doc: "Failed checks, each with the location and value of its first violation."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 	},
-	Gang: worker, Retries: 1,
+	Gang: oneWorker, Retries: 1,
 	rule: func(config map[string]any, _ *node) (setting, problem string) {
 		if config["expect"] == nil && config["like"] == nil {
 			return "data", `the check step has nothing to validate; add conditions, such as 'expect: [count() >= 1000, unique(id)]'`
@@ -54,7 +54,7 @@ var checkOperator = Operator{
 	},
 }
 
-// formulaType is that of a setting that holds a formula.
+// formulaType is the type of a setting that holds a formula.
 var formulaType = Type{Kind: Text, since: func(text string) edition.Edition {
 	f, err := formula.Parse(edition.Newest, text)
 	if err != nil {
@@ -63,10 +63,11 @@ var formulaType = Type{Kind: Text, since: func(text string) edition.Edition {
 	return f.Since()
 }}
 
-// formulaRule finds formulas in a list that cannot be read or are of another kind, as far as another step does not give them.
+// formulaRule validates a list of formulas, except those that come from another step. Their results must be of the
+// given kind, unless it is 0.
 func formulaRule(setting string, value any, kind formula.Kind) (string, string) {
-	texts, _ := value.([]any)
-	for _, item := range texts {
+	formulas, _ := value.([]any)
+	for _, item := range formulas {
 		text, ok := item.(string)
 		if found, _ := references(text); !ok || len(found) > 0 {
 			continue

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/formula"
 )
 
-// checkTableColumns does what CheckColumns does for the steps that check a table or make one of others.
-func checkTableColumns(p *problems, step *weirv1.Step, with *node, columns func(file string) []string) {
+// checkTableColumns reports unknown columns in the formulas and keys of a check or transform step.
+func checkTableColumns(p *reporter, step *weirv1.Step, with *node, columns func(file string) []string) {
 	var settings struct {
 		Data   string
 		Header []string
@@ -27,9 +27,9 @@ func checkTableColumns(p *problems, step *weirv1.Step, with *node, columns func(
 		Group  []string
 	}
 	if json.Unmarshal([]byte(step.Config), &settings) != nil {
-		return // Another step gives some of it.
+		return // Some settings come from another step.
 	}
-	if settings.Read != nil { // The columns were found without these options.
+	if settings.Read != nil { // The column names were read without these options.
 		return
 	}
 	files := []string{settings.Data}
@@ -45,7 +45,7 @@ func checkTableColumns(p *problems, step *weirv1.Step, with *node, columns func(
 			continue
 		}
 		var names []string
-		if namesColumns(file) {
+		if hasFixedColumns(file) {
 			names = columns(file)
 		}
 		if names == nil {

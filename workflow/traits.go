@@ -36,8 +36,8 @@ type Traits struct {
 func (t Traits) BuiltInLoop() bool { return t.Trains && !t.CustomLoop }
 
 // TraitsOf returns the traits of the built-in operator with the given name. Any other name has none.
-func TraitsOf(operator string) Traits {
-	if o := operatorNamed(operator); o != nil {
+func TraitsOf(op string) Traits {
+	if o := operatorNamed(op); o != nil {
 		return o.Traits
 	}
 	return Traits{}

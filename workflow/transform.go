@@ -10,40 +10,41 @@ import (
 	"github.com/weir-ml/weir/internal/formula"
 )
 
-// TransformConfig makes a table of others. What it names is done in the order of the fields. Outputs: table (file), records (integer).
+// TransformConfig holds the settings of the transform operator. They are applied in the order of the fields.
 type TransformConfig struct {
-	// Data is the path of a file or folder, or a glob.
+	// Data is a file, directory or glob.
 	Data string `json:"data"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
-	// Header names the columns of CSV files whose first line is a record.
+	// Header names the columns of CSV files without a header row.
 	Header []string `json:"header,omitempty"`
-	// Sample is the share of records that is drawn; 0 for all.
+	// Sample is the fraction of the records to keep; 0 for all.
 	Sample float64      `json:"sample,omitempty"`
 	Join   []JoinConfig `json:"join,omitempty"`
-	// New has formulas by the names of the columns that they make.
+	// New maps the names of new columns to their formulas.
 	New   map[string]string `json:"new,omitempty"`
 	Where string            `json:"where,omitempty"`
-	// Unique are columns of which no two records have the same values.
+	// Unique lists the key columns for deduplication.
 	Unique []string `json:"unique,omitempty"`
-	// Group are the columns whose equal values make one record; formulas of many records belong to it.
+	// Group lists the columns to group by. Formulas in New can then use aggregate functions.
 	Group []string `json:"group,omitempty"`
-	// Sort are columns, from the most important one on. A minus before a name turns the order.
+	// Sort lists the sort keys, the most significant first. A leading minus sign means descending order.
 	Sort []string `json:"sort,omitempty"`
 	// SortFirst applies Sort before Unique. It is nil if the spec does not choose.
 	SortFirst *bool `json:"sort_first,omitempty"`
-	// Columns that the table has in the end; nil for all.
+	// Columns are the columns of the output; nil for all.
 	Columns []string `json:"columns,omitzero"`
-	// Rename has new names by old ones.
+	// Rename maps old column names to new ones.
 	Rename map[string]string `json:"rename,omitempty"`
-	// To is the name of the file that is made.
+	// To is the name of the output file.
 	To string `json:"to,omitempty"`
 }
 
 // SortsFirst reports whether Sort decides which records Unique keeps.
 func (c *TransformConfig) SortsFirst() bool { return c.SortFirst != nil && *c.SortFirst }
 
-// HidesSort reports whether the settings read like "the first of each key in sorted order", which they are not.
+// HidesSort reports whether the settings appear to keep the first record of each key in sorted order, although they
+// keep the first in file order.
 func (c *TransformConfig) HidesSort() bool {
 	return c.SortFirst == nil && len(c.Unique) > 0 && len(c.Group) == 0 && slices.ContainsFunc(c.Sort, func(key string) bool {
 		return !slices.Contains(c.Unique, key) && !slices.Contains(c.Unique, strings.TrimPrefix(key, "-"))
@@ -54,36 +55,36 @@ func (c *TransformConfig) HidesSort() bool {
 const UniqueBeforeSort = "'unique' is applied before 'sort', so it keeps the first record of each key in file order; " +
 	"add 'sort_first: true' to keep the first record in sorted order, or 'sort_first: false' to keep this behavior"
 
-// checkUniqueOrder warns of transform steps whose sort does not affect unique, in steps and those within them.
-func (n *node) checkUniqueOrder(p *problems) {
-	texts := func(list *node) (texts []string) {
+// warnOfUniqueOrder warns if the sort of a transform step does not affect which records unique keeps.
+func (n *node) checkUniqueOrder(p *reporter) {
+	values := func(list *node) (values []string) {
 		for i := 0; list != nil && i < len(list.items); i++ {
-			texts = append(texts, list.items[i].text)
+			values = append(values, list.items[i].text)
 		}
-		return texts
+		return values
 	}
-	for _, step := range n.fieldsOf() {
+	for _, step := range n.fieldsOrNil() {
 		step.value.get("steps").checkUniqueOrder(p)
-		operator, with := step.value.get("operator"), step.value.get("with")
-		if operator == nil || operator.text != "transform" || with.get("sort_first") != nil || with.get("group") != nil {
+		op, with := step.value.get("operator"), step.value.get("with")
+		if op == nil || op.text != "transform" || with.get("sort_first") != nil || with.get("group") != nil {
 			continue
 		}
-		if config := (TransformConfig{Unique: texts(with.get("unique")), Sort: texts(with.get("sort"))}); config.HidesSort() {
+		if config := (TransformConfig{Unique: values(with.get("unique")), Sort: values(with.get("sort"))}); config.HidesSort() {
 			p.report(locateSetting(with, "unique", step.at), "%s", UniqueBeforeSort)
 		}
 	}
 }
 
-// JoinConfig adds the columns of another table.
+// JoinConfig describes a table to join.
 type JoinConfig struct {
 	Data string `json:"data"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
-	// On are the columns that both have, or pairs such as customer = id, with commas between them.
+	// On is a comma-separated list of join keys: columns of both tables, or pairs such as customer = id.
 	On string `json:"on"`
-	// Columns that are added; nil for all but those of On.
+	// Columns are the columns to add; nil for all except the keys.
 	Columns []string `json:"columns,omitzero"`
-	// Otherwise is what becomes of records without a partner: "keep", "drop" or "fail".
+	// Otherwise is the action for a record without a match: "keep", "drop" or "fail".
 	Otherwise string `json:"otherwise,omitempty"`
 }
 
@@ -96,7 +97,7 @@ func ExactKey(key string) (column string, ok bool) {
 	return strings.TrimSpace(strings.TrimSuffix(column, ")")), true
 }
 
-// keyType is that of a key of unique or group, and of the keys of a join.
+// keyType is the type of a key of unique, group or join.
 var keyType = Type{Kind: Text, since: func(text string) edition.Edition {
 	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '=' }) {
 		if strings.HasPrefix(strings.TrimSpace(key), "exact(") {
@@ -106,12 +107,12 @@ var keyType = Type{Kind: Text, since: func(text string) edition.Edition {
 	return edition.First
 }}
 
-var joinType = object(
+var joinType = objectOf(
 	Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "Table to join. Its keys and the added columns are held in memory."},
 	readSetting,
 	Setting{Name: "on", Required: true, Type: keyType, Doc: "Join key: a column that both tables have, such as 'id'. If the names differ, write 'customer = id', where 'id' is the column of the joined table. Separate several columns with commas. The key must be unique in the joined table. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
 	Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the joined table to add. Default: all."},
-	Setting{Name: "otherwise", Default: "keep", Type: choice("keep", "drop", "fail"), Doc: "Action for a record without a match: 'keep' leaves the added columns empty (left join), 'drop' removes the record (inner join), and 'fail' fails the step."},
+	Setting{Name: "otherwise", Default: "keep", Type: oneOf("keep", "drop", "fail"), Doc: "Action for a record without a match: 'keep' leaves the added columns empty (left join), 'drop' removes the record (inner join), and 'fail' fails the step."},
 )
 
 var transformOperator = Operator{
@@ -120,7 +121,7 @@ var transformOperator = Operator{
 	Doc:      "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
 	Since:    edition.Tables,
 	Computes: true,
-	Settings: object(
+	Settings: objectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
@@ -140,7 +141,7 @@ var transformOperator = Operator{
 		{Name: "table", Kind: File, Doc: "Output table."},
 		{Name: "records", Kind: Integer, Doc: "Number of records in the output table."},
 	},
-	Gang: worker, Retries: 1,
+	Gang: oneWorker, Retries: 1,
 	rule: func(config map[string]any, with *node) (setting, problem string) {
 		if setting, problem = formulaRule("where", []any{config["where"]}, formula.Truth); problem != "" {
 			return setting, problem

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/internal/glob"
 )
 
-// A directory with subdirectories is more than the content of its files: their relative paths hold partition values, and
-// a Delta Lake log decides which of them count. So cache keys identify such a tree by all its paths and digests.
+// The content of its files does not identify a directory tree: their relative paths hold partition values, and a Delta
+// Lake log decides which of them count. Cache keys therefore cover all paths and digests of a tree.
 
 // withTrees replaces each string that names a tree by the tree's digest. A longer string, such as a shell command, gets
 // the digests of the inputs that it contains. inputs has the run's inputs as JSON.
@@ -83,7 +83,7 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 			literal++
 		}
 		nested = nested || len(all) > literal+1
-		entries = append(entries, encode([]any{strings.Join(all[literal:], "/"), f.GetSha256()}))
+		entries = append(entries, encodeJSON([]any{strings.Join(all[literal:], "/"), f.GetSha256()}))
 	}
 	if !nested {
 		return ""
@@ -92,8 +92,8 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 	return digest(strings.Join(entries, "\n"))
 }
 
-// readsOtherTree is readsOther for trees.
-func readsOtherTree(encoded string, inputs map[string]string, before, after map[string]*weirv1.InputFile) bool {
-	value, err := decode(encoded)
-	return err == nil && encode(withTrees(value, inputs, before)) != encode(withTrees(value, inputs, after))
+// treeChanged is like filesChanged, for directory trees.
+func treeChanged(encoded string, inputs map[string]string, before, after map[string]*weirv1.InputFile) bool {
+	value, err := decodeJSON(encoded)
+	return err == nil && encodeJSON(withTrees(value, inputs, before)) != encodeJSON(withTrees(value, inputs, after))
 }

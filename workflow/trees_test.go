@@ -25,7 +25,7 @@ func TestCacheKeyCoversSubdirectories(t *testing.T) {
 			t.Errorf("%s: no stable key", step.Config)
 		}
 		for change, other := range map[string][]*weirv1.InputFile{"content": files("/t/k=b/1.csv", "cc"), "partition value": files("/t/k=c/1.csv", "bb")} {
-			if key(other) == key(first) || !readsOtherTree(step.Config, inputs, byPath(first), byPath(other)) {
+			if key(other) == key(first) || !treeChanged(step.Config, inputs, byPath(first), byPath(other)) {
 				t.Errorf("%s: another %s is not noticed", step.Config, change)
 			}
 		}

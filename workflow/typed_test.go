@@ -9,13 +9,13 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-func compileTableStep(operator, settings string) (*Workflow, error) {
+func compileTableStep(op, settings string) (*Workflow, error) {
 	return Compile("spec.yaml", `apiVersion: weir/v1
 kind: Workflow
 name: tables
 inputs: {data: {type: file, default: a.csv}}
 steps:
-  only: {operator: `+operator+`, with: {data: "${inputs.data}", `+settings+`}}
+  only: {operator: `+op+`, with: {data: "${inputs.data}", `+settings+`}}
 `, Options{})
 }
 
@@ -50,7 +50,7 @@ func TestRobustIsHiddenFromReleasedCoordinators(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config, err := resolve(new(weirv1.Run), w.Steps()[0], nil)
+	config, err := resolveConfig(new(weirv1.Run), w.Steps()[0], nil)
 	if err != nil || strings.Contains(config, "normalize") || !strings.Contains(config, `"robust":true`) {
 		t.Errorf("written in the spec: %s, %v", config, err)
 	}

@@ -11,42 +11,43 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// unit is a step as others see it: what it gives.
-type unit struct {
+// signature describes the outputs of a step, for the steps that reference it.
+type signature struct {
 	name string
-	// One of these: an operator of Weir's, the steps of a workflow in place, or a workflow in another file. None if what the spec
-	// names does not exist.
+	// At most one of these is set: a built-in operator, the steps of an inline workflow, or a workflow file. None is
+	// set if the operator does not exist.
 	operator *Operator
-	steps    map[string]*unit
+	steps    map[string]*signature
 	file     *document
-	// loop is set if there are several runs, and best if one of them is chosen.
+	// loop is set if the step has "each", and best if it has "best".
 	loop, best bool
-	// names are those of the loop's values; none for plain ones.
+	// names are the variables of a grid.
 	names []string
-	// parts are what all plain values name, if they are mappings.
+	// parts are the keys that all values of a list have, if they are mappings.
 	parts []string
-	// children are those of the compiled step.
+	// children is the field of that name in the compiled step.
 	children *weirv1.Children
 }
 
-func (u *unit) consistsOfRuns() bool { return u.loop || u.steps != nil || u.file != nil }
+func (u *signature) hasChildRuns() bool { return u.loop || u.steps != nil || u.file != nil }
 
-// isWorkflow reports whether an operator is a workflow of somebody's: a file, or a registered one such as train@3.
-func isWorkflow(operator string) bool {
-	return strings.HasSuffix(operator, ".yaml") || strings.HasSuffix(operator, ".yml") || strings.ContainsAny(operator, "/@")
+// isWorkflow reports whether an operator is a workflow file or a registered workflow such as train@3.
+func isWorkflow(op string) bool {
+	return strings.HasSuffix(op, ".yaml") || strings.HasSuffix(op, ".yml") || strings.ContainsAny(op, "/@")
 }
 
-// unitsOf looks ahead, because any step may refer to any other.
-func (c *compiler) unitsOf(section *node) map[string]*unit {
-	units := make(map[string]*unit)
+// signaturesOf returns the signatures of all steps in a section. They are computed before the steps are compiled,
+// because a step may reference a later one.
+func (c *compiler) signaturesOf(section *node) map[string]*signature {
+	units := make(map[string]*signature)
 	for _, f := range section.fields {
-		units[f.name] = c.unitOf(f)
+		units[f.name] = c.signatureOf(f)
 	}
 	return units
 }
 
-func (c *compiler) unitOf(f field) *unit {
-	u := &unit{name: f.name, best: f.value.get("best") != nil}
+func (c *compiler) signatureOf(f field) *signature {
+	u := &signature{name: f.name, best: f.value.get("best") != nil}
 	if each := f.value.get("each"); each != nil {
 		u.loop = true
 		for _, named := range each.fields {
@@ -55,50 +56,50 @@ func (c *compiler) unitOf(f field) *unit {
 		u.parts = commonNames(each)
 	}
 	if steps := f.value.get("steps"); steps != nil {
-		u.steps = c.unitsOf(steps)
+		u.steps = c.signaturesOf(steps)
 		return u
 	}
 	name := f.value.get("operator")
-	if name == nil || name.form != formText {
-		return u // Reported by compileStep.
+	if name == nil || name.form != formString {
+		return u // compileStep reports it.
 	}
 	text := name.value.(string)
 	if isWorkflow(text) {
-		u.file = c.named(text, name.at)
+		u.file = c.loadWorkflow(text, name.at)
 		return u
 	}
-	operator := operatorNamed(text)
-	if operator == nil {
+	op := operatorNamed(text)
+	if op == nil {
 		c.report(name.at, "unknown operator %q%s", text, suggest(text, operatorNames()))
 		return u
 	}
-	c.since = max(c.since, operator.Since)
-	u.operator = operator.with(f.value.get("with"))
+	c.minEdition = max(c.minEdition, op.Since)
+	u.operator = op.forStep(f.value.get("with"))
 	return u
 }
 
-// maxNested bounds workflows within workflows.
+// maxNested bounds the nesting of workflows.
 const maxNested = 8
 
-// named returns the workflow that a step names as its operator, or nil after an error that it reported.
-func (c *compiler) named(name string, at span) *document {
-	key := beside(c.path, name)
-	if registered, is := ParseName(name); is && isRegistered(name) {
+// loadWorkflow parses the workflow that a step names as its operator. It returns nil after reporting a problem.
+func (c *compiler) loadWorkflow(name string, at span) *document {
+	key := resolvePath(c.path, name)
+	if registered, isName := ParseName(name); isName && isRegistered(name) {
 		key = name + "/workflow.yaml"
 		if !c.fetch(key, registered, at) {
 			return nil
 		}
 	}
 	if d := c.documents[key]; d != nil {
-		if d.units == nil && d.root != nil {
+		if d.signatures == nil && d.root != nil {
 			c.report(at, "%s includes itself; workflows cannot be recursive", name)
 			return nil
 		}
 		return d
 	}
-	text, ok := c.texts[key]
+	text, ok := c.sources[key]
 	if !ok {
-		c.report(at, "there is no workflow %s%s", name, suggest(key, sortedKeys(c.texts)))
+		c.report(at, "there is no workflow %s%s", name, suggest(key, sortedKeys(c.sources)))
 		return nil
 	}
 	c.used[key] = text
@@ -106,41 +107,43 @@ func (c *compiler) named(name string, at span) *document {
 	if d.root == nil {
 		return d
 	}
-	// What it gives has to be known before anything that refers to it is checked.
-	inner := c.level(d, nil)
+	// The workflow's outputs must be known before any reference to them is checked.
+	inner := c.newCompiler(d, nil)
 	section := d.root.get("steps")
 	if section == nil || section.form != formMapping {
 		section = &node{form: formMapping}
 	}
-	units := inner.unitsOf(section)
-	inner.units, inner.inputs = units, d.declaredInputs()
+	units := inner.signaturesOf(section)
+	inner.signatures, inner.inputs = units, d.declaredInputs()
 	d.outputs = make(map[string]Kind)
 	if outputs := d.root.get("outputs"); outputs != nil {
 		for _, f := range outputs.fields {
 			d.outputs[f.name] = inner.kindOf(f.value)
 		}
 	}
-	d.units = units
+	d.signatures = units
 	return d
 }
 
-// Registered is a workflow with all that it needs: the value of a version.
+// Registered is the value of a registered workflow version: a spec with everything that it references.
 type Registered struct {
 	Spec string `json:"spec"`
-	// Files are the texts of the workflows that it names, and Code the folders that commands see, each by its path from its own folder.
+	// Files holds the sources of referenced workflows, and Code the code directories, both by path relative to the
+	// spec's directory.
 	Files map[string]string          `json:"files"`
 	Code  map[string]json.RawMessage `json:"code,omitempty"`
-	// Inputs are the files that inputs have by default, by the names that DefaultFiles gives them. Its own have no file before the "#".
+	// Inputs holds the default files of inputs, named as by DefaultFiles. The spec's own inputs have nothing before the
+	// "#".
 	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
 }
 
-// fetch gets a registered workflow, with the files that it names and the folders that its commands see. The run keeps them.
+// fetch adds a registered workflow, with its files and code directories, to the session. The run stores them.
 func (c *compiler) fetch(key string, name Name, at span) (ok bool) {
-	if _, known := c.texts[key]; known {
+	if _, known := c.sources[key]; known {
 		return true
 	}
 	if c.Names == nil {
-		return false // Only a cluster knows it: nothing is said of this step, and of what refers to it, before it is submitted.
+		return false // Only the cluster can resolve the name, so this step and the references to it are checked at submission.
 	}
 	value, err := c.Names(WorkflowKind, name)
 	if err != nil {
@@ -152,32 +155,32 @@ func (c *compiler) fetch(key string, name Name, at span) (ok bool) {
 		c.report(at, "%s is not a workflow", name)
 		return false
 	}
-	c.texts[key] = found.Spec
+	c.sources[key] = found.Spec
 	for file, text := range found.Files {
-		c.texts[beside(key, file)] = text
+		c.sources[resolvePath(key, file)] = text
 	}
 	for input, value := range found.Inputs {
 		file, name, _ := strings.Cut(input, "#")
 		if file == "" {
 			file = path.Base(key)
 		}
-		c.Inputs[beside(key, file)+"#"+name] = string(value)
+		c.Inputs[resolvePath(key, file)+"#"+name] = string(value)
 	}
-	for _, folder := range sortedKeys(found.Code) {
+	for _, dir := range sortedKeys(found.Code) {
 		var stored struct {
 			Digest string `json:"object"`
 			Bytes  uint64 `json:"bytes"`
 		}
-		if err := json.Unmarshal(found.Code[folder], &stored); err != nil {
+		if err := json.Unmarshal(found.Code[dir], &stored); err != nil {
 			c.report(at, "the code of %s is not a directory: %v", name, err)
 			return false
 		}
-		c.code = append(c.code, &weirv1.CodeFolder{Name: CodeFolder(key, folder), Content: &weirv1.Content{Digest: stored.Digest, Bytes: stored.Bytes}})
+		c.code = append(c.code, &weirv1.CodeFolder{Name: CodeFolder(key, dir), Content: &weirv1.Content{Digest: stored.Digest, Bytes: stored.Bytes}})
 	}
 	return true
 }
 
-// kindOf returns the kind of an output of a workflow: that of what it refers to, or "" if that is nothing.
+// kindOf returns the kind of the value that a workflow output references, or "" if the reference is invalid.
 func (c *compiler) kindOf(n *node) Kind {
 	text, _ := n.value.(string)
 	found, _ := references(text)
@@ -190,7 +193,7 @@ func (c *compiler) kindOf(n *node) Kind {
 			return c.inputs[i].Kind
 		}
 	case "steps":
-		if u := c.units[names[1]]; u != nil {
+		if u := c.signatures[names[1]]; u != nil {
 			kind, _, _ := u.output(names[2:])
 			return kind
 		}
@@ -198,9 +201,9 @@ func (c *compiler) kindOf(n *node) Kind {
 	return ""
 }
 
-// output returns the kind of an output, and how many of the names are its own. A kind that is empty without a problem is one of
-// something that was reported before.
-func (u *unit) output(names []string) (kind Kind, used int, problem string) {
+// output returns the kind of the output that names select, and how many of the names identify it. An empty kind without
+// a problem means that the problem has already been reported.
+func (u *signature) output(names []string) (kind Kind, used int, problem string) {
 	if !u.loop {
 		return u.outputOfOne(names)
 	}
@@ -223,18 +226,19 @@ func (u *unit) output(names []string) (kind Kind, used int, problem string) {
 	case len(u.names) == 0:
 		return Any, 2, ""
 	case len(names) == 2 || !slices.Contains(u.names, names[2]):
-		return "", len(names), fmt.Sprintf("expected a loop variable of step %s (available: %s)", u.name, enumerate(u.names))
+		return "", len(names), fmt.Sprintf("expected a loop variable of step %s (available: %s)", u.name, commaList(u.names))
 	}
 	return Any, 3, ""
 }
 
-func (u *unit) outputOfOne(names []string) (kind Kind, used int, problem string) {
+// outputOfOne is like output, but for a single run of the step, ignoring its loop.
+func (u *signature) outputOfOne(names []string) (kind Kind, used int, problem string) {
 	switch {
 	case u.operator != nil:
-		kind, ok := u.operator.output(names[0])
+		kind, ok := u.operator.outputKind(names[0])
 		if !ok {
 			return "", 1, fmt.Sprintf("step %s (%s) has no output %q%s", u.name, u.operator.Name, names[0],
-				cmp.Or(u.operator.lacks(names[0]), suggest(names[0], u.operator.outputNames())))
+				cmp.Or(u.operator.missingSettingHint(names[0]), suggest(names[0], u.operator.outputNames())))
 		}
 		return kind, 1, ""
 	case u.file != nil:
@@ -260,8 +264,8 @@ func (u *unit) outputOfOne(names []string) (kind Kind, used int, problem string)
 	return kind, used + 1, problem
 }
 
-// anyOutput returns the name of something that a step gives, for a message.
-func (u *unit) anyOutput() string {
+// anyOutput returns the name of one output of the step, as an example for a message.
+func (u *signature) anyOutput() string {
 	switch {
 	case u.operator != nil && len(u.operator.Outputs) > 0:
 		return u.operator.Outputs[0].Name

@@ -13,13 +13,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// missingValue is a value that is not there since nobody has made it. Whoever reads it is skipped.
-type missingValue struct{ message string }
+// missingValueError means that a referenced value was never produced. The step that reads it is skipped instead of
+// failed.
+type missingValueError struct{ message string }
 
-func (m *missingValue) Error() string { return m.message }
+func (m *missingValueError) Error() string { return m.message }
 
-// lookup returns the JSON value behind the names of a reference.
-func (o *outlook) lookup(path []string) (string, error) {
+// lookup returns the JSON value of a reference.
+func (o *planner) lookup(path []string) (string, error) {
 	name := strings.Join(path, ".")
 	if value, ok := o.run.Around[name]; ok {
 		return value, nil
@@ -38,7 +39,7 @@ func (o *outlook) lookup(path []string) (string, error) {
 	}
 	i := o.index(path[1])
 	if i < 0 {
-		_, err := find(o.run, path[1])
+		_, err := findStep(o.run, path[1])
 		return "", err
 	}
 	step := o.run.Steps[i]
@@ -50,7 +51,7 @@ func (o *outlook) lookup(path []string) (string, error) {
 		}
 	}
 	if StepEnded(o.states[i]) && o.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return "", &missingValue{fmt.Sprintf("step %s made no %s: it %s", step.Name, output, ends[o.states[i]])}
+		return "", &missingValueError{fmt.Sprintf("step %s made no %s: it %s", step.Name, output, endPhrases[o.states[i]])}
 	}
 	if step.Children != nil {
 		return childOutput(step, output)
@@ -58,15 +59,15 @@ func (o *outlook) lookup(path []string) (string, error) {
 	if value, ok := step.Outputs[output]; ok {
 		return value, nil
 	}
-	err := fmt.Errorf("step %s has no output %q; it has %s", step.Name, output, enumerate(sortedKeys(step.Outputs)))
-	if isReason && o.ending && o.run.Parent != "" { // A handler of the parent may only have asked why the loop failed.
-		return "", &missingValue{err.Error()}
+	err := fmt.Errorf("step %s has no output %q; it has %s", step.Name, output, commaList(sortedKeys(step.Outputs)))
+	if isReason && o.resolvingOutputs && o.run.Parent != "" { // The output may exist only because a failure handler of the parent reads the reason.
+		return "", &missingValueError{err.Error()}
 	}
 	return "", err
 }
 
-// length says how many names make a value: those of a step that consists of runs have names of their own.
-func (o *outlook) length(path []string) int {
+// pathLength returns how many leading names of path identify a value. The outputs of child runs have several names.
+func (o *planner) pathLength(path []string) int {
 	for n := range path {
 		if _, ok := o.run.Around[strings.Join(path[:n+1], ".")]; ok {
 			return n + 1
@@ -86,21 +87,21 @@ func (o *outlook) length(path []string) int {
 	return 3
 }
 
-// ends continue a sentence about a step that has made nothing.
-var ends = map[weirv1.StepState]string{
+// endPhrases complete a message about a step that produced no outputs.
+var endPhrases = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_FAILED:    "failed",
 	weirv1.StepState_STEP_STATE_SKIPPED:   "was skipped",
 	weirv1.StepState_STEP_STATE_CANCELLED: "was cancelled",
 }
 
-// decoded makes a function for expand of one that returns JSON.
-func decoded(read func(path []string) (string, error)) func(reference) (any, error) {
+// decodingLookup adapts a function that returns JSON for use with expand.
+func decodingLookup(read func(path []string) (string, error)) func(reference) (any, error) {
 	return func(r reference) (any, error) {
 		encoded, err := read(r.path)
 		if err != nil {
 			return nil, err
 		}
-		value, err := decode(encoded)
+		value, err := decodeJSON(encoded)
 		if err != nil {
 			return nil, fmt.Errorf("%s is not JSON: %w", r, err)
 		}
@@ -108,42 +109,42 @@ func decoded(read func(path []string) (string, error)) func(reference) (any, err
 	}
 }
 
-// resolve returns the settings of a step with every reference replaced by its value. Commands take lists and mappings as JSON if the run
-// packs; runs of earlier formats fail there for ever.
-func resolve(run *weirv1.Run, step *weirv1.Step, read func(path []string) (string, error)) (string, error) {
-	config, err := decode(step.Config)
+// resolveConfig returns the settings of a step with every reference replaced by its value. Commands accept lists and
+// mappings as JSON only if run.Packs is set; runs of earlier log formats must keep failing there.
+func resolveConfig(run *weirv1.Run, step *weirv1.Step, read func(path []string) (string, error)) (string, error) {
+	config, err := decodeJSON(step.Config)
 	if err != nil {
 		return "", fmt.Errorf("settings are not JSON: %w", err)
 	}
-	resolved, err := expandAll(config, decoded(read))
+	resolved, err := expandAll(config, decodingLookup(read))
 	if err != nil {
 		return "", err
 	}
 	return checkResolved(run, step.Operator, resolved)
 }
 
-// checkResolved finds out whether what steps gave is what the settings take. Compile could not know the outputs of
-// commands.
-func checkResolved(run *weirv1.Run, operator string, config any) (string, error) {
-	known := operatorNamed(operator)
+// checkResolved validates settings after their references were resolved. Compile cannot do that, because the outputs of
+// commands have no declared types.
+func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
+	known := operatorNamed(op)
 	if known == nil {
-		return encode(config), nil
+		return encodeJSON(config), nil
 	}
 	var problem error
-	check := checker{late: true, written: run.Packs, writesNull: hasFlowRule(run), report: func(_ span, format string, args ...any) {
+	check := checker{recheck: true, encodeCollections: run.Packs, encodeNull: hasFlowRule(run), report: func(_ span, format string, args ...any) {
 		if problem == nil {
 			problem = fmt.Errorf(format, args...)
 		}
 	}}
-	checked, _ := check.value(known.Settings, nodeOf(config, span{}), place{})
+	checked, _ := check.check(known.Settings, nodeOf(config, span{}), location{})
 	if problem != nil {
 		return "", problem
 	}
-	return encode(checked), nil
+	return encodeJSON(checked), nil
 }
 
-// decode keeps numbers as they are written, so that no digit of a 64-bit one is lost.
-func decode(encoded string) (any, error) {
+// decodeJSON decodes one JSON value. Numbers become json.Number, so that 64-bit integers keep all their digits.
+func decodeJSON(encoded string) (any, error) {
 	decoder := json.NewDecoder(strings.NewReader(encoded))
 	decoder.UseNumber()
 	var value any
@@ -156,11 +157,11 @@ func decode(encoded string) (any, error) {
 	return value, nil
 }
 
-// encode writes a decoded JSON value, or one that is built of the same types, with its keys in order.
-func encode(value any) string {
+// encodeJSON encodes a value that consists of JSON types, with sorted keys. It panics on any other value.
+func encodeJSON(value any) string {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false) // Settings are read by people, and never part of a page as they are.
+	encoder.SetEscapeHTML(false) // Users read the settings, and they are never embedded in HTML unescaped.
 	if err := encoder.Encode(value); err != nil {
 		panic(fmt.Sprintf("workflow: %T is no JSON value: %v", value, err))
 	}
@@ -169,8 +170,8 @@ func encode(value any) string {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// enumerate writes names for a sentence.
-func enumerate(names []string) string {
+// commaList joins names for a message.
+func commaList(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}

@@ -14,7 +14,7 @@ var valueFilesSetting = Setting{
 		"Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.",
 }
 
-// valueFilesRule refuses names that are not those of a file in the work directory.
+// valueFilesRule rejects keys of value_files that are not plain file names.
 func valueFilesRule(config map[string]any, _ *node) (setting, problem string) {
 	files, _ := config[valueFilesSetting.Name].(map[string]any)
 	for _, name := range sortedKeys(files) {

@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Labels of nodes have names and values of these forms. In what a step asks for, "*" stands for any text.
+// The forms of node labels and node selectors. In a selector, "*" matches any string.
 const (
 	labelNamePattern  = `^[A-Za-z][A-Za-z0-9_./-]{0,62}$`
 	labelNameForm     = "letters, digits and any of _ . / -, beginning with a letter"
@@ -18,10 +18,10 @@ const (
 	whereForm         = `a value such as h100, alternatives such as "h100 or a100", or a negation such as "not a100"; * is a wildcard`
 )
 
-// whereType is what a step asks of its nodes, by the names of labels.
+// whereType is the type of a step's node selector.
 var whereType = Type{Kind: Map, Items: &Type{Kind: Text, Pattern: wherePattern, Form: whereForm}, AtMost: 20}
 
-// CheckLabel returns an error if a node cannot have a label like this.
+// CheckLabel validates the key and value of a node label.
 func CheckLabel(name, value string) error {
 	if !compiledPattern(labelNamePattern).MatchString(name) {
 		return fmt.Errorf("a label key must consist of %s, got %q", labelNameForm, name)
@@ -32,7 +32,7 @@ func CheckLabel(name, value string) error {
 	return nil
 }
 
-// whereOf reads what a step asks of its nodes, by label ascending.
+// whereOf converts a checked node selector, sorted by label.
 func whereOf(setting any) (where []*weirv1.Where) {
 	labels, _ := setting.(map[string]any)
 	for _, label := range sortedKeys(labels) {

@@ -9,30 +9,31 @@ import (
 	"strings"
 )
 
-// WriteValues returns a spec whose inputs have other defaults: values as JSON, by name. All else stays as a person wrote it, comments and
-// spaces included. An input that is written in a way which leaves no clear place for its default keeps the one that it has.
+// WriteValues returns a spec in which inputs have new defaults, given as JSON by name. Comments and whitespace are
+// preserved. An input whose YAML cannot be edited safely keeps its default.
 func WriteValues(source string, values map[string]string) string {
-	source = newProblems("", source).source
+	source = newReporter("", source).source
 	for _, name := range sortedKeys(values) {
-		changed, ok := write(source, []string{"inputs", name, "default"}, values[name])
-		if _, err := ParseInputs("", changed); ok && err == nil { // Whoever compiles it tells more about a value that does not fit.
+		changed, ok := setValue(source, []string{"inputs", name, "default"}, values[name])
+		if _, err := ParseInputs("", changed); ok && err == nil { // An invalid value is left for Compile, which reports it in more detail.
 			source = changed
 		}
 	}
 	return source
 }
 
-// WriteSettings returns a spec whose steps have other settings: values as JSON, by step and name, such as "train.optimizer.rate" or
-// "train.resources.memory"; a step within another one is "trial/train". All else stays as a person wrote it. Where a setting is nothing but
-// the value of an input, the spec stays as it is, and inputs has what the input must be.
+// WriteSettings returns a spec in which steps have new settings, given as JSON by names such as "train.optimizer.rate"
+// or "train.resources.memory". A nested step is named as in "trial/train". Comments and whitespace are preserved. If a
+// setting is exactly a reference to an input, the spec is not changed, and inputs holds the value that the input must
+// get.
 func WriteSettings(source string, settings map[string]string) (text string, inputs map[string]string, err error) {
-	text, inputs = newProblems("", source).source, make(map[string]string)
+	text, inputs = newReporter("", source).source, make(map[string]string)
 	written := make(map[string]string) // names by path in the file
 	for _, name := range sortedKeys(settings) {
-		text = spellOutExport(text, name)
-		root := parseDocument(newProblems("", text))
+		text = makeExportExplicit(text, name)
+		root := parseDocument(newReporter("", text))
 		path, ok := pathOfSetting(root, name)
-		if within := settingWithin(root, name); within != "" {
+		if within := qualifySetting(root, name); within != "" {
 			return "", nil, fmt.Errorf("%s: the step is nested in another step; write %s", name, within)
 		}
 		if !ok {
@@ -42,7 +43,7 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 			return "", nil, fmt.Errorf("%s and %s are the same setting; remove one of them", other, name)
 		}
 		written[strings.Join(path, ".")] = name
-		if n := root.behind(path); n != nil {
+		if n := root.atPath(path); n != nil {
 			if found, _ := references(n.text); len(found) == 1 && found[0].end-found[0].start == len(n.text) && found[0].path[0] == "inputs" {
 				inputs[found[0].path[1]] = settings[name]
 				continue
@@ -52,36 +53,36 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 		if err != nil {
 			return "", nil, fmt.Errorf("%s: %w", name, err)
 		}
-		if text, ok = write(text, path, value); !ok {
+		if text, ok = setValue(text, path, value); !ok {
 			return "", nil, fmt.Errorf("%s: cannot override this setting, because the YAML syntax around it cannot be edited automatically; edit the workflow file instead", name)
 		}
 	}
 	return text, inputs, nil
 }
 
-// pathOfSetting finds where a setting is written, or would be. ok is false if there is no such step.
+// pathOfSetting returns the YAML path at which a setting is or would be written. ok is false if there is no such step.
 func pathOfSetting(root *node, name string) (path []string, ok bool) {
 	steps, setting, named := strings.Cut(name, ".")
 	for i, step := range strings.Split(steps, "/") {
-		if i > 0 && step == path[len(path)-1] && root.behind(path).get("steps") == nil {
-			continue // A loop over one operator has runs with a step of its own name.
+		if i > 0 && step == path[len(path)-1] && root.atPath(path).get("steps") == nil {
+			continue // The child run of a loop over one operator has a step with the loop's name.
 		}
 		path = append(path, "steps", step)
 	}
-	if !named || root.behind(path) == nil {
+	if !named || root.atPath(path) == nil {
 		return nil, false
 	}
 	names := strings.Split(setting, ".")
 	t := stepType
-	if stepType.setting(names[0]) == nil {
-		t, path = settingsOfStep(root.behind(path)), append(path, "with")
+	if stepType.settingNamed(names[0]) == nil {
+		t, path = settingsOfStep(root.atPath(path)), append(path, "with")
 	}
-	return append(path, t.respell(root.behind(path), names)...), true
+	return append(path, t.respell(root.atPath(path), names)...), true
 }
 
-// settingWithin returns the full name of a setting whose step was named without the one around it, or with a point between them, as in
-// "train.epochs" and "trial.train.epochs" for "trial/train.epochs"; "" for all others.
-func settingWithin(root *node, name string) string {
+// qualifySetting returns the correct name of a nested step's setting that was written without the enclosing step, or
+// with a dot: "trial/train.epochs" for "train.epochs" or "trial.train.epochs". It returns "" for other names.
+func qualifySetting(root *node, name string) string {
 	first, rest, _ := strings.Cut(name, ".")
 	if outer := root.get("steps").get(first); outer != nil {
 		if inner, setting, ok := strings.Cut(rest, "."); ok && outer.get("steps").get(inner) != nil {
@@ -99,43 +100,43 @@ func settingWithin(root *node, name string) string {
 	return ""
 }
 
-// write gives a field another value.
-func write(source string, path []string, value string) (string, bool) {
-	decoded, err := decode(value)
-	before := parseDocument(newProblems("", source))
+// setValue returns source with the field at path set to a JSON value, and whether the edit was possible.
+func setValue(source string, path []string, value string) (string, bool) {
+	decoded, err := decodeJSON(value)
+	before := parseDocument(newReporter("", source))
 	if err != nil || before == nil {
 		return "", false
 	}
 	wanted := nodeOf(decoded, span{})
-	if found := before.behind(path); found != nil && found.equal(wanted) {
+	if found := before.atPath(path); found != nil && found.equal(wanted) {
 		return source, true
 	}
-	places := placesFor(source, before, path, value)
+	candidates := candidateEdits(source, before, path, value)
 	if wanted.form >= formList {
-		value = encode(decoded) // wanted has the keys in this order.
-		places = append(placesFor(source, before, path, value), replaceCollection(source, before, path, value)...)
+		value = encodeJSON(decoded) // wanted has the keys in this order.
+		candidates = append(candidateEdits(source, before, path, value), replaceCollection(source, before, path, value)...)
 	}
-	for _, changed := range places {
-		// The edit is right if the file then says so, and all else that it said before.
-		p := newProblems("", changed)
+	for _, changed := range candidates {
+		// Accept a candidate only if it parses to the new value with everything else unchanged.
+		p := newReporter("", changed)
 		after := parseDocument(p)
-		if p.err() == nil && after.behind(path).equal(wanted) && after.sameBut(before, path) {
+		if p.err() == nil && after.atPath(path).equal(wanted) && after.equalExcept(before, path) {
 			return changed, true
 		}
 	}
 	return "", false
 }
 
-// behind returns the node behind a path, or nil.
-func (n *node) behind(path []string) *node {
+// atPath returns the node at a path of field names, or nil.
+func (n *node) atPath(path []string) *node {
 	for _, name := range path {
 		n = n.get(name)
 	}
 	return n
 }
 
-// sameBut reports whether a mapping says what another one said, but for what is behind a path.
-func (n *node) sameBut(before *node, path []string) bool {
+// equalExcept reports whether a mapping equals before, except for the value at path.
+func (n *node) equalExcept(before *node, path []string) bool {
 	if n == nil || before == nil || len(path) == 0 {
 		return true
 	}
@@ -145,15 +146,15 @@ func (n *node) sameBut(before *node, path []string) bool {
 	}
 	return len(n.fields) == len(before.fields)+added && !slices.ContainsFunc(before.fields, func(f field) bool {
 		if f.name == path[0] {
-			return !n.get(f.name).sameBut(f.value, path[1:])
+			return !n.get(f.name).equalExcept(f.value, path[1:])
 		}
 		return !f.value.equal(n.get(f.name))
 	})
 }
 
-// placesFor returns what a file may look like with a value behind a path, the likeliest first.
-func placesFor(source string, root *node, path []string, value string) (changed []string) {
-	p := newProblems("", source)
+// candidateEdits returns candidate sources with value at path, the most natural one first.
+func candidateEdits(source string, root *node, path []string, value string) (changed []string) {
+	p := newReporter("", source)
 	edit := func(line, from, to int, text string) {
 		lines := slices.Clone(p.lines)
 		runes := []rune(lines[line-1])
@@ -172,7 +173,7 @@ func placesFor(source string, root *node, path []string, value string) (changed 
 		if len(n.fields) == 0 {
 			return nil
 		}
-		written := inYAML(value)
+		written := toFlowYAML(value)
 		for _, around := range slices.Backward(path[i+1:]) {
 			written = "{" + around + ": " + written + "}"
 		}
@@ -191,12 +192,12 @@ func placesFor(source string, root *node, path []string, value string) (changed 
 	}
 	from := n.at.column - 1
 	if n.form < formList {
-		edit(n.at.line, from, endOfScalar([]rune(p.line(n.at)), from, n.at.width), inYAML(value))
+		edit(n.at.line, from, endOfScalar([]rune(p.line(n.at)), from, n.at.width), toFlowYAML(value))
 	}
 	return changed
 }
 
-// endOfScalar returns where a value ends that begins in a line and has so many characters without its quotes and escapes.
+// endOfScalar returns the offset after the scalar that starts at line[from]. width is its length if it is not quoted.
 func endOfScalar(line []rune, from, width int) int {
 	if from >= len(line) || line[from] != '"' && line[from] != '\'' {
 		return min(from+width, len(line))
@@ -215,17 +216,17 @@ func endOfScalar(line []rune, from, width int) int {
 	return len(line)
 }
 
-// unquoted matches texts that mean the same in YAML with and without quotes.
+// unquoted matches strings that need no quotes in YAML.
 var unquoted = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_./@-]*$`)
 
-// yamlWords are texts of that form which some readers of YAML take for something else.
+// yamlWords are such strings that some YAML parsers read as booleans or null.
 var yamlWords = []string{"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 
-// partOfJSON matches a text of a JSON value, or what stands between two values.
+// partOfJSON matches a string or a separator in JSON.
 var partOfJSON = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[,:]`)
 
-// inYAML writes a JSON value in one line as a person would: {name: sgd, rate: 0.1}.
-func inYAML(value string) string {
+// toFlowYAML formats a JSON value as idiomatic single-line YAML, such as {name: sgd, rate: 0.1}.
+func toFlowYAML(value string) string {
 	var compact bytes.Buffer
 	if json.Compact(&compact, []byte(value)) != nil {
 		return value

@@ -10,45 +10,49 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// valueCount is what the choice of a model follows from, besides the number of records.
+// valueCount summarizes the categorical columns, for the choice of a model.
 type valueCount struct {
-	categories int // different values of all categories
-	texts      int // columns of texts, whose words are values
+	categories int // distinct values of all categorical columns
+	texts      int // free-text columns, whose words are the values
 }
 
-// idName finds columns whose numbers are names of things. The last three are what pandas calls the numbers of rows.
+// idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
 var idName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(^|_|-)(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
 })
 
-// rowName finds columns that number the rows if no number comes again: the order of the rows may give the answer away.
+// rowName matches the names of columns that are row numbers if their values are unique. The row order may leak the
+// label.
 var rowName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?i)^(index|level_0|row|row[ _]?(number|num|nr|no))$`)
 })
 
-// cycleName finds columns of whole numbers that go round: 23 o'clock is next to 0, which an amount would put farthest apart.
+// cycleName matches the names of cyclic integer columns. Hour 23 is next to hour 0, but as quantities they would be
+// farthest apart.
 var cycleName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?i)(^|_|-)(hour|hr|weekday|day_?of_?week|dow|month|mnth|quarter|season)$`)
 })
 
-// beginsWithNumber finds what a person reads as a number or a clock: 5 kg, (5.20) and 13:05, but no 4f2a91.
+// beginsWithNumber matches values that look like a quantity or a time of day, such as 5 kg, (5.20) and 13:05, but not
+// 4f2a91.
 var beginsWithNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[(<>~]?[0-9]+([.:][0-9]+)*( ?[^0-9]{1,8})?$`) })
 
 const (
-	// maxCycle is the number of values up to which such a column can go round: those of an hour, and one more.
+	// maxCycle is the maximum number of distinct values in a cyclic column: the hours from 0 to 24.
 	maxCycle = 25
-	// minPresent is how many records must have a number: with fewer the training half might have none, and so no mean.
+	// minPresent is the minimum number of records that must have a value. With fewer, the training set might have none,
+	// and therefore no mean.
 	minPresent = 10
-	// minWords is the mean number of words from which texts are sentences, and no names.
+	// minWords is the mean number of words from which a string column is treated as free text.
 	minWords = 5
 )
 
-// decide makes a feature or a category of a column, or leaves it out.
-func (p *Proposal) decide(c dataloader.Column, records int, values *valueCount) {
+// classify makes a column a numeric or categorical feature, or ignores it.
+func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount) {
 	present := records - c.Missing
 	isNumber := (c.Type == dataloader.TypeInteger || c.Type == dataloader.TypeNumber) && !c.Stamps
-	isName := c.Type == dataloader.TypeText || c.Type == dataloader.TypeInteger && namesThings(c, present)
-	isName = isName || c.Categorical && c.Type != dataloader.TypeList
+	isCategorical := c.Type == dataloader.TypeText || c.Type == dataloader.TypeInteger && isCategoricalInteger(c, present)
+	isCategorical = isCategorical || c.Categorical && c.Type != dataloader.TypeList
 	var reason string
 	switch {
 	case c.IsRowNumber():
@@ -59,9 +63,9 @@ func (p *Proposal) decide(c dataloader.Column, records int, values *valueCount) 
 		reason = "Nested values are not supported."
 	case present == 0:
 		reason = "All values are missing."
-	case isNumber && !isName && c.Missing > 0 && present < minPresent:
+	case isNumber && !isCategorical && c.Missing > 0 && present < minPresent:
 		reason = fmt.Sprintf("Present in only %s.", count(present, "record"))
-	case isNumber && !isName:
+	case isNumber && !isCategorical:
 		p.Features++
 		if c.Outlier != nil {
 			if p.outliers++; p.outliers <= workflow.MaxOutlierWarnings {
@@ -75,9 +79,9 @@ func (p *Proposal) decide(c dataloader.Column, records int, values *valueCount) 
 		if c.Missing > 0 {
 			p.Gaps++
 		}
-		p.leaveOut(c.Odd, c.FirstOdd)
+		p.allowBadRecords(c.Odd, c.FirstOdd)
 		return
-	case c.Length > 0: // Each place of its vectors is a column of numbers.
+	case c.Length > 0: // Each element of the vectors is a numeric feature.
 		p.Features += c.Length
 		if c.Missing > 0 {
 			p.Gaps += c.Length
@@ -96,18 +100,18 @@ func (p *Proposal) decide(c dataloader.Column, records int, values *valueCount) 
 		values.categories += c.Distinct
 		p.Categories = append(p.Categories, Decision{What: c.Name})
 		return
-	case isName && c.Odd > 0 && c.Numbers == nil && 2*c.Distinct > present:
+	case isCategorical && c.Odd > 0 && c.Numbers == nil && 2*c.Distinct > present:
 		reason = OddValues(c, records)
-	case isName && 2*c.Distinct > present && c.Words >= minWords:
+	case isCategorical && 2*c.Distinct > present && c.Words >= minWords:
 		values.texts++
 		p.Categories = append(p.Categories, Decision{What: "words(" + c.Name + ")"})
 		return
-	case isName && 2*c.Distinct > present:
+	case isCategorical && 2*c.Distinct > present:
 		reason = "Most values are unique."
 		if c.Type == dataloader.TypeText && len(c.Frequent) > 0 && beginsWithNumber().MatchString(c.Frequent[0].Value) {
 			reason += fmt.Sprintf(" If values such as %q are quantities, remove the non-numeric characters; if they are times of day, add the date.", c.Frequent[0].Value)
 		}
-	case isName:
+	case isCategorical:
 		why := ""
 		if c.Odd > 0 && c.Numbers == nil {
 			why = "Not numeric, because " + OddValues(c, records)
@@ -123,18 +127,18 @@ func (p *Proposal) decide(c dataloader.Column, records int, values *valueCount) 
 	p.Ignore = append(p.Ignore, Decision{c.Name, reason})
 }
 
-// namesThings tells whole numbers that are names from amounts.
-func namesThings(c dataloader.Column, present int) bool {
+// isCategoricalInteger reports whether an integer column holds identifiers or codes rather than quantities.
+func isCategoricalInteger(c dataloader.Column, present int) bool {
 	switch {
 	case idName().MatchString(c.Name), c.Distinct <= maxCycle && cycleName().MatchString(c.Name):
 		return true
 	case rowName().MatchString(c.Name):
-		return 10*c.Distinct > 9*present // An estimate may be a little lower.
+		return 10*c.Distinct > 9*present // The distinct count is an estimate and may be slightly low.
 	}
-	return c.Padded && 2*c.Distinct <= present // Codes that hardly come again say nothing as names, and may be amounts.
+	return c.Padded && 2*c.Distinct <= present // Zero-padded values that rarely repeat are useless as categories, and may be quantities.
 }
 
-// addTime makes categories of the parts of a time that come again.
+// addTime adds the cyclic parts of a date or time column as categorical features.
 func (p *Proposal) addTime(c dataloader.Column) {
 	part, why := "hour", ""
 	if c.Type == dataloader.TypeDate {
@@ -151,10 +155,10 @@ func (p *Proposal) addTime(c dataloader.Column) {
 	if c.Sorted && c.Distinct > 1 && p.Order == "" {
 		p.Order = c.Name
 	}
-	p.leaveOut(c.Odd, c.FirstOdd)
+	p.allowBadRecords(c.Odd, c.FirstOdd)
 }
 
-// OddValues says how many values of a column do not fit, and which comes first.
+// OddValues describes how many values of a column do not match its type, and the first of them.
 func OddValues(c dataloader.Column, records int) string {
 	verb := "do"
 	if c.Odd == 1 {
@@ -163,24 +167,25 @@ func OddValues(c dataloader.Column, records int) string {
 	return fmt.Sprintf("%d of %d values %s not match the column's type: %s", c.Odd, records-c.Missing, verb, c.FirstOdd)
 }
 
-// givesAway reports whether each value of a column comes with one value of the label alone, although values come again. So does a label
-// that is written in other words, or what is known only after it. Columns with nearly as many values as records say nothing.
-func givesAway(c, label dataloader.Column) bool {
-	const minRepeats = 10 // records for each value
+// leaksByValue reports whether each value of a column occurs with only one label, although the values repeat. That
+// indicates a relabeled copy of the label, or information that is known only after the outcome. Columns of mostly
+// unique values are not reported.
+func leaksByValue(c, label dataloader.Column) bool {
+	const minRepeats = 10 // records per value
 	with := make(map[uint64]uint64)
 	labels := make(map[uint64]bool)
 	seen := 0
 	for i, value := range c.Sample[:min(len(c.Sample), len(label.Sample))] {
-		answer := label.Sample[i]
-		if value == 0 || answer == 0 {
+		outcome := label.Sample[i]
+		if value == 0 || outcome == 0 {
 			continue
 		}
 		seen++
-		labels[answer] = true
-		if known, ok := with[value]; ok && known != answer {
+		labels[outcome] = true
+		if known, ok := with[value]; ok && known != outcome {
 			return false
 		}
-		with[value] = answer
+		with[value] = outcome
 	}
 	return len(labels) > 1 && seen >= minRepeats*len(with)
 }

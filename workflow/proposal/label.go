@@ -11,11 +11,11 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// usualLabels are what people call the column to predict.
+// usualLabels are common names of label columns.
 var usualLabels = []string{"label", "target", "class", "y", "click"}
 
-// labelColumn finds the column to predict: the one that is named, or has a usual name, or else the last one with values
-// that are no times: these say when a record was made, and nobody asks for that.
+// labelColumn returns the index of the column to predict: the one named label, or one with a common label name, or else
+// the last one that is not an index or a time. Times usually record when a row was created.
 func labelColumn(columns []dataloader.Column, label string) (int, error) {
 	if label != "" {
 		if i := slices.IndexFunc(columns, func(c dataloader.Column) bool { return c.Name == label }); i >= 0 {
@@ -43,7 +43,7 @@ func labelColumn(columns []dataloader.Column, label string) (int, error) {
 	return len(columns) - 1, nil
 }
 
-// joinNames lists the first columns.
+// joinNames lists the names of the first columns for a message.
 func joinNames(columns []dataloader.Column) string {
 	const listed = 40
 	var names []string
@@ -56,9 +56,10 @@ func joinNames(columns []dataloader.Column) string {
 	return strings.Join(names, ", ")
 }
 
-// holdsNumbers tells numbers from classes. The step split asks about labels that could be either; here fractions, such as the half
-// stars of a rating, are numbers as well, unless there are but two. So are many whole ones with gaps between them.
-func holdsNumbers(label dataloader.Column, records int) bool {
+// isRegression reports whether a label holds quantities rather than classes. It decides the cases that the split
+// operator rejects as ambiguous: fractions with more than two distinct values, such as half-star ratings, are
+// quantities, and so are counts and many integers with gaps between them.
+func isRegression(label dataloader.Column, records int) bool {
 	if label.Numbers == nil || label.Categorical {
 		return false
 	}
@@ -73,8 +74,8 @@ var (
 	className = regexp.MustCompile(`(?i)(^|[_ -])(label|class|category|type|code|id|digit)$`)
 )
 
-// holdsCounts distinguishes counts from numbered classes. Counts peak somewhere, so their most frequent values are neighbours;
-// the frequencies of classes are about equal, or have nothing to do with their numbers.
+// holdsCounts distinguishes counts from numbered classes. The most frequent counts are adjacent, whereas the
+// frequencies of classes are about equal or unrelated to their numbers.
 func holdsCounts(label dataloader.Column, records int) bool {
 	const minDistinct = 11 // Digits, and ratings up to 10, are classes.
 	switch {
@@ -95,29 +96,29 @@ func holdsCounts(label dataloader.Column, records int) bool {
 	return peaks && high-low <= max(5, (label.Numbers.Max-label.Numbers.Min)/3)
 }
 
-// leavesGaps reports whether a label has many numbers, and lacks more of those between them: prices in thousands do, while classes are
-// numbered one after the other.
+// leavesGaps reports whether a label has many distinct numbers that cover at most half of their range. That is typical
+// of prices, whereas classes are numbered consecutively.
 func leavesGaps(label dataloader.Column) bool {
 	return label.Distinct >= dataloader.MinDistinctNumbers && label.Numbers.Max-label.Numbers.Min >= 2*float64(label.Distinct)
 }
 
-// Bar is what a model must reach to be served: to be better than an answer that looks at no column.
+// Baseline is the condition under which a model is deployed: it must beat a prediction that ignores all features.
 type Bar struct {
 	Condition, Why string
 }
 
-func (p *Proposal) bar(label dataloader.Column, records int) Bar {
+func (p *Proposal) baseline(label dataloader.Column, records int) Bar {
 	if p.Deviation > 0 {
-		deviation := short(p.Deviation)
+		deviation := threeDigits(p.Deviation)
 		return Bar{"steps.evaluate.rmse < " + deviation, "Baseline: always predicting the mean has an RMSE of " + deviation + "."}
 	}
-	loss := short(guessLoss(label, records-label.Missing))
+	loss := threeDigits(baselineLogLoss(label, records-label.Missing))
 	return Bar{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
 }
 
-// guessLoss is the log-loss of an answer that only knows how frequent the classes are, their entropy. A profile lists the most frequent
-// ones; the others are taken for equally frequent, so the bar is too low rather than too high.
-func guessLoss(label dataloader.Column, records int) (loss float64) {
+// baselineLogLoss returns the log loss of predicting the class frequencies, which is their entropy. A profile lists
+// only the most frequent classes. The others are assumed to be equally frequent, which errs toward a lenient baseline.
+func baselineLogLoss(label dataloader.Column, records int) (loss float64) {
 	rest := records
 	add := func(n, classes int) {
 		if n > 0 {

@@ -8,15 +8,15 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// leaksByPresence reports whether it reveals the label that a column is filled in, or that it is not: all such records
-// have one label, they are most records of that label, and chance cannot explain it.
+// leaksByPresence reports whether the presence or absence of a value reveals the label: all such records have the same
+// label, they are most of the records with that label, and chance cannot explain it.
 func leaksByPresence(c, label dataloader.Column) bool {
 	const (
-		minRecords  = 10 // with a value, and without one
+		minRecords  = 10 // both with and without a value
 		minCoverage = 0.8
 		maxChance   = 1e-6
 	)
-	var labels [2]map[uint64]int // of the records without a value, and with one
+	var labels [2]map[uint64]int // label counts of the records without a value, and with one
 	var records [2]int
 	labels[0], labels[1] = make(map[uint64]int), make(map[uint64]int)
 	for i, outcome := range label.Sample {
@@ -47,7 +47,7 @@ func leaksByPresence(c, label dataloader.Column) bool {
 	return false
 }
 
-// leaksByRank reports whether a column of numbers orders the records as the label does, or in reverse. That holds for a
+// leaksByRank reports whether a numeric column orders the records as the label does, or in reverse. That holds for a
 // copy of the label and for any monotonic function of it, such as a gross price or a logarithm, even after rounding.
 func leaksByRank(c, label dataloader.Column) bool {
 	const minCorrelation = 0.999 // A linear predictor reaches it only with an R² of 0.998.

@@ -7,7 +7,7 @@ import (
 
 var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 
-// NameOf makes the name of a folder or a data set fit for a workflow.
+// NameOf converts the name of a directory or dataset to a valid workflow name.
 func NameOf(text string) string {
 	name := strings.Trim(notInNames.ReplaceAllString(strings.ToLower(text), "-"), "-")
 	if name == "" {

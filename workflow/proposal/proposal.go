@@ -1,8 +1,9 @@
-// Package proposal proposes a workflow for a table: which columns are features, which are categorical, and which model to train.
+// Package proposal proposes a workflow for a table: which columns are features, which are categorical, and which model
+// to train.
 //
-// It is pure: what a table holds comes in as a dataloader.Profile, and the settings or the text of a workflow go out. The rules are few
-// and look at nothing but the profile, so that a person can follow them; each writes its reason into the workflow. Nothing is tried out.
-// Start with New.
+// It is pure: the input is a dataloader.Profile, and the output is the settings or the YAML of a workflow. It uses a
+// few simple heuristics and trains nothing. Each heuristic writes its reason into the workflow as a comment. Start with
+// New.
 package proposal
 
 import (
@@ -15,71 +16,72 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// holdout is the share of the records that the split keeps for evaluation.
+// holdout is the fraction of the records that forms the test set.
 const holdout = 0.2
 
-// Proposal is what to make of the columns of some files, and the model that fits.
+// Proposal is a proposed use of each column of a table, and a model to train on it.
 type Proposal struct {
-	// Data names the files as the workflow does, Label the column to predict.
+	// Data is the path or dataset name of the table, and Label the column to predict.
 	Data, Label string
-	// Ignore are columns that nothing can be learned from, and Categories what to make of those that are no features.
+	// Ignore lists the unusable columns, and Categories the categorical features.
 	Ignore, Categories []Decision
-	// Order is a column of times that never go back, if there is one: then the last records are held out.
+	// Order, if not empty, is a time column by which the records are sorted. The last records are then held out.
 	Order string
 	// Read has the options with which the files were read.
 	Read dataloader.ReadOptions
-	// Header has the names of the columns if the files have none, and MissingValues the texts that stand for missing values.
+	// Header has the column names if the files have no header row. MissingValues are the strings that mark a missing
+	// value.
 	Header, MissingValues []string
-	// BadRecords is how many of the records that were seen cannot be read, or a few more: one with two odd values counts twice. Bad says
-	// what is wrong with some of them.
+	// BadRecords is an upper bound on the unreadable records among those that were profiled: a record with two invalid
+	// values counts twice. Bad has examples of the errors.
 	BadRecords int
 	Bad        []string
 
-	// Features is the number of columns of numbers, and Gaps that of those in which a record lacks a value.
+	// Features is the number of numeric features, and Gaps the number of those that have missing values.
 	Features, Gaps int
 	Classes        int
-	// ClassNames are the classes if some values of the label differ in case alone: each once.
+	// ClassNames lists each class once if some values of the label differ only in case.
 	ClassNames []string
-	// Deviation is that of a label that is a number to predict; 0 if it holds classes.
+	// Deviation is the standard deviation of the label for a regression, and 0 for a classification.
 	Deviation float64
-	// Numbered reports that the classes are more than two numbers, which might be quantities. Declared reports that
-	// they are known not to be.
+	// Numbered is set if the classes are more than two numbers, which might be quantities. Declared is set if they are
+	// known to be classes.
 	Numbered, Declared bool
-	// Normalize is the setting of the split; empty for its default.
+	// Normalize is the value of the split's setting; empty for its default.
 	Normalize string
-	outliers  int // features that have one
+	outliers  int // number of features that have an outlier
 	// codes are the categorical columns of numbers, which become features unless they are listed as categories.
 	codes []string
 	// zoned are the columns of times with an offset from UTC.
 	zoned []dataloader.Column
 	// markedCodes are the columns whose NA is probably a value.
 	markedCodes []string
-	// Warnings are what a person should know of the columns before the model is trusted.
+	// Warnings describe issues with the columns that a user should review before trusting the model.
 	Warnings []string
 
 	Training Training
 	Bar      Bar
 }
 
-// Decision is what a spec says of a column, and why unless that is plain.
+// Decision is an entry of the split's "ignore" or "categories", with its reason unless that is obvious.
 type Decision struct{ What, Why string }
 
-// New decides for every column. The label is chosen by name unless it is given.
+// New returns a proposal for the newest edition. If label is empty, it chooses the label column.
 func New(data string, profile *dataloader.Profile, label string) (*Proposal, error) {
 	return Options{Label: label, Edition: edition.Newest}.New(data, profile)
 }
 
-// Options are what is known besides the profile.
+// Options are optional inputs of a proposal.
 type Options struct {
 	// Label is the column to predict; empty to choose one.
 	Label string
-	// Categorical are columns whose values are names even if they look like numbers.
+	// Categorical lists columns that are categorical even if they look numeric.
 	Categorical []string
-	// Edition is the newest one that the workflow may require.
+	// Edition is the newest edition that the workflow may require.
 	Edition edition.Edition
 }
 
-// New decides for every column.
+// New returns a proposal for the table at data, which has the given profile.
 func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error) {
 	declared := *profile // Callers share profiles.
 	profile, declared.Columns = &declared, slices.Clone(profile.Columns)
@@ -89,7 +91,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		c.Categorical = (c.Categorical || slices.Contains(o.Categorical, c.Name)) && !isTime
 	}
 	if profile.Records == 0 {
-		return nil, fmt.Errorf("%s: %s", data, missingRecords(profile))
+		return nil, fmt.Errorf("%s: %s", data, explainNoRecords(profile))
 	}
 	at, err := labelColumn(profile.Columns, o.Label)
 	if err != nil {
@@ -113,15 +115,15 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"
 	}
-	p.leaveOut(profile.Unreadable, profile.Errors...)
+	p.allowBadRecords(profile.Unreadable, profile.Errors...)
 	unlabelled := "column " + target.Name + ": the label is empty"
 	if p.MissingValues != nil {
 		unlabelled += " or listed in missing_values; if that value is a class, remove it from the list"
 	}
-	p.leaveOut(target.Missing, unlabelled)
-	if holdsNumbers(target, profile.Records) {
+	p.allowBadRecords(target.Missing, unlabelled)
+	if isRegression(target, profile.Records) {
 		p.Deviation = target.Numbers.Deviation
-		p.leaveOut(target.Odd, target.FirstOdd)
+		p.allowBadRecords(target.Odd, target.FirstOdd)
 		if target.Outlier != nil {
 			p.Warnings = append(p.Warnings, workflow.OutlierWarning(oneLine(target.Name), *target.Outlier, true, p.Normalize))
 		}
@@ -147,12 +149,12 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: ignored; it is missing from %s", oneLine(c.Name), oneLine(c.Without)))
 			continue
 		}
-		// NA is how R writes a missing value to CSV. Beside another spelling, or where real nulls exist, it is a code.
+		// R writes a missing value as NA. If the table also has another marker or real nulls, NA is probably a code.
 		if c.MissingCodes > 0 && (c.MissingCodes < c.Missing || c.Categorical || profile.Format == "parquet") {
 			p.markedCodes = append(p.markedCodes, c.Name)
 		}
 		ignored, features := len(p.Ignore), p.Features
-		if p.decide(c, profile.Records, &values); givesAway(c, target) {
+		if p.classify(c, profile.Records, &values); leaksByValue(c, target) {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its value fully determines %s (target leakage); "+
 				"if it is known only after the outcome, list it under 'ignore'",
 				oneLine(c.Name), oneLine(target.Name)))
@@ -173,16 +175,16 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 		return nil, fmt.Errorf("%s: no usable feature columns besides the label %s%s", data, target.Name, strings.Join(reasons, ""))
 	}
-	p.Training = p.train(profile.Records, p.telling(target, profile.Records), values)
-	p.Bar = p.bar(target, profile.Records)
+	p.Training = p.chooseTraining(profile.Records, p.effectiveRecords(target, profile.Records), values)
+	p.Bar = p.baseline(target, profile.Records)
 	return p, nil
 }
 
-// IsFile tells a path from the name of a data set, such as clicks@3.
+// IsFile reports whether Data is a path rather than a dataset name such as clicks@3.
 func (p *Proposal) IsFile() bool { return !strings.Contains(p.Data, "@") }
 
-// missingRecords says what is there of a data set without a record that can be read.
-func missingRecords(profile *dataloader.Profile) string {
+// explainNoRecords describes a table without any readable record.
+func explainNoRecords(profile *dataloader.Profile) string {
 	switch {
 	case profile.Unreadable > 0:
 		return fmt.Sprintf("none of its %s can be read: %s", count(profile.Unreadable, "record"), profile.Errors[0])
@@ -192,15 +194,15 @@ func missingRecords(profile *dataloader.Profile) string {
 	return fmt.Sprintf("the header has %s (%s), but there are no records", count(len(profile.Columns), "column"), joinNames(profile.Columns))
 }
 
-// leaveOut lets the split leave out so many records for a reason.
-func (p *Proposal) leaveOut(records int, examples ...string) {
+// allowBadRecords lets the split skip more unreadable records, and keeps the first example of their errors.
+func (p *Proposal) allowBadRecords(records int, examples ...string) {
 	if records > 0 {
 		p.BadRecords += records
 		p.Bad = append(p.Bad, examples[0])
 	}
 }
 
-// Settings returns those of the split, as a spec has them.
+// Settings returns the settings of the split step.
 func (p *Proposal) Settings() map[string]any {
 	settings := map[string]any{"data": p.Data, "label": p.Label, "holdout": holdout}
 	if p.Deviation > 0 {
@@ -237,12 +239,12 @@ func (p *Proposal) Settings() map[string]any {
 		settings["missing_values"] = p.MissingValues
 	}
 	for name, decisions := range map[string][]Decision{"ignore": p.Ignore, "categories": p.Categories} {
-		var texts []string
+		var values []string
 		for _, d := range decisions {
-			texts = append(texts, d.What)
+			values = append(values, d.What)
 		}
-		if len(texts) > 0 {
-			settings[name] = texts
+		if len(values) > 0 {
+			settings[name] = values
 		}
 	}
 	return settings

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// table returns the profile of so many records with some columns, the last one being the label.
+// table returns a profile with the given records and columns. The last column is the label.
 func table(records int, columns ...dataloader.Column) *dataloader.Profile {
 	return &dataloader.Profile{Format: "csv", Records: records, Columns: columns}
 }
@@ -34,12 +34,12 @@ func words(name string, distinct int, perText float64) dataloader.Column {
 	return dataloader.Column{Name: name, Type: dataloader.TypeText, Distinct: distinct, Words: perText}
 }
 
-// answer is a label of two classes, one of which so many records have.
-func answer(frequent, rare int) dataloader.Column {
+// binaryLabel returns a label with two classes of the given sizes.
+func binaryLabel(frequent, rare int) dataloader.Column {
 	return dataloader.Column{Name: "answer", Type: dataloader.TypeText, Distinct: 2, Frequent: []dataloader.ValueCount{{Value: "no", Records: frequent}, {Value: "yes", Records: rare}}}
 }
 
-// propose returns the proposal for a table and its text, which must be a valid workflow.
+// propose returns the proposal for a table and its YAML, which must be a valid workflow.
 func propose(t *testing.T, profile *dataloader.Profile) (*Proposal, string) {
 	t.Helper()
 	p, err := New("orders.csv", profile, "")
@@ -60,22 +60,22 @@ func TestColumns(t *testing.T) {
 		column dataloader.Column
 		want   []string // lines of the split
 	}{
-		"a gap leaves a number a number":   {number("weight", 40), []string{"missing: mean #", "missing_indicator: true #"}},
-		"predictions may have gaps":        {number("weight", 0), []string{"missing: mean #"}},
-		"hours go round":                   {whole("pickup_hour", 24), []string{"- pickup_hour"}},
-		"so do days of the week":           {whole("dayOfWeek", 7), []string{"- dayOfWeek"}},
-		"ids are names":                    {whole("shop_id", 40), []string{"- shop_id"}},
-		"so are codes":                     {padded("zip", 40), []string{"categories: # Each distinct value gets a row in the embedding table.\n        - zip"}},
-		"the order of rows is no feature":  {whole("__index_level_0__", 1000), []string{"ignore:\n        - __index_level_0__"}},
-		"nor are their numbers":            {whole("row", 1000), []string{"ignore:\n        - row"}},
-		"sentences are words":              {words("complaint", 900, 12), []string{"- words(complaint)"}},
-		"names that come once say nothing": {words("customer", 900, 2), []string{"ignore:\n        - customer # Most values are unique."}},
-		"a file lacks it":                  {dataloader.Column{Name: "late", Type: dataloader.TypeInteger, Distinct: 9, Without: "2.csv"}, []string{"ignore:\n        - late # Missing from 2.csv."}},
-		"amounts need no unit":             {weights, []string{`- weight # Most values are unique. If values such as "71.5 kg" are quantities, remove the non-numeric characters`}},
-		"almost no record has it":          {number("discount", 995), []string{"ignore:\n        - discount # Present in only 5 records."}},
-		"yaml has a meaning for the name":  {words("?", 4, 1), []string{`- "?"`}},
+		"a numeric column with missing values": {number("weight", 40), []string{"missing: mean #", "missing_indicator: true #"}},
+		"imputation for prediction requests":   {number("weight", 0), []string{"missing: mean #"}},
+		"hours are cyclic":                     {whole("pickup_hour", 24), []string{"- pickup_hour"}},
+		"weekdays are cyclic":                  {whole("dayOfWeek", 7), []string{"- dayOfWeek"}},
+		"ids are categorical":                  {whole("shop_id", 40), []string{"- shop_id"}},
+		"zero-padded codes are categorical":    {padded("zip", 40), []string{"categories: # Each distinct value gets a row in the embedding table.\n        - zip"}},
+		"a pandas index is ignored":            {whole("__index_level_0__", 1000), []string{"ignore:\n        - __index_level_0__"}},
+		"row numbers are ignored":              {whole("row", 1000), []string{"ignore:\n        - row"}},
+		"free text is split into words":        {words("complaint", 900, 12), []string{"- words(complaint)"}},
+		"unique strings are ignored":           {words("customer", 900, 2), []string{"ignore:\n        - customer # Most values are unique."}},
+		"a column that one file lacks":         {dataloader.Column{Name: "late", Type: dataloader.TypeInteger, Distinct: 9, Without: "2.csv"}, []string{"ignore:\n        - late # Missing from 2.csv."}},
+		"quantities with units":                {weights, []string{`- weight # Most values are unique. If values such as "71.5 kg" are quantities, remove the non-numeric characters`}},
+		"an almost empty column":               {number("discount", 995), []string{"ignore:\n        - discount # Present in only 5 records."}},
+		"a name that needs quotes in YAML":     {words("?", 4, 1), []string{`- "?"`}},
 	} {
-		_, text := propose(t, table(1000, c.column, number("price", 0), answer(600, 400)))
+		_, text := propose(t, table(1000, c.column, number("price", 0), binaryLabel(600, 400)))
 		for _, line := range c.want {
 			if !strings.Contains(text, line) {
 				t.Errorf("%s: %q is missing in\n%s", name, line, text)
@@ -83,21 +83,21 @@ func TestColumns(t *testing.T) {
 		}
 	}
 	embedding := dataloader.Column{Name: "embedding", Type: dataloader.TypeList, Distinct: 900, Length: 64}
-	if p, text := propose(t, table(1000, embedding, answer(600, 400))); p.Features != 64 || strings.Contains(text, "each(") {
+	if p, text := propose(t, table(1000, embedding, binaryLabel(600, 400))); p.Features != 64 || strings.Contains(text, "each(") {
 		t.Errorf("%d features of 64 in\n%s", p.Features, text)
 	}
-	// Numbers of hours are amounts.
-	if p, _ := propose(t, table(1000, whole("hours", 400), whole("month", 90), whole("row", 30), padded("amount", 900), answer(600, 400))); p.Features != 4 {
+	// Columns with these names are quantities if their values do not fit the heuristic.
+	if p, _ := propose(t, table(1000, whole("hours", 400), whole("month", 90), whole("row", 30), padded("amount", 900), binaryLabel(600, 400))); p.Features != 4 {
 		t.Errorf("%d features, want 4: %v", p.Features, p.Categories)
 	}
 }
 
-// What looks like a number to a person and is none to a model, or another one, is said aloud.
-func TestNumbersThatAreReadOtherwise(t *testing.T) {
+// A column that looks numeric but is read differently must cause a warning.
+func TestWarnsOfMisreadNumbers(t *testing.T) {
 	price, turnover := words("price", 40, 1), number("turnover", 0)
 	price.Odd, price.FirstOdd = 1000, `a.csv:2: column price: "152,1" is not a number`
 	turnover.Thousands = "18.866"
-	p, text := propose(t, table(1000, price, turnover, answer(600, 400)))
+	p, text := propose(t, table(1000, price, turnover, binaryLabel(600, 400)))
 	for i, want := range []string{"column price: treated as categorical instead of numeric, because 1000 of 1000 values", "as in 18.866, which is read as a decimal number; if it means 18866,"} {
 		if len(p.Warnings) != 2 || !strings.Contains(p.Warnings[i], want) || !strings.Contains(text, want) {
 			t.Errorf("warnings %q without %q in\n%s", p.Warnings, want, text)
@@ -114,10 +114,10 @@ func TestLabels(t *testing.T) {
 		want  []string
 	}{
 		"half stars":         {stars, []string{"predict: number", "when: steps.evaluate.rmse < 1.06 #"}},
-		"prices come again":  {price, []string{"predict: number", "when: steps.evaluate.rmse < "}},
-		"so do many classes": {whole("letter", 26), []string{"when: steps.evaluate.log_loss < "}},
-		"as many of each":    {answer(500, 500), []string{"when: steps.evaluate.log_loss < 0.693 #"}},
-		"one in a hundred":   {answer(990, 10), []string{"when: steps.evaluate.log_loss < 0.056 #"}},
+		"repeated prices":    {price, []string{"predict: number", "when: steps.evaluate.rmse < "}},
+		"many classes":       {whole("letter", 26), []string{"when: steps.evaluate.log_loss < "}},
+		"balanced classes":   {binaryLabel(500, 500), []string{"when: steps.evaluate.log_loss < 0.693 #"}},
+		"one in a hundred":   {binaryLabel(990, 10), []string{"when: steps.evaluate.log_loss < 0.056 #"}},
 		"eight whole values": {whole("grade", 8), []string{"when: steps.evaluate.log_loss < 2.08 #"}},
 	} {
 		_, text := propose(t, table(1000, number("price", 0), c.label))
@@ -129,11 +129,11 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// What most records cannot tell, or a whole file, is no proposal.
-func TestTablesThatAreReadInAnotherWayThanMeant(t *testing.T) {
-	broken := table(100, number("price", 0), answer(60, 40))
+// A table is rejected if most records are unreadable, or if a file lacks the label.
+func TestMisreadTablesAreRejected(t *testing.T) {
+	broken := table(100, number("price", 0), binaryLabel(60, 40))
 	broken.Unreadable, broken.Errors = 300, []string{"a.csv:3: the record has 4 columns"}
-	headless := table(100, number("price", 0), answer(60, 40))
+	headless := table(100, number("price", 0), binaryLabel(60, 40))
 	headless.Columns[1].Without = "2.csv"
 	for want, profile := range map[string]*dataloader.Profile{
 		"300 of 400 records cannot be read": broken, "2.csv lacks the column answer, which other files have": headless,
@@ -144,18 +144,18 @@ func TestTablesThatAreReadInAnotherWayThanMeant(t *testing.T) {
 	}
 }
 
-func TestCoordinatesAreNoLabels(t *testing.T) {
-	p, _ := propose(t, table(1000, number("x", 0), number("y", 0), number("z", 0), answer(600, 400)))
+func TestCoordinateIsNotChosenAsLabel(t *testing.T) {
+	p, _ := propose(t, table(1000, number("x", 0), number("y", 0), number("z", 0), binaryLabel(600, 400)))
 	if p.Label != "answer" {
 		t.Errorf("the label is %s", p.Label)
 	}
-	if p, _ = propose(t, table(1000, number("x", 0), number("y", 0), answer(600, 400))); p.Label != "y" {
+	if p, _ = propose(t, table(1000, number("x", 0), number("y", 0), binaryLabel(600, 400))); p.Label != "y" {
 		t.Errorf("the label is %s, want y", p.Label)
 	}
 }
 
 // Ratings often end with the time at which they were given.
-func TestTimesAreNoLabels(t *testing.T) {
+func TestTimestampIsNotChosenAsLabel(t *testing.T) {
 	stamp := whole("timestamp", 900)
 	stamp.Stamps = true
 	if p, _ := propose(t, table(1000, whole("userId", 40), number("rating", 0), stamp)); p.Label != "rating" {
@@ -168,12 +168,12 @@ func TestModels(t *testing.T) {
 		profile *dataloader.Profile
 		layers  bool
 	}{
-		"numbers":              {table(150, number("length", 0), answer(100, 50)), true},
-		"a few cities":         {table(2000, words("city", 30, 1), number("age", 0), answer(1500, 500)), true},
-		"users and items":      {table(100_000, whole("user_id", 4000), whole("item_id", 9000), answer(80_000, 20_000)), false},
-		"clicks are rare":      {table(60_000, words("site", 200, 1), whole("ad_id", 34), answer(59_500, 500)), false},
-		"sentences":            {table(5000, words("message", 4900, 15), answer(4000, 1000)), false},
-		"as large as they get": {table(2_000_000_000, number("price", 0), answer(1_900_000_000, 100_000_000)), true},
+		"numbers":         {table(150, number("length", 0), binaryLabel(100, 50)), true},
+		"a few cities":    {table(2000, words("city", 30, 1), number("age", 0), binaryLabel(1500, 500)), true},
+		"users and items": {table(100_000, whole("user_id", 4000), whole("item_id", 9000), binaryLabel(80_000, 20_000)), false},
+		"clicks are rare": {table(60_000, words("site", 200, 1), whole("ad_id", 34), binaryLabel(59_500, 500)), false},
+		"sentences":       {table(5000, words("message", 4900, 15), binaryLabel(4000, 1000)), false},
+		"a huge table":    {table(2_000_000_000, number("price", 0), binaryLabel(1_900_000_000, 100_000_000)), true},
 	} {
 		p, _ := propose(t, c.profile)
 		training := p.Training
@@ -188,16 +188,16 @@ func TestModels(t *testing.T) {
 	}
 }
 
-// A column that says the same as the label in other words makes a model that is perfect and worth nothing.
-func TestColumnsThatGiveTheAnswerAway(t *testing.T) {
-	label, paid, city := answer(500, 500), words("paid", 2, 1), words("city", 4, 1)
+// A column that encodes the label yields a model that looks perfect and is useless.
+func TestLeakByValue(t *testing.T) {
+	label, paid, city := binaryLabel(500, 500), words("paid", 2, 1), words("city", 4, 1)
 	for i := range uint64(1000) {
 		label.Sample = append(label.Sample, 1+i%2)
 		paid.Sample = append(paid.Sample, 7+i%2)
 		city.Sample = append(city.Sample, 3+i%5)
 	}
 	id := whole("row", 1000)
-	for i := range uint64(1000) { // Each comes with one label, as it comes once.
+	for i := range uint64(1000) { // Each value occurs with one label only because it is unique.
 		id.Sample = append(id.Sample, 1+i)
 	}
 	p, text := propose(t, table(1000, paid, city, id, label))
@@ -206,10 +206,10 @@ func TestColumnsThatGiveTheAnswerAway(t *testing.T) {
 	}
 }
 
-// Whatever a name is, the workflow is valid and names the column.
+// Any column name must yield a valid workflow that names the column.
 func TestNamesOfColumns(t *testing.T) {
 	for _, name := range []string{"?", "-", "a: b", "a #b", "#", "'", `"`, "null", "1", "1e3", "true", "~", "{a", "[", "*x", "&x", "!x", "|", ">", "%", "@", "`", "ä ö", "a\nb", "$", "${x}"} {
-		p, err := New("a.csv", table(1000, number("price", 0), number(name, 0), answer(600, 400)), name)
+		p, err := New("a.csv", table(1000, number("price", 0), number(name, 0), binaryLabel(600, 400)), name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,25 +227,25 @@ func TestNamesOfColumns(t *testing.T) {
 }
 
 func TestClassesAreListedOnceIfTheirCaseDiffers(t *testing.T) {
-	answer := dataloader.Column{
+	outcome := dataloader.Column{
 		Name: "y", Type: dataloader.TypeText, Distinct: 3, Frequent: []dataloader.ValueCount{{Value: "No", Records: 50}, {Value: "Yes", Records: 30}, {Value: "YES", Records: 20}},
 		InCase: []string{"YES", "Yes"}, InOneCase: []dataloader.ValueCount{{Value: "No", Records: 50}, {Value: "Yes", Records: 50}},
 	}
 	x := dataloader.Column{Name: "x", Type: dataloader.TypeNumber, Distinct: 90, Numbers: &dataloader.Numbers{Max: 1, Mean: 0.5, Deviation: 0.3}}
-	p, err := New("a.csv", &dataloader.Profile{Format: "csv", Records: 100, Columns: []dataloader.Column{x, answer}}, "y")
+	p, err := New("a.csv", &dataloader.Profile{Format: "csv", Records: 100, Columns: []dataloader.Column{x, outcome}}, "y")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Two classes that are as frequent have an entropy of log 2.
+	// Two equally frequent classes have an entropy of log 2.
 	if text := p.Split(); !strings.Contains(text, "classes: [No, Yes] #") && !strings.Contains(text, `classes: ["No", "Yes"] #`) || p.Classes != 2 || !strings.Contains(p.Bar.Condition, "< 0.69") {
 		t.Errorf("%d classes, %s in\n%s", p.Classes, p.Bar.Condition, text)
 	}
 }
 
-// What somebody has decided already stands in the workflow as if a person had written it there.
-func TestWishes(t *testing.T) {
+// Overrides must appear in the workflow as idiomatic YAML.
+func TestOverrides(t *testing.T) {
 	name := "flats"
-	p, err := New("orders.csv", table(1000, number("price", 0), words("city", 30, 1), answer(600, 400)), "")
+	p, err := New("orders.csv", table(1000, number("price", 0), words("city", 30, 1), binaryLabel(600, 400)), "")
 	if err != nil {
 		t.Fatal(err)
 	}

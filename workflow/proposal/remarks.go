@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Remarks says what looks wrong with the values of a column, or surprises, what matters most first.
+// Remarks lists the suspicious or surprising properties of a column, the most important first.
 func Remarks(c dataloader.Column, records int) (remarks []string) {
 	add := func(format string, args ...any) { remarks = append(remarks, fmt.Sprintf(format, args...)) }
 	if c.Odd > 0 {
@@ -41,11 +41,11 @@ func Remarks(c dataloader.Column, records int) (remarks []string) {
 	return remarks
 }
 
-// Spellings tells which values are one although they are written differently, and which are not.
+// Spellings describes which differently spelled values of a column are merged, and which are kept separate.
 func Spellings(c dataloader.Column) (remarks []string) {
 	if c.Merged > 0 {
 		remarks = append(remarks, fmt.Sprintf("%s several spellings that are merged, such as %q and %q; use the category exact(%s) to keep them separate",
-			comes(c.Merged), c.Spellings[0], c.Spellings[1], oneLine(c.Name)))
+			valuesHave(c.Merged), c.Spellings[0], c.Spellings[1], oneLine(c.Name)))
 	}
 	if len(c.InCase) > 0 {
 		remarks = append(remarks, quotedList(c.InCase)+" differ only in case and are treated as separate values")
@@ -69,7 +69,7 @@ func quotedList(values []string) string {
 	return list.String()
 }
 
-func comes(values int) string {
+func valuesHave(values int) string {
 	if values == 1 {
 		return "1 value has"
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// splitTemplate writes the beginning of a workflow, up to the step that divides the records.
+// splitTemplate generates the start of a workflow, up to and including the split step.
 const splitTemplate = `{{define "split"}}inputs:
   data: {type: file, default: {{quote .Data}}}{{if .IsFile}} # Relative to this file.{{end}}
 
@@ -164,28 +164,28 @@ func (p *Proposal) ReadSetting() (string, error) {
 	return string(text), err
 }
 
-// Holdout is the share of the records that is kept for evaluation.
+// Holdout returns the fraction of the records that forms the test set.
 func (p *Proposal) Holdout() float64 { return holdout }
 
-// OneOutput reports whether the model gives one number for a record, to which products of factors could be added.
+// OneOutput reports whether the model has a single output, to which pairwise terms could be added.
 func (p *Proposal) OneOutput() bool { return p.Deviation > 0 || p.Classes == 2 }
 
-// String returns the optimizer as a spec has it.
+// String formats the optimizer as YAML.
 func (o *Optimizer) String() string {
-	text := fmt.Sprintf("{name: %s, learning_rate: %s", o.Name, short(o.Rate))
+	text := fmt.Sprintf("{name: %s, learning_rate: %s", o.Name, threeDigits(o.Rate))
 	if o.WeightDecay > 0 {
-		text += ", weight_decay: " + short(o.WeightDecay)
+		text += ", weight_decay: " + threeDigits(o.WeightDecay)
 	}
 	if o.L2 > 0 {
-		text += ", l2: " + short(o.L2)
+		text += ", l2: " + threeDigits(o.L2)
 	}
-	return text + ", schedule: {name: cosine}}" // The rate falls to 0 until the training ends.
+	return text + ", schedule: {name: cosine}}" // The learning rate decays to 0 by the end of training.
 }
 
-// Split returns the beginning of a workflow, up to the step that divides the records.
+// Split returns the start of a workflow, up to and including the split step.
 func (p *Proposal) Split() string { return execute("split", p) }
 
-// Workflow returns the text of a whole one.
+// Workflow returns the YAML of a complete workflow.
 func (p *Proposal) Workflow(name string) string {
 	return execute("workflow", struct {
 		*Proposal
@@ -196,15 +196,16 @@ func (p *Proposal) Workflow(name string) string {
 func execute(name string, data any) string {
 	var text strings.Builder
 	if err := templates.ExecuteTemplate(&text, name, data); err != nil {
-		panic(fmt.Sprintf("proposal: template %s: %v", name, err)) // It takes every Proposal.
+		panic(fmt.Sprintf("proposal: template %s: %v", name, err)) // The templates work for every Proposal.
 	}
 	return text.String()
 }
 
-// oneLine makes a text fit for a comment: names of columns may have ends of lines in them.
+// oneLine makes a string safe for a YAML comment. Column names can contain line breaks.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-// yamlName quotes a text unless YAML reads it as it is, in a list and as a value. A workflow has references, which a name is not.
+// yamlName formats a column name as a YAML scalar, quoted unless it parses to itself both as a list item and as a
+// value. It escapes "${", which would start a reference.
 func yamlName(text string) string {
 	text = strings.ReplaceAll(text, "${", "$${")
 	var read struct {
@@ -217,13 +218,13 @@ func yamlName(text string) string {
 	return strconv.Quote(text)
 }
 
-// plainName matches what YAML reads as it is between brackets, unless it is a word such as null.
+// plainName matches strings that need no quotes in a flow sequence, except for keywords such as null.
 var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL_][\pL\pN_ ./-]*$`) })
 
-// yamlNames writes a list of texts.
-func yamlNames(texts []string) string {
-	names := make([]string, len(texts))
-	for i, text := range texts {
+// yamlNames formats column names as a flow sequence.
+func yamlNames(values []string) string {
+	names := make([]string, len(values))
+	for i, text := range values {
 		if names[i] = yamlName(text); !plainName().MatchString(text) {
 			names[i] = strconv.Quote(text)
 		}
@@ -231,8 +232,8 @@ func yamlNames(texts []string) string {
 	return "[" + strings.Join(names, ", ") + "]"
 }
 
-// short writes a number with three digits that count, and without an exponent.
-func short(x float64) string {
+// threeDigits formats a number with three significant digits and no exponent.
+func threeDigits(x float64) string {
 	rounded, err := strconv.ParseFloat(fmt.Sprintf("%.3g", x), 64)
 	if err != nil {
 		return fmt.Sprint(x)
@@ -240,7 +241,6 @@ func short(x float64) string {
 	return strconv.FormatFloat(rounded, 'f', -1, 64)
 }
 
-// count writes a number of things.
 func count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -248,9 +248,10 @@ func count(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// Doubt says why the first line may be no header, or nothing. Columns may well be named by numbers, so it is no error.
+// HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because
+// column names can be numbers.
 func Doubt(p *dataloader.Profile) string {
-	numbers, named, counted := 0, 0, 0 // columns of numbers, those whose name is one, and those whose name is their place
+	numbers, named, counted := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
 	for i, c := range p.Columns {
 		if i > 0 && c.Name == "" && c.Type != "" {
 			return fmt.Sprintf("column %d: has values but no name; check for an extra line above the header", i+1)

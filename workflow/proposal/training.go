@@ -6,21 +6,23 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// Training is the model of a workflow and how to train it.
+// Training is a proposed model with its hyperparameters.
 type Training struct {
-	// Why says in a line why it is this model.
+	// Why explains the choice of the model in one line.
 	Why string
-	// Units are those of each dense layer; none for a linear model. Factors is there for layers that see categories.
+	// Units has the size of each dense layer, and is empty for a linear model. Factors is the embedding dimension of a
+	// network with categorical features.
 	Units   []int
 	Factors int
-	// Optimizer and Table are that of the layers, and that of the rows of categories unless it is the same.
+	// Optimizer is the optimizer of the dense parameters, and Table that of the embedding table, or nil if it is the
+	// same.
 	Optimizer, Table *Optimizer
 	Epochs           int
-	// Batch is that of each of the Replicas.
+	// Batch is the batch size of each of the Replicas.
 	Batch, Replicas int
 }
 
-// Optimizer has the settings that a proposal makes of one.
+// Optimizer holds the optimizer settings that a proposal uses.
 type Optimizer struct {
 	Name                  string
 	Rate, WeightDecay, L2 float64
@@ -28,41 +30,45 @@ type Optimizer struct {
 
 const (
 	replicas = 2
-	// Records of a training step, over all replicas: as few as learn well from a small table, and as many as make an epoch of a large one
-	// some thousand steps.
+	// The global batch size is small for a small table, and grows so that an epoch of a large table has about
+	// stepsOfEpoch steps.
 	minBatch, maxBatch = 32, 4096
 	stepsOfEpoch       = 1000
-	// minSteps keep what a small table gives from depending on the seed.
+	// minSteps keeps the result for a small table from depending on the seed.
 	minSteps = 1000
-	// maxEpochs and maxRecords bound the work: so many passes, and so many records over all of them, take less than a minute.
+	// maxEpochs and maxRecords, the total over all epochs, keep training under a minute.
 	maxEpochs, maxRecords = 40, 2_000_000
-	// recordsForValue is how many records a value of a category needs on average before layers may look at it. With fewer they learn the
-	// records by heart, and a weight for each value is better, unless most columns are numbers anyway. Where a class is rare, its records count.
+	// recordsForValue is the mean number of records per categorical value that a network needs. With fewer it overfits,
+	// and a linear model is better, unless most columns are numeric. For imbalanced classes, only the effective records
+	// count.
 	recordsForValue = 20
-	// recordsForDepth is how many a second layer needs.
+	// recordsForDepth is the number of records that a second layer needs.
 	recordsForDepth = 5000
-	// With these the weights of a network fade at the same pace in each epoch, whatever the number of records. A class says less than a
-	// number, so there is more to learn by heart.
-	fadeOfClasses, fadeOfNumbers = 64.0, 16.0
+	// The weight decay is scaled by these factors over the steps of an epoch, so that weights decay at the same rate
+	// per epoch for any table size. Classification gets more, because a class carries less information than a number
+	// and is easier to overfit.
+	classificationDecay, regressionDecay = 64.0, 16.0
 )
 
-// telling returns how many records say as much as all of them: where one class is rare, twice those without the frequent one.
-func (p *Proposal) telling(label dataloader.Column, records int) int {
+// effectiveRecords discounts class imbalance: it returns at most twice the number of records outside the most frequent
+// class.
+func (p *Proposal) effectiveRecords(label dataloader.Column, records int) int {
 	if p.Deviation > 0 || len(label.Frequent) == 0 {
 		return records
 	}
 	return min(records, 2*(records-label.Missing-label.Frequent[0].Records))
 }
 
-// train chooses between two models: a network, or a linear one where categories have many values for the number of records.
-func (p *Proposal) train(records, telling int, values valueCount) Training {
+// chooseTraining proposes a small neural network, or a linear model if there is free text or too few records per
+// categorical value.
+func (p *Proposal) chooseTraining(records, effective int, values valueCount) Training {
 	n := max(float64(records-p.BadRecords)*(1-holdout), 1)
 	batch := minBatch
 	for float64(batch*stepsOfEpoch) < n && batch < maxBatch {
 		batch *= 2
 	}
 	t := Training{Batch: batch / replicas, Replicas: replicas}
-	isLinear := values.texts > 0 || values.categories*recordsForValue > telling && len(p.Categories) > p.Features
+	isLinear := values.texts > 0 || values.categories*recordsForValue > effective && len(p.Categories) > p.Features
 	steps, epochs := minSteps, maxEpochs
 	if isLinear {
 		steps, epochs = minSteps/2, 5 // The problem is convex.
@@ -73,7 +79,7 @@ func (p *Proposal) train(records, telling int, values valueCount) Training {
 		t.Why = "A linear model with one weight per column and value: there are too few records per value for a larger model."
 		t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.1}
 		t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: 0.001}
-		if values.texts > 0 { // The model sees the mean of the words, so that each one needs a large weight.
+		if values.texts > 0 { // The model averages over the words, so each word needs a large weight.
 			t.Why = "A linear model with one weight per column, value and word."
 			t.Table = &Optimizer{Name: "adagrad", Rate: 3}
 		}
@@ -88,10 +94,10 @@ func (p *Proposal) train(records, telling int, values valueCount) Training {
 		// Adam would move the row of a rare value as far as that of a frequent one.
 		t.Table = &Optimizer{Name: "sgd", Rate: 0.1}
 	}
-	fade := fadeOfClasses
+	decay := classificationDecay
 	if p.Deviation > 0 {
-		fade = fadeOfNumbers
+		decay = regressionDecay
 	}
-	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003, WeightDecay: min(1, fade*float64(batch)/n)}
+	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003, WeightDecay: min(1, decay*float64(batch)/n)}
 	return t
 }

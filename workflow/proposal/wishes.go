@@ -10,27 +10,27 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Wishes are what somebody has decided before a workflow is proposed.
+// Overrides are the user's choices that take precedence over a proposal.
 type Wishes struct {
-	// Name is that of the workflow and of its model.
+	// Name is the name of the workflow and of its model.
 	Name string
-	// Class is a PyTorch module in place of the proposed model, such as net:Net; empty for none.
+	// Class is a PyTorch module to use instead of the proposed model, such as net:Net; empty for none.
 	Class string
-	// Deploy is the name under which the model is served, whatever its scores. Without one the model is served under its own name if it is
-	// good enough, and with an empty one not at all.
+	// Deploy is the name under which the model is deployed unconditionally. If it is nil, the model is deployed under
+	// Name if it beats the baseline. If it is empty, the model is not deployed.
 	Deploy *string
-	// Settings differ from those that are proposed: values as JSON, by step and name, such as "train.epochs".
+	// Settings override the proposed settings, as JSON by names such as "train.epochs".
 	Settings map[string]string
 }
 
-// WorkflowFor returns the text of a workflow as somebody wishes it.
+// WorkflowFor returns the YAML of the proposed workflow with overrides applied.
 func (p *Proposal) WorkflowFor(w Wishes) (string, error) {
 	changed := *p
 	p = &changed
 	if w.Class != "" {
-		p.Training = ownTraining(p.Training)
+		p.Training = customTraining(p.Training)
 	}
-	// A wish takes the place of a whole list or group, of which nothing is left to be written.
+	// An override replaces a whole list or mapping, so the proposed one is not generated.
 	if w.Settings["split.ignore"] != "" {
 		p.Ignore = nil
 	}
@@ -66,8 +66,7 @@ func (p *Proposal) WorkflowFor(w Wishes) (string, error) {
 	return text, nil
 }
 
-// ColumnWarnings names the columns that the model does not see, or not as they were declared, with the settings of
-// Wishes.
+// ColumnWarnings lists the columns that the model ignores or may misinterpret, given the settings of Overrides.
 func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string) {
 	var categories, ignored []string
 	// WorkflowFor reports settings that are not valid.
@@ -100,8 +99,8 @@ func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string
 	return warnings
 }
 
-// ownTraining returns how a model of somebody's own is trained: as the proposed one, without what follows from its layers.
-func ownTraining(t Training) Training {
+// customTraining adapts a proposal to a custom model by dropping everything that depends on the proposed layers.
+func customTraining(t Training) Training {
 	t.Why = "A custom model. The learning rate and epochs are starting points for tuning."
 	t.Units, t.Factors, t.Table = nil, 0, nil
 	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003}
