@@ -12,13 +12,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// In the modes ssp and async replicas do not wait for each other. Each has a clock: the number of its training steps that all
-// partitions have. A worker goes on from the lowest clock of its replicas and leaves out those that are ahead of it.
+// In the ssp and async modes, replicas do not wait for each other. Each replica has a clock: the number of its training
+// steps that every partition has applied. A worker resumes from the lowest clock among its replicas and skips the
+// replicas that are ahead of it.
 
-// pace says how far replicas may drift apart.
+// consistency is the synchronization model of a training job: it bounds how far replicas may drift apart.
 type pace struct {
-	async     bool   // they do not make their training steps together
-	staleness uint64 // how many steps of others a pull may lack
+	async     bool   // replicas do not step in lockstep
+	staleness uint64 // number of other replicas' steps that a pull may lack
 }
 
 func paceOf(config *workflow.TrainConfig) pace {
@@ -31,7 +32,7 @@ func paceOf(config *workflow.TrainConfig) pace {
 	return pace{}
 }
 
-// resume reads the version with which this worker goes on.
+// resume pulls the version from which this worker continues, and restores the clocks of its replicas.
 func (t *trainer) resume(client *paramserver.Client, s *share) (version uint64, err error) {
 	version, t.reached, err = client.Join(t.parameters, func(version uint64) []paramserver.Rows {
 		t.cfg.Faults.At(fault.VersionFound, version)
@@ -61,7 +62,7 @@ func (t *trainer) resume(client *paramserver.Client, s *share) (version uint64, 
 	return version, nil
 }
 
-// countLost returns how many training steps of this worker's replicas have disappeared, if all partitions went back.
+// countLost returns how many training steps of this worker's replicas were lost in a rollback to a checkpoint.
 func (t *trainer) countLost(marks []uint64) int {
 	if t.lineage == t.assignment.GetLineage() {
 		return 0
@@ -73,14 +74,15 @@ func (t *trainer) countLost(marks []uint64) int {
 	return int(lost)
 }
 
-// held is what a replica has not sent of its gradients, since other values were larger. It lives and dies with the worker's
-// part in an assignment.
+// topKState holds the gradient values that the top-k codec has not sent yet. It is not checkpointed, so it is lost
+// whenever the worker rejoins the job.
 type held struct {
 	thinner  codec.Thinner
 	residual []float32
 }
 
-// holdBack leaves the largest values in a replica's gradient, for each partition apart, and keeps the rest for the next one.
+// sparsify keeps the largest values of each partition in the replica's gradient, and carries the rest over to the next
+// step.
 func (o *objective) holdBack(r *replica) {
 	if r.held.residual == nil {
 		r.held.residual = make([]float32, len(r.gradient))
@@ -91,15 +93,15 @@ func (o *objective) holdBack(r *replica) {
 	}
 }
 
-// advanceClocks notes that all partitions have the step that leads to a version.
+// advanceClocks records that all partitions have applied the step that produced version.
 func (s *share) advanceClocks(version uint64) {
 	for _, r := range s.replicas {
 		r.clock = max(r.clock, version)
 	}
 }
 
-// digestFrozen completes the checkpoint of a version in the background: it is frozen when the slowest replica has reached it.
-// If that comes to nothing, another checkpoint may begin.
+// digestFrozen completes the checkpoint of a version in the background. The servers freeze the version once the slowest
+// replica reaches it. On failure the checkpoint is marked as abandoned, so that another one can start.
 func (t *trainer) digestFrozen(ctx context.Context, version uint64) {
 	a := t.assignment
 	t.reports.Go(func() {

@@ -13,40 +13,44 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// minPatience is how long a replica may be late in any case. Below it the pauses of a busy machine would be taken for slowness.
+// minSpeculationDelay is the shortest wait before a replica counts as a straggler. A shorter one would mistake the
+// scheduling pauses of a busy machine for slowness.
 const minPatience = 200 * time.Millisecond
 
-// anyTime is what others may take for a training step in which only the lost are replaced.
+// noSpeculation is the compute time passed to beginWait for a step in which only the replicas of lost workers may be
+// recomputed.
 const anyTime = -1
 
-// backupWorker computes replicas of other workers when they are late, or lost, while its own worker waits for them. The first result counts, and
-// the servers compare the second with it: both have the same bits. It uses a connection of its own.
+// speculator computes the replicas of straggling or lost workers while its own worker waits for them (speculative
+// execution). The servers use the first result and verify that the second is bit-for-bit identical. It has a separate
+// connection to the servers. Its methods are no-ops on a nil receiver.
 type backupWorker struct {
 	trainer *trainer
-	// assignment has the replicas of its worker.
+	// assignment is the one under which the speculator was started.
 	assignment *weirv1.Assignment
-	factor     float64     // of the time that this worker needs for its own replicas; 0 to double none
-	place      int         // among all replicas: spreads backup workers over what is missing
-	timer      *time.Timer // sends to late
+	factor     float64     // delay as a multiple of this worker's compute time; 0 disables speculation
+	place      int         // this worker's first replica; spreads speculators over the missing replicas
+	timer      *time.Timer // signals wakeup
 	late       chan struct{}
 
 	mu      sync.Mutex // guards the fields below
-	waiting bool       // for others, in the training step that begins with version
+	waiting bool       // the worker is waiting for others in the step that starts from version
 	version uint64
-	freeze  bool     // whether replica 0 asks for a checkpoint in it
-	taken   []uint32 // replicas of lost workers, which are computed in it without delay
+	freeze  bool     // whether replica 0 requests a checkpoint in that step
+	taken   []uint32 // replicas of lost workers, which are computed without delay
 
-	spoke atomic.Uint64 // version of the last step for whose replica 0 this backup worker stood in
+	spoke atomic.Uint64 // last version for which this speculator computed replica 0
 }
 
-// backUp starts a backup worker, which works until ctx ends; running owns it. It returns nil if no other could be late.
+// startSpeculator starts a speculator in running, until ctx is done. It returns nil if the job does not support
+// speculation or this worker has no peers.
 func (t *trainer) backUp(ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, carried []uint32) *backupWorker {
 	if t.async || t.divided() || t.scripts != nil || len(carried) == 0 || len(carried) == t.plan.Replicas {
 		return nil
 	}
 	b := &backupWorker{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, place: int(carried[0]), late: make(chan struct{}, 1)}
 	b.timer = time.AfterFunc(time.Hour, b.wake)
-	b.timer.Stop() // until begin
+	b.timer.Stop() // beginWait arms it.
 	running.Go(func() {
 		defer b.timer.Stop()
 		b.run(ctx)
@@ -61,7 +65,7 @@ func (b *backupWorker) wake() {
 	}
 }
 
-// takeOver is called when replicas of lost workers have come to this one, which still waits for them or will.
+// adopt hands the speculator replicas that were reassigned from lost workers in the middle of a step.
 func (b *backupWorker) takeOver(replicas []uint32) {
 	if b == nil || len(replicas) == 0 {
 		return
@@ -74,8 +78,8 @@ func (b *backupWorker) takeOver(replicas []uint32) {
 	}
 }
 
-// recheck is called when the clients follow a newer assignment. A new primary lacks what was contributed to the one before, and a lost worker
-// sends nothing again (C4). So what is missing of its replicas has to be found out anew.
+// recheck is called after the clients switch to a newer assignment. A new primary lacks the contributions sent to its
+// predecessor, and a lost worker cannot resend them (C4), so the missing replicas must be queried again.
 func (b *backupWorker) recheck() {
 	if b == nil {
 		return
@@ -87,7 +91,8 @@ func (b *backupWorker) recheck() {
 	}
 }
 
-// begin is called when this worker has computed its part of a training step and begins to wait for the others. own is how long that took, or anyTime.
+// beginWait is called when this worker has computed its part of a training step and starts to wait for the others. own
+// is its compute time, or noSpeculation.
 func (b *backupWorker) begin(version uint64, freeze bool, own time.Duration) {
 	if b == nil {
 		return
@@ -103,7 +108,8 @@ func (b *backupWorker) begin(version uint64, freeze bool, own time.Duration) {
 	}
 }
 
-// end is called when it waits no longer. It reports whether the backup worker stood in for replica 0 in the step to this version.
+// endWait is called when the wait is over. It reports whether the speculator computed replica 0 in the step that
+// produced version.
 func (b *backupWorker) end(version uint64) (spoke bool) {
 	if b == nil {
 		return false
@@ -131,21 +137,21 @@ func (b *backupWorker) run(ctx context.Context) {
 		if client == nil {
 			var err error
 			if client, err = b.trainer.connect(ctx, b.assignment); err != nil {
-				return // The worker's own client has the same reason to fail, and says so.
+				return // The worker's own client fails for the same reason and reports it.
 			}
 		}
 		b.mu.Lock()
 		version, freeze, taken := b.version, b.freeze, slices.Clone(b.taken)
 		b.mu.Unlock()
-		// ErrGone means that nobody waits any more. After any other error the assignment is over.
+		// ErrGone means that the step has completed. Any other error invalidates the assignment.
 		if err := b.help(client, version, freeze, taken); err != nil && !errors.Is(err, paramserver.ErrGone) {
 			return
 		}
 	}
 }
 
-// help computes what is missing in a training step, one replica after the other, until nothing is. If some were taken over, it leaves all others
-// to those who have them.
+// computeMissing computes the missing replicas of a training step one at a time, until none is left. If adopted is not
+// empty, it computes only those replicas.
 func (b *backupWorker) help(client *paramserver.Client, version uint64, freeze bool, taken []uint32) error {
 	t := b.trainer
 	parameters := make([]float32, t.model.NumParameters())

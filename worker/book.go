@@ -14,23 +14,23 @@ import (
 	"github.com/weir-ml/weir/training/ledger"
 )
 
-// book keeps the ledger of a training. The worker with replica 0 writes it; all others only note who takes part, since they may have to
-// go on with it.
+// goodputRecorder maintains the time ledger of a training job (T5). Only the lead worker stores it. The other workers
+// track the assignments too, because any of them may become the lead.
 type book struct {
 	store   blob.Store
 	logger  *slog.Logger
 	metrics *metrics
 	task    string
-	saving  func() bool // whether a checkpoint is being written
-	tried   time.Time   // when this try of the step began; zero if an older coordinator does not say
+	saving  func() bool // reports whether a checkpoint is being written
+	tried   time.Time   // start of this attempt; zero if an older coordinator did not send it
 
 	mu     sync.Mutex // guards the fields below
 	ledger *ledger.Ledger
-	own    bool // this worker writes it
+	own    bool // this worker stores the ledger
 	first  time.Time
-	// Where it is stored; turn names this worker among those that have written it.
+	// These fields form the ledger's blob key. writerID orders the workers that have written it.
 	run, step, turn string
-	counted         [ledger.NumParts]time.Duration // what the metrics have of the parts
+	counted         [ledger.NumParts]time.Duration // time per category already added to the Prometheus counters
 }
 
 func newBook(t *trainer) *book {
@@ -44,7 +44,7 @@ func newBook(t *trainer) *book {
 	return b
 }
 
-// follow notes an assignment.
+// observeAssignment records a new assignment.
 func (b *book) follow(a *weirv1.Assignment, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,7 +56,7 @@ func (b *book) follow(a *weirv1.Assignment, now time.Time) {
 	b.own = b.own && carriesFirst(a) == b.task
 }
 
-// carriesFirst returns the worker that carries replica 0.
+// leadWorker returns the task ID of the worker that runs replica 0.
 func carriesFirst(a *weirv1.Assignment) string {
 	for _, member := range a.GetWorkers() {
 		if len(member.GetIndices()) > 0 && member.GetIndices()[0] == 0 {
@@ -66,7 +66,7 @@ func carriesFirst(a *weirv1.Assignment) string {
 	return ""
 }
 
-// open goes on with what is stored, unless this worker has written that itself.
+// load continues the stored ledger, unless this worker is already its writer.
 func (b *book) open(ctx context.Context, a *weirv1.Assignment) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +96,7 @@ func (b *book) open(ctx context.Context, a *weirv1.Assignment) error {
 	return nil
 }
 
-// publish notes that a version is there.
+// recordVersion records that a version was published.
 func (b *book) publish(version uint64, now time.Time) {
 	saving := b.saving()
 	b.mu.Lock()
@@ -109,14 +109,14 @@ func (b *book) publish(version uint64, now time.Time) {
 	}
 }
 
-// work notes the time that something took which is wanted beside training steps.
+// recordWork records time spent on useful work other than training steps, such as validation.
 func (b *book) work(took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ledger.Work(took)
 }
 
-// report says where the time went so far.
+// report returns the time breakdown so far, and updates the Prometheus counters.
 func (b *book) report() *weirv1.Ledger {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -127,7 +127,7 @@ func (b *book) report() *weirv1.Ledger {
 	return b.ledger.Report()
 }
 
-// write stores the ledger for whoever goes on with it.
+// write stores the ledger, so that a replacement worker can continue it.
 func (b *book) write(ctx context.Context) error {
 	b.mu.Lock()
 	content, err := b.ledger.Encode()

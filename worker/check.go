@@ -17,10 +17,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxTotalsBytes bounds what is kept to find equal values: it refuses a table of billions of records sooner than the step is killed.
+// maxTotalsBytes limits the memory of unique() and distinct(), so that a table with billions of records produces an
+// error rather than an OOM kill.
 const maxTotalsBytes = 4 << 30
 
-// Check is the operator "check": it finds out whether a table is as expected.
+// Check implements the "check" operator, which validates a table against expectations.
 func Check(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.CheckConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -99,7 +100,7 @@ func displayFailure(failure string) string {
 	return failure
 }
 
-// inspection goes through a table once, and a second time only to find equal records.
+// checker evaluates expectations in one pass over a table. It makes a second pass only to locate duplicates.
 type inspection struct {
 	source       dataloader.Source
 	open         dataloader.Opener
@@ -107,19 +108,19 @@ type inspection struct {
 	edition      edition.Edition
 	columns      columnList
 	types        *columnTypes
-	origins      []*formula.Origin // of the columns; see row
+	origins      []*formula.Origin // one per column; see row
 	expectations []*expectation
 	records      int
-	limit        int64 // of bytes for totals; 0 for none
+	limit        int64 // memory limit of the aggregates in bytes; 0 means none
 }
 
-// expectation is a formula that should be true, with what was found.
+// expectation is a formula that should be true, together with its violations.
 type expectation struct {
 	*boundFormula
-	totals *formula.Totals // nil if each record is looked at by itself
-	wrong  int             // records
-	first  string          // of them: where it is, and what it has
-	// verdict says what is wrong with the result for all records; nil means that it should be true.
+	totals *formula.Totals // nil for a per-record formula
+	wrong  int             // number of violating records
+	first  string          // location and values of the first violation
+	// verdict describes what is wrong with the aggregate result, or returns "". If it is nil, the result must be true.
 	verdict func(formula.Value) string
 }
 
@@ -136,7 +137,7 @@ func (i *inspection) add(text string) (*expectation, error) {
 	return e, nil
 }
 
-// expect reads the settings.
+// addExpectations adds the configured formulas, and the drift checks against the reference data.
 func (i *inspection) expect(config workflow.CheckConfig) error {
 	for _, text := range config.Expect {
 		if _, err := i.add(text); err != nil {
@@ -151,11 +152,11 @@ func (i *inspection) expect(config workflow.CheckConfig) error {
 	if err != nil {
 		return err
 	}
-	i.columns = append(i.columns, model.Columns(categories)...) // So a missing one is told with its name.
+	i.columns = append(i.columns, model.Columns(categories)...) // Reading them reports a missing column by name.
 	for _, f := range schema.Numeric() {
 		mean, deviation := float64(f.Offset), 1/float64(f.Scale)
 		value := "column(" + strconv.Quote(f.Name) + ")"
-		if f.Clip != nil { // The earlier mean is that of the clipped values.
+		if f.Clip != nil { // The reference mean was computed from clipped values.
 			value = fmt.Sprintf("min(max(%s, %.8e), %.8e)", value, f.Clip[0], f.Clip[1])
 		}
 		e, err := i.add("mean(" + value + ")")
@@ -166,7 +167,7 @@ func (i *inspection) expect(config workflow.CheckConfig) error {
 			switch {
 			case !now.Is:
 				return fmt.Sprintf("column %s has no value", f.Name)
-			case f.Offset == 0 && f.Scale == 1: // The data set was not normalised, so nobody knows.
+			case f.Offset == 0 && f.Scale == 1: // The reference data was not normalized, so its mean is unknown.
 				return ""
 			case math.Abs(now.Number-mean) > config.Drift*deviation:
 				return fmt.Sprintf("the mean of %s is %.5g, and was %.5g with a deviation of %.5g in the earlier data", f.Name, now.Number, mean, deviation)
@@ -209,7 +210,7 @@ func (i *inspection) read(ctx context.Context) error {
 	})
 }
 
-// take returns the value for a record. If the formula is one of many records, it adds the record to the totals instead.
+// observe returns the formula's value for a record. For an aggregate formula, it adds the record to the totals instead.
 func (e *expectation) take(r row, markers *model.Markers) (formula.Value, error) {
 	if e.totals == nil {
 		return e.evaluate(r, markers)
@@ -226,7 +227,7 @@ func (e *expectation) note(what string) {
 	}
 }
 
-// describe says where a record is, and what it has in the columns of the formula.
+// describe returns the location of a record and its values in the formula's columns.
 func (e *expectation) describe(record []string, at *dataloader.Place) string {
 	if len(e.places) == 0 {
 		return at.Later().String()
@@ -261,7 +262,7 @@ func (i *inspection) checkMemory() error {
 	return nil
 }
 
-// judge says what is wrong with the table by an expectation, or "".
+// failure describes how the table violates an expectation, or returns "".
 func (i *inspection) judge(ctx context.Context, e *expectation) (string, error) {
 	if e.wrong > 0 {
 		return fmt.Sprintf("%s: %d of %d records do not fit, the first is %s", e, e.wrong, i.records, e.first), nil
@@ -297,12 +298,12 @@ func (i *inspection) judge(ctx context.Context, e *expectation) (string, error) 
 
 var errFound = errors.New("found")
 
-// findEqual reads the table again up to the first two records that unique has found to be equal.
+// findDuplicate rereads the table up to the first pair of records that unique() found to be equal.
 func (i *inspection) findEqual(ctx context.Context, e *expectation, repeated func([]formula.Value) (uint64, bool)) (failure string, _ error) {
 	seen := make(map[uint64]string)
 	source := i.source
 	source.Files = nil
-	for _, f := range i.source.Files { // They were verified, and this reading stops early.
+	for _, f := range i.source.Files { // Drop the checksums: they were verified, and this pass stops early.
 		source.Files = append(source.Files, dataloader.File{Path: f.Path, Labels: f.Labels, Options: f.Options})
 	}
 	err := source.Read(ctx, i.open, i.columns, func(record []string, at *dataloader.Place) error {

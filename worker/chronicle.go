@@ -18,21 +18,22 @@ import (
 )
 
 const (
-	// firstChronicle is how long a training goes on before the first points are written, unless a checkpoint comes before. Later the pauses
-	// are a fiftieth of the time since then, so that a long training makes some hundred chunks and not a million.
+	// minFlushInterval is the shortest time between periodic writes; a checkpoint also causes one. The interval grows
+	// to 1/flushDivisor of the elapsed time, so that a long job writes hundreds of chunks rather than millions.
 	firstChronicle = time.Second
 	chronicleShare = 50
-	// shortestClock is the least time over which a speed is measured.
+	// minThroughputWindow is the shortest time over which throughput is measured.
 	shortestClock = 100 * time.Millisecond
-	// storePause is the time between two tries to write what must be stored.
+	// storeRetryInterval is the delay between attempts of a write that must succeed.
 	storePause = time.Second
 )
 
-// chronicle writes down how a training goes. The worker that carries replica 0 does so for all.
+// metricWriter stores the metric series of a training job (loss, learning rate, throughput, validation scores) in the
+// blob store. Only the lead worker uses it.
 //
-// The servers keep the loss since the lineage began, and whatever was told of versions up to a checkpoint is stored before the
-// checkpoint is committed. So no death makes a gap: a worker that takes the place of another one goes on behind the last point that
-// is stored, and a new lineage begins with a version of which all is known.
+// The servers retain the loss history of the current lineage, and all points up to a checkpoint are stored before that
+// checkpoint is committed. A crash therefore leaves no gap (T1): a replacement worker continues after the last stored
+// point, and a new lineage starts at a version whose history is complete.
 type chronicle struct {
 	// rateAt returns the learning rate of a training step, counted from 1.
 	rateAt func(step uint64) (rate float32, known bool)
@@ -43,23 +44,23 @@ type chronicle struct {
 	book   *book
 	faults *fault.Plan
 
-	began, written time.Time // used by the training loop alone
+	began, written time.Time // used only by the training loop
 
-	// storing holds a token while the store is used, so that chunks come in order. The training loop waits for it only when it joins.
+	// storing is a semaphore that keeps chunks in order. The training loop waits for it only when it joins the job.
 	storing chan struct{}
 
 	mu        sync.Mutex // guards the fields below
 	run, step string
 	lineage   uint32
-	after     uint64       // training step behind which the lineage began
-	told      uint64       // version up to which the points are stored or pending
-	clocked   series.Point // the last one with a speed, or the first
+	after     uint64       // training step after which the lineage began
+	told      uint64       // last version whose point is stored or pending
+	clocked   series.Point // last point with a throughput value, or else the first point
 	pending   []series.Point
 }
 
 func newChronicle(t *trainer, b *book) *chronicle {
 	if !t.config.Data.Schema.Edition.Has(edition.Points) {
-		return nil // The servers may be of a release that keeps none.
+		return nil // The servers may run a release that keeps no loss history.
 	}
 	now := time.Now()
 	rateAt := func(step uint64) (float32, bool) { return t.config.Optimizer.RateAt(step), true }
@@ -72,7 +73,7 @@ func newChronicle(t *trainer, b *book) *chronicle {
 	}
 }
 
-// acquire waits until the store is not in use. release must follow, unless there is an error.
+// acquire takes the storing semaphore. If it returns nil, the caller must call release.
 func (c *chronicle) acquire(ctx context.Context) error {
 	select {
 	case c.storing <- struct{}{}:
@@ -84,15 +85,16 @@ func (c *chronicle) acquire(ctx context.Context) error {
 
 func (c *chronicle) release() { <-c.storing }
 
-// stepOf returns the training step, as users count them, that made a version. The last version may have fewer than the others.
+// stepOf returns the user-visible training step that produced a version. The last version may span fewer steps than the
+// others.
 func (o *objective) stepOf(version uint64) uint64 { return min(version*o.perVersion(), o.plan.Steps()) }
 
-// versionOf is the reverse.
+// versionOf is the inverse of stepOf.
 func (o *objective) versionOf(step uint64) uint64 {
 	return (step + o.perVersion() - 1) / o.perVersion()
 }
 
-// begin reads what is stored already under an assignment, and returns it.
+// load reads and returns the stored series, and prepares to append to it under an assignment.
 func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignment) (*series.Series, error) {
 	if err := c.acquire(ctx); err != nil {
 		return nil, err
@@ -114,7 +116,7 @@ func (c *chronicle) begin(ctx context.Context, o *objective, a *weirv1.Assignmen
 	return curve, nil
 }
 
-// collect asks the servers how the loss went since the last time.
+// collect fetches the new loss values from the servers and queues them as points.
 func (c *chronicle) collect(o *objective, client *paramserver.Client) error {
 	if c == nil {
 		return nil
@@ -153,7 +155,7 @@ func (c *chronicle) collect(o *objective, client *paramserver.Client) error {
 	return nil
 }
 
-// score adds what the validation data says of a version whose loss was collected.
+// addScores queues the validation scores of a version whose loss was already collected.
 func (c *chronicle) score(o *objective, version uint64, values map[string]float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,7 +163,7 @@ func (c *chronicle) score(o *objective, version uint64, values map[string]float6
 	c.told = max(c.told, version)
 }
 
-// write stores what is pending. What the store does not take is left for the next time.
+// write stores the pending points and the goodput ledger. On failure the points stay pending.
 func (c *chronicle) write(ctx context.Context) error {
 	if c == nil {
 		return nil
@@ -183,7 +185,7 @@ func (c *chronicle) write(ctx context.Context) error {
 	return c.book.write(ctx)
 }
 
-// insist stores what is pending, however long that takes.
+// writeWithRetry calls write until it succeeds or ctx is done.
 func (c *chronicle) insist(ctx context.Context) error {
 	if c == nil {
 		return nil
@@ -202,10 +204,11 @@ func (c *chronicle) insist(ctx context.Context) error {
 	}
 }
 
-// join puts all that is stored into one chunk.
+// compact merges all stored chunks into one.
 func (c *chronicle) join(ctx context.Context) error { return series.Join(ctx, c.store, c.run, c.step) }
 
-// isDue reports whether it is time for the next chunk, for those who watch. It is not while one is being written.
+// isDue reports whether a periodic write is due, and if so restarts the interval. None is due while a write is in
+// progress.
 func (c *chronicle) isDue(now time.Time) bool {
 	if c == nil || len(c.storing) > 0 || now.Sub(c.written) < max(firstChronicle, now.Sub(c.began)/chronicleShare) {
 		return false
@@ -214,7 +217,7 @@ func (c *chronicle) isDue(now time.Time) bool {
 	return true
 }
 
-// short is a number with the digits of a float32, which are few when they are written.
+// shortestFloat converts x to the float64 with the same shortest decimal form, which keeps the stored series small.
 func short(x float32) float64 {
 	value, err := strconv.ParseFloat(strconv.FormatFloat(float64(x), 'g', -1, 32), 64)
 	if err != nil {

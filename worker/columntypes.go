@@ -29,7 +29,7 @@ func newColumnTypes(ctx context.Context, open dataloader.Opener, source dataload
 	return c
 }
 
-// origin returns that of a column's fields. All calls must precede the evaluation of the first record.
+// origin returns the formula.Origin of a column. All calls must precede the evaluation of the first record.
 func (c *columnTypes) origin(name string) *formula.Origin {
 	if i := slices.Index(c.names, name); i >= 0 {
 		return c.origins[i]

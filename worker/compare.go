@@ -13,7 +13,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Compare is the operator "compare": it scores two models on the same records and says whether the first one is better.
+// Compare implements the "compare" operator, which scores two models on the same records and reports whether the first
+// is better.
 func Compare(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.CompareConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -50,7 +51,7 @@ func Compare(ctx context.Context, step Step) (map[string]any, error) {
 	return outputs, nil
 }
 
-// isBetter decides by the lower end of the interval. With a tolerance a model is also welcome if it is not much worse.
+// isBetter decides by the lower bound of the confidence interval. With a tolerance, it is a non-inferiority test.
 func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
 	if tolerance > 0 {
 		return c.Low >= -tolerance
@@ -58,13 +59,13 @@ func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
 	return c.Low > 0 && c.Low >= atLeast
 }
 
-// verdict is what a model made of the records. truth has the label of each, in terms that do not depend on the model.
+// scoredModel is the evaluation of one model. labels holds the label of each record in a model-independent encoding.
 type verdict struct {
 	evaluation *model.Evaluation
 	truth      []float32
 }
 
-// compared scores a model. If the settings name no metric, its main one is written there.
+// scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
 func compared(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained) (*verdict, error) {
 	s, data, release, err := openScorer(ctx, step, trained, config.Data)
 	if err != nil {
@@ -83,7 +84,8 @@ func compared(ctx context.Context, step Step, config *workflow.CompareConfig, tr
 	return v, nil
 }
 
-// truths returns the labels of all records: numbers as the file has them, classes by their place in the alphabet.
+// canonicalLabels returns the label of every record: the unnormalized target for regression, or the alphabetical rank
+// of the class.
 func truths(table *dataloader.Table, schema model.Schema) []float32 {
 	values := make([]float32, 0, table.Records())
 	places := make([]float32, len(schema.Classes))
@@ -103,7 +105,7 @@ func truths(table *dataloader.Table, schema model.Schema) []float32 {
 	return values
 }
 
-// sameTask returns an error if two models do not predict the same.
+// checkSameTask returns an error unless two models predict the same column with the same classes.
 func sameTask(a, b model.Schema) error {
 	switch {
 	case a.Label != b.Label:
@@ -116,11 +118,12 @@ func sameTask(a, b model.Schema) error {
 	return nil
 }
 
-// sameRecords returns an error if the models have not seen the same records, as when one cannot read what the other one can.
+// checkSameRecords returns an error if the models were scored on different records, which happens when only one of them
+// can read a record.
 func sameRecords(a, b []float32) error {
 	same := len(a) == len(b)
 	for i := 0; same && i < len(a); i++ {
-		// Each model has its own scale for numbers, which rounds.
+		// Each model normalizes targets differently, so allow for rounding.
 		same = max(a[i]-b[i], b[i]-a[i]) <= 1e-4*max(1, a[i], -a[i])
 	}
 	if !same {

@@ -6,18 +6,18 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// contest finds the best of the versions that are scored. Who wins follows from the scores and their order alone: equal ones leave it to
-// the earlier version, and a score that is no number is the worst.
+// bestTracker tracks the best scored version, for model selection and early stopping. The result depends only on the
+// scores and their order: the earlier version wins a tie, and NaN is the worst score.
 type contest struct {
-	higher   bool // whether more is better
-	patience int  // scored versions in a row that may be no better; 0 means all
+	higher   bool
+	patience int // consecutive scores without improvement before stopping; 0 means never stop
 
-	best  uint64 // version; 0 before the first
+	best  uint64 // best version; 0 before the first score
 	score float64
-	no    int // versions since then
+	no    int // versions scored since best
 }
 
-// enter takes the score of the next version and reports whether it is the best one so far.
+// observe records the score of the next version and reports whether it is the best so far.
 func (c *contest) enter(version uint64, score float64) (wins bool) {
 	better := score > c.score
 	if !c.higher {
@@ -31,7 +31,7 @@ func (c *contest) enter(version uint64, score float64) (wins bool) {
 	return false
 }
 
-// isOver reports whether nobody hopes for a better version any more.
+// shouldStop reports whether the early stopping patience is exhausted.
 func (c *contest) isOver() bool { return c.patience > 0 && c.no >= c.patience }
 
 // usualScore is the metric that says which version of a model is the best, unless the settings name another one.

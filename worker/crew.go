@@ -25,25 +25,26 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// crew are the processes of a program that computes the model of a training. Each takes one replica at a time and one processor, so there are
-// as many as this worker has processors, and replicas. Which of them computes a replica changes no bit: what is random is named by training
-// step and replica.
+// processPool runs the processes of a user's model program, such as a PyTorch module. Each process computes one replica
+// at a time on one CPU, so the pool size is the smaller of the worker's CPUs and replicas. The choice of process does
+// not affect the result, because random streams are keyed by training step and replica.
 type crew struct {
 	config    program.Config
-	layout    *model.Layout // that all go by
-	most      int           // processes
+	layout    *model.Layout // that every process must match
+	most      int
 	objective *objective
-	updates   uint64 // of the earlier model that the training starts from
-	skips     bool   // training steps whose loss is no number
+	updates   uint64 // optimizer updates before the warm start
+	skips     bool   // skip training steps whose loss is not finite
 
-	// members are all that were started; join alone adds some. idle has those that compute nothing.
+	// procs holds all started processes; after openProcessPool, only attach adds to it. idle holds those that are not
+	// computing.
 	members []*program.Program
 	idle    chan *program.Program
 	leave   func()
 }
 
-// openCrew starts the program that the settings name, and puts into them what it says of its model, or what another worker's has said
-// before. It returns nil if the model has layers.
+// openProcessPool starts the program named in config, and completes config with the program's model description. If
+// another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
 func openCrew(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig) (c *crew, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
@@ -100,10 +101,10 @@ func openCrew(ctx context.Context, cfg Config, step Step, session Session, confi
 	return c, nil
 }
 
-// layCode returns the folder in which the program finds its files.
+// unpackCode unpacks the step's code into a directory, and returns it with a cleanup function.
 func layCode(ctx context.Context, cfg Config, step Step) (folder string, leave func(), err error) {
 	leave = func() {}
-	var inputs []string // The program may open them where they are.
+	var inputs []string // The program may open the input files in place.
 	for _, file := range step.Spec.GetFiles() {
 		inputs = append(inputs, file.GetPath())
 	}
@@ -134,7 +135,7 @@ func layCode(ctx context.Context, cfg Config, step Step) (folder string, leave f
 	return folder, leave, nil
 }
 
-// start runs one more process of the program, which the caller adds to the members.
+// start starts another process and checks its layout. The caller adds it to the pool.
 func (c *crew) start(ctx context.Context) (p *program.Program, own *program.Description, err error) {
 	if p, err = program.Start(ctx, c.config); err != nil {
 		return nil, nil, programError(err)
@@ -143,7 +144,7 @@ func (c *crew) start(ctx context.Context) (p *program.Program, own *program.Desc
 		err = c.differs(&own.Layout)
 	}
 	if err != nil {
-		_ = p.Close() // It has said what is wrong.
+		_ = p.Close() // err is more informative.
 		return nil, nil, programError(err)
 	}
 	return p, own, nil
@@ -154,7 +155,7 @@ func (c *crew) add(p *program.Program) {
 	c.idle <- p
 }
 
-// describe stores what a program says of its model, for all processes of the training.
+// storeDescription stores a program's model description and ONNX graph for all tasks of the job.
 func describe(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d modelspec.Description, err error) {
 	d.Layout = own.Layout
 	graph, reason, err := p.Graph(ctx, own)
@@ -171,7 +172,7 @@ func describe(ctx context.Context, store blob.Store, key string, p *program.Prog
 	return modelspec.Write(ctx, store, key, d, own.Start)
 }
 
-// differs says why a process cannot compute what others have begun.
+// checkLayout returns an error if a process's model or numerics differ from those that the job started with.
 func (c *crew) differs(own *model.Layout) error {
 	name := c.config.Program.Title()
 	if difference := c.layout.Difference(own); difference != "" {
@@ -183,7 +184,7 @@ func (c *crew) differs(own *model.Layout) error {
 	return nil
 }
 
-// join begins an assignment: there are as many processes as it needs, and they see the memory that the worker shares with servers.
+// attach grows the pool to the size that the replicas need, and maps the client's shared memory into every process.
 func (c *crew) join(ctx context.Context, client *paramserver.Client, replicas int) error {
 	if c == nil {
 		return nil
@@ -206,7 +207,7 @@ func (c *crew) join(ctx context.Context, client *paramserver.Client, replicas in
 	if err != nil {
 		return err
 	}
-	var all []*program.Program // One may still compute for a backup worker.
+	var all []*program.Program // Drain the pool, since a process may still be computing for the speculator.
 	for range c.members {
 		p := <-c.idle
 		all = append(all, p)
@@ -218,7 +219,7 @@ func (c *crew) join(ctx context.Context, client *paramserver.Client, replicas in
 	return err
 }
 
-// gradient computes that of a replica.
+// gradient implements gradientSource.
 func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) {
 	m, drawn := c.objective.model, r.now.batch
 	b := program.Batch{
@@ -245,7 +246,7 @@ func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) 
 	if r.control = nil; controls && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
-	if sum := r.loss * 0; sum != 0 && !c.skips { // The servers would end the training too, and know less.
+	if sum := r.loss * 0; sum != 0 && !c.skips { // The servers would also fail the job, but with a less specific message.
 		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", c.config.Program.Title(), t,
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}
@@ -258,7 +259,7 @@ func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) 
 	return nil
 }
 
-// embeddings is memory for what the embeddings of a model see of a batch, and for the gradient of that.
+// embeddingBuffers holds the embedded inputs of a batch and their gradients.
 type embeddings struct {
 	seen      []model.Embedded
 	gradients [][]float32
@@ -281,7 +282,7 @@ func (e *embeddings) look(m *model.Model, b model.Batch) ([]model.Embedded, [][]
 	return e.seen, e.gradients
 }
 
-// with returns what computes the model with some parameters, as they are at each call.
+// network returns a model.Network that runs the program with the contents of parameters at the time of each call.
 func (c *crew) with(parameters []float32) model.Network { return crewNetwork{c, parameters} }
 
 type crewNetwork struct {
@@ -295,18 +296,18 @@ func (n crewNetwork) Outputs(in model.Arrays, out []float32) error {
 	return programError(p.Outputs(n.parameters, in, out))
 }
 
-// close ends all processes.
+// close stops all processes.
 func (c *crew) close() {
 	if c == nil {
 		return
 	}
 	for _, p := range c.members {
-		_ = p.Close() // It says how the process ended, which was told to.
+		_ = p.Close() // The exit status of a process that was asked to stop is irrelevant.
 	}
 	c.leave()
 }
 
-// programError marks mistakes of the program itself, which another process would meet again.
+// programError marks an error in the user's program as permanent, because a retry would repeat it.
 func programError(err error) error {
 	var fault *program.Fault
 	if errors.As(err, &fault) {

@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// scoreBlock is the number of records that are scored at once. The loss is summed within blocks first, so this number is
-	// part of the result.
+	// scoreBlock is the number of records scored per batch. The loss is summed per block first, so changing it changes
+	// results.
 	scoreBlock = 1024
-	// scoreValues bounds what these records become in all layers: 64 MiB. Only convolutions make so much that it takes smaller blocks.
+	// scoreValues limits the activations of a block to 64 MiB. Only convolutional models are large enough to need
+	// smaller blocks.
 	scoreValues = 16 << 20
 )
 
-// Evaluate is the operator "evaluate": it scores a trained model on a data set. Its outputs are the metrics of
-// model.Evaluation, and those of each slice if there are any.
+// Evaluate implements the "evaluate" operator, which scores a trained model on a dataset. It outputs the metrics of
+// model.Evaluation, overall and for each configured slice.
 func Evaluate(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.EvaluateConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -63,8 +64,8 @@ func Evaluate(ctx context.Context, step Step) (map[string]any, error) {
 	return outputs, nil
 }
 
-// openScorer reads a model, and the records that it shall be scored on: data is what they are. The schema is that of the model, since the
-// records must look as they did in training. The caller calls release when it is done.
+// openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
+// records must be encoded as in training. The caller must call release.
 func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -98,9 +99,10 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 	return s, data, release, nil
 }
 
-// absentClasses returns the classes that no record has, unless there are so many that this is usual.
+// absentClasses returns the classes that no record has. It returns nil if there are so many classes that this is
+// expected.
 func absentClasses(table *dataloader.Table, classes []string) (absent []string) {
-	const usual = 20 // classes from which on there is no auc
+	const usual = 20 // AUC is not computed for more classes than this.
 	if len(classes) > usual {
 		return nil
 	}
@@ -118,21 +120,22 @@ func absentClasses(table *dataloader.Table, classes []string) (absent []string) 
 	return absent
 }
 
-// scorer scores a model on records of a table.
+// Scorer evaluates a model on the records of a table.
 type scorer struct {
 	model  *model.Model
 	params []float32
-	// network computes a model that has no layers of ours.
+	// network computes a model that is not made of built-in layers.
 	network model.Network
 	table   *dataloader.Table
-	open    dataloader.Opener // of the data set
-	// rows are those of all values of categories that the records name, and unknown says which of these the model has never seen.
+	open    dataloader.Opener // opens the files of the dataset
+	// rows holds an embedding row for each key of the table. unknown marks the keys that the model never saw in
+	// training.
 	rows    []float32
 	unknown []bool
-	batch   model.Batch // memory for records that do not follow each other
+	batch   model.Batch // buffer for non-contiguous records
 }
 
-// score returns the metrics of so many records, and their number. block gives a part of them.
+// score returns the metrics and the count of the given number of records. block returns a range of them.
 func (s *scorer) score(ctx context.Context, records int, block func(first, end int) model.Batch) (map[string]any, error) {
 	evaluation := s.model.NewEvaluation()
 	if err := s.evaluate(ctx, evaluation, records, block); err != nil {
@@ -149,7 +152,8 @@ func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 	return metrics
 }
 
-// evaluateAll adds all records of the table, which holds data, to an evaluation. It fails if a prediction is not finite.
+// evaluateAll adds all records of the table, which holds data, to an evaluation. It fails if a prediction is not
+// finite.
 func (s *scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset) error {
 	if err := s.evaluate(ctx, evaluation, s.table.Records(), s.table.Block); err != nil {
 		return err
@@ -169,7 +173,7 @@ func invalidPrediction(ctx context.Context, open dataloader.Opener, data dataloa
 	return atRecord(ctx, open, data, record, errNotFinite)
 }
 
-// atRecord puts the file and number of a record before a problem, given the record's index in the dataset.
+// atRecord prefixes problem with the file and number of a record, given the record's index in the dataset.
 func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, record int, problem error) error {
 	left := record
 	err := dataloader.ReadTexts(ctx, open, data, []string{data.Schema.Label}, func([]string) error {
@@ -184,7 +188,7 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 	return fmt.Errorf("record %d of the dataset: %w", record+1, problem) // The table may come from the cache.
 }
 
-// evaluate adds so many records to an evaluation. block gives a part of them.
+// evaluate adds the given number of records to an evaluation. block returns a range of them.
 func (s *scorer) evaluate(ctx context.Context, evaluation *model.Evaluation, records int, block func(first, end int) model.Batch) error {
 	evaluation.Unknown(s.unknown)
 	evaluation.Use(s.network)
@@ -202,8 +206,7 @@ func (s *scorer) evaluate(ctx context.Context, evaluation *model.Evaluation, rec
 	return nil
 }
 
-// readTrained returns a model with its parameters, the rows of its table if it has one, and what computes it if it has no layers of ours. They
-// have the digest that training ended with.
+// readTrained loads a trained model with its parameters, embedding rows and ONNX graph, and verifies its digest.
 func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle, *model.Model, error) {
 	if t.Prefix != "" {
 		return readExported(ctx, step, t)
@@ -223,7 +226,8 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	return bundle, m, checkpointError(reader.Network(ctx, step.Store, "", bundle, m))
 }
 
-// checkpointError marks damage as permanent: what is stored never changes, so a new try would find the same.
+// CheckpointError marks a damaged or missing checkpoint as permanent: checkpoints are immutable, so a retry would fail
+// again.
 func checkpointError(err error) error {
 	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
 		return Permanent(err)

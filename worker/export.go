@@ -17,11 +17,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// folderDigits is how much of the model digest names the folder of an exported model.
+// dirDigits is the length of the digest prefix that names an exported model's directory.
 const folderDigits = 16
 
-// Export is the operator "export": it writes a trained model as a bundle to "models/<name>/<digest>/" in the blob store.
-// The coordinator gives it a version when the step ends.
+// Export implements the "export" operator, which writes a trained model as a bundle to "models/<name>/<digest>/" in the
+// blob store. The coordinator registers the model version when the step succeeds.
 func Export(ctx context.Context, step Step) (map[string]any, error) {
 	if file, is := fileIn(step.Spec.GetConfig(), "model"); is {
 		return exportForeign(ctx, step, file)
@@ -57,7 +57,7 @@ func Export(ctx context.Context, step Step) (map[string]any, error) {
 	return map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}, nil
 }
 
-// folderOf names the folder of an exported model by all that its files follow from: they can be written again at any time.
+// modelDir derives the directory of an exported model from its content, which makes exporting idempotent.
 func folderOf(name string, t model.Trained) string {
 	folder := path.Join("models", name, t.Digest[:folderDigits])
 	if p := t.Spec.Program; p != nil {
@@ -75,9 +75,9 @@ func checkModelName(name string) error {
 	return nil
 }
 
-// writeBundle writes a bundle into a folder, or beside it if that holds another model with the same parameters: columns or classes may
-// have other names. It returns where the bundle is. The description comes last: where there is a description, the bundle is whole. Files that
-// are there stay as they are, because a registered version may be served from them, unless they are damaged.
+// writeBundle writes a bundle to dir and returns its location. If dir holds another model with the same parameters but,
+// say, other column or class names, it uses a sibling directory. The description is written last, so its presence marks
+// a complete bundle. Existing files are replaced only if damaged, because a registered version may be served from them.
 func writeBundle(ctx context.Context, store blob.Store, folder string, b model.Bundle) (string, error) {
 	description, weights, err := b.Marshal()
 	if err != nil {
@@ -99,7 +99,7 @@ func writeBundle(ctx context.Context, store blob.Store, folder string, b model.B
 		if err != nil || created {
 			return folder, err
 		}
-		// Exported before, by another try or from another run.
+		// An earlier attempt or another run has exported to this directory.
 		if _, err := store.Touch(ctx, path.Join(folder, model.DescriptionFile)); err != nil {
 			return "", err
 		}
@@ -112,8 +112,8 @@ func writeBundle(ctx context.Context, store blob.Store, folder string, b model.B
 	}
 }
 
-// writeWeights writes the parameters of a model unless they are there. Damaged ones are written anew: their folder is named after what they
-// were, so whoever is served from it gets the same model.
+// writeWeights writes a model's parameters unless they already exist. It replaces a damaged file, which is safe because
+// the directory is named after the digest of the original content.
 func writeWeights(ctx context.Context, store blob.Store, key string, description, weights []byte) error {
 	created, err := store.Create(ctx, key, weights)
 	if err != nil || created {
@@ -128,13 +128,13 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 		return err
 	}
 	if _, _, err := model.UnmarshalBundle(description, there); err == nil {
-		_, err = store.Touch(ctx, key) // An older release has written the same parameters in another form.
+		_, err = store.Touch(ctx, key) // An older release wrote the same parameters in another encoding.
 		return err
 	}
 	return store.Put(ctx, key, weights)
 }
 
-// describes reports whether a file has the description of a bundle. Only where the parameters came from may differ.
+// matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters.
 func describes(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	if err != nil {
@@ -142,13 +142,13 @@ func describes(ctx context.Context, store blob.Store, key string, b model.Bundle
 	}
 	var existing model.Bundle
 	if err := json.Unmarshal(content, &existing); err != nil {
-		return false, nil // It is damaged, and nobody knows what it was.
+		return false, nil // The file is damaged, so its original content is unknown.
 	}
 	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
 	existing.Parallel = b.Parallel
 	again, _, err := existing.Marshal()
 	if err != nil {
-		return false, nil // It is of a later edition, or of no model at all.
+		return false, nil // The file is from a later edition, or is not a model description.
 	}
 	return bytes.Equal(again, description), nil
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// finish returns the outputs of the training once its last version, which is in t.parameters, is in a committed checkpoint.
+// finish waits until the last version, which is in t.parameters, is in a committed checkpoint, and returns the job's
+// outputs.
 func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *share) (map[string]any, error) {
 	last := t.last
 	t.cfg.Faults.At(fault.LastVersion, last)
@@ -92,7 +93,8 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *sha
 	return outputs, nil
 }
 
-// reportCount tells a drill whether each gradient was counted once (I2, I6). After a return to a checkpoint the count begins somewhere else.
+// reportCount reports to a fault drill whether each gradient was counted exactly once (I2, I6). It does nothing after a
+// rollback, which restarts the count.
 func (t *trainer) reportCount(client *paramserver.Client) error {
 	if !t.cfg.Faults.Planned() || t.assignment.GetRestore() != nil || t.last != t.versions() {
 		return nil
@@ -109,16 +111,16 @@ func (t *trainer) reportCount(client *paramserver.Client) error {
 	return nil
 }
 
-// history says what a version of the model has learned from.
+// history returns the training history of a version, including that of the warm start.
 func (t *trainer) history(version uint64) model.History {
 	if !t.config.Data.Schema.Edition.Has(edition.Earlier) {
-		return model.History{} // Who reads the outputs of such a run may not know it.
+		return model.History{} // Readers of this edition's outputs may not support the field.
 	}
 	steps := t.stepOf(version)
 	return t.earlier.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
 }
 
-// concludeChronicle stores the last points and puts all of them together.
+// finishMetrics stores the last points and compacts the series.
 func (t *trainer) concludeChronicle(ctx context.Context, client *paramserver.Client) error {
 	if t.chronicle == nil {
 		return nil
@@ -135,7 +137,7 @@ func (t *trainer) concludeChronicle(ctx context.Context, client *paramserver.Cli
 	return nil
 }
 
-// digest returns that of the last version, which is in t.parameters unless the model is divided.
+// digest returns the model digest of the last version, which is in t.parameters unless the model is sharded.
 func (t *trainer) digest(client *paramserver.Client, last uint64, tables []sparse.Digest) (string, error) {
 	if t.divided() {
 		return t.digestDivided(client, last)
@@ -143,9 +145,9 @@ func (t *trainer) digest(client *paramserver.Client, last uint64, tables []spars
 	return t.model.Digest(t.parameters, tables...), nil
 }
 
-// finalLoss is the mean loss of the last training step, by the parameters that it has read: the servers know it. In the first edition,
-// in modes without a common last step, and if that step was skipped, it is that of the last step's records under the final
-// parameters. Neither value depends on who saw which step.
+// finalLoss returns the mean loss of the last training step under the parameters that the step read, as reported by the
+// servers. In the first edition, in modes without a common last step, and if that step was skipped, it recomputes the
+// loss of the step's records under the final parameters. Neither value depends on which worker ran which step.
 func (t *trainer) finalLoss(client *paramserver.Client, s *share) (float64, error) {
 	if r := t.reached; t.config.Data.Schema.Edition.Has(edition.LossAsRead) && !t.async && r.Records > 0 && kernel.Finite(t.parameters) {
 		return r.Loss / float64(r.Records), nil
@@ -173,7 +175,8 @@ func (t *trainer) finalLoss(client *paramserver.Client, s *share) (float64, erro
 	return 0, Permanent(errors.New("the loss of the trained model is not finite; the learning rate may be too high, or the data may contain extreme values"))
 }
 
-// digestCheckpoint completes the checkpoint of a version that this worker has just read. finish does so for the last one.
+// digestCheckpoint completes the checkpoint of a version that this worker has just pulled. finish handles the last
+// version.
 func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Client, version uint64, speaks bool) error {
 	if version == t.versions() {
 		return nil
@@ -189,7 +192,7 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 	}
 	tables, err := client.Digests(version)
 	if errors.Is(err, paramserver.ErrGone) {
-		t.abandoned.Store(version) // Others computed this worker's replicas and went on.
+		t.abandoned.Store(version) // Other workers computed this worker's replicas and moved on.
 		return nil
 	}
 	if err == nil {
@@ -198,9 +201,9 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 	return err
 }
 
-// deliverDigest completes the checkpoint of the version in t.parameters, while training goes on.
+// deliverDigest completes the checkpoint of the version in t.parameters in the background.
 func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
-	// New memory costs more time than the copy, so it is used again, unless the last digest is still being made.
+	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
 	var room []float32
 	if kept := t.copied.Swap(nil); kept != nil {
 		room = *kept
@@ -209,12 +212,13 @@ func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sp
 	t.reports.Go(func() {
 		digest := t.model.Digest(parameters, tables...)
 		t.copied.Store(&parameters)
-		// An error means that the task ends; then the checkpoint is given up.
+		// An error means that the task is ending, which abandons the checkpoint.
 		_ = t.reportDigest(ctx, a, version, digest, false)
 	})
 }
 
-// reportDigest completes a checkpoint, once all is stored that is known of the versions before. best says that it is the best one so far.
+// reportDigest completes a checkpoint by reporting its digest, after storing all pending metrics (T1). best marks it as
+// the best version so far.
 func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, version uint64, digest string, best bool) error {
 	if err := t.chronicle.insist(ctx); err != nil {
 		return err

@@ -14,13 +14,14 @@ import (
 	protocol "github.com/weir-ml/weir/training/worker"
 )
 
-// A newer assignment interrupts only what it changes. Clients follow it in the middle of a training step. A worker that gets other replicas takes
-// them into its own part between two steps; until then it computes those that somebody has lost besides.
+// A new assignment interrupts only the work that it affects. Clients switch to it in the middle of a training step. A
+// worker whose replicas change rejoins between two steps; until then, its speculator computes the replicas gained from
+// lost workers.
 
-// errReassigned ends a worker's part under an assignment: it joins the others anew.
+// errReassigned ends a worker's participation under an assignment, and makes it rejoin the job.
 var errReassigned = errors.New("a newer assignment arrived")
 
-// run joins the training again and again, until the outputs are there.
+// run joins the job under successive assignments until it produces outputs or fails.
 func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 	for {
 		next, err := t.orders.awaitAssignment(ctx, t.assignment)
@@ -29,7 +30,7 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
 			t.frozen, t.rhythm.last = 0, time.Now()
-			t.abandoned.Store(0) // Versions are made again.
+			t.abandoned.Store(0) // The new lineage recomputes those versions.
 		}
 		outputs, err := t.follow(ctx, next)
 		var reassigned *paramserver.ReassignedError
@@ -44,14 +45,14 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 	}
 }
 
-// follow takes part with the replicas that an assignment gives to this worker, until it has others or the outputs are there.
+// runAssignment trains the replicas that an assignment gives to this worker, until they change or the job completes.
 func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[string]any, error) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancelCause(taskCtx)
 	defer cancel(nil)
 	t.heed(a)
-	t.clients.follow(a) // Those that read checkpoints in the background have outlived the last stay.
+	t.clients.follow(a) // Clients that read checkpoints in the background outlive a membership.
 	t.progress.resume()
 	carried := t.carries(a)
 	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", carried)
@@ -67,20 +68,21 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 	for {
 		outputs, err := t.join(ctx, taskCtx, carried, s.backup)
 		if errors.Is(err, paramserver.ErrGone) {
-			continue // It joins the others where they are.
+			continue // The job has moved on; rejoin at its current version.
 		}
 		var reassigned *paramserver.ReassignedError
 		if err != nil && errors.Is(context.Cause(ctx), errReassigned) && !errors.As(err, &reassigned) {
-			// A newer assignment ends whatever waits under this one, and not all that does so can tell: a store says that it was cancelled.
+			// A new assignment cancels everything that waits under this one, and some callees, such as the blob store,
+			// report only the cancellation.
 			return nil, errReassigned
 		}
 		return outputs, err
 	}
 }
 
-// heed takes in an assignment between two training steps.
+// applyAssignment switches to an assignment between two training steps.
 func (t *trainer) heed(a *weirv1.Assignment) {
-	if losesCheckpoint(t.assignment, a) { // The next one must not wait for it.
+	if losesCheckpoint(t.assignment, a) { // The next checkpoint must not wait for the lost one.
 		t.abandoned.Store(max(t.abandoned.Load(), t.frozen))
 	}
 	t.assignment = a
@@ -88,30 +90,30 @@ func (t *trainer) heed(a *weirv1.Assignment) {
 	t.rhythm.follow(a)
 }
 
-// losesCheckpoint reports whether a checkpoint that was on its way may never be complete. It needs a part from the primary of each partition, and the
-// model's digest from the worker with replica 0.
+// losesCheckpoint reports whether a checkpoint in progress may never complete. It needs a part from the primary of each
+// partition, and the model digest from the lead worker.
 func losesCheckpoint(before, after *weirv1.Assignment) bool {
 	return changesPrimaries(before, after) || carriesFirst(before) != carriesFirst(after)
 }
 
-// changesPrimaries reports whether a partition of a lineage has got another primary.
+// changesPrimaries reports whether some partition has a new primary within the same lineage.
 func changesPrimaries(before, after *weirv1.Assignment) bool {
 	return before.GetLineage() == after.GetLineage() && len(after.GetCopies()) > 0 && training.GangOf(after).Moved(training.GangOf(before))
 }
 
-// stay is the time in which a worker carries the same replicas.
+// membership is the period during which a worker runs a fixed set of replicas. It can span several assignments.
 type stay struct {
 	trainer *trainer
 	backup  *backupWorker
-	leave   context.CancelCauseFunc // ends all that is under way
+	leave   context.CancelCauseFunc // cancels all work in progress
 
 	mu         sync.Mutex         // guards the fields below
-	assignment *weirv1.Assignment // newest that changes nothing before the next training step
-	stepping   bool               // a training step is under way, which the worker ends before it leaves
-	leaving    bool               // it has other replicas by now
+	assignment *weirv1.Assignment // newest assignment, to be applied before the next training step
+	stepping   bool               // a training step is in progress, which the worker finishes before it rejoins
+	leaving    bool               // the worker's replicas have changed
 }
 
-// watch lets clients follow newer assignments, and ends the stay at once if it cannot outlive one.
+// watch switches the clients to each new assignment, and cancels the membership if it cannot survive one.
 func (s *stay) watch(ctx context.Context, a *weirv1.Assignment) {
 	for {
 		next, err := s.trainer.orders.awaitAssignment(ctx, a)
@@ -128,7 +130,7 @@ func (s *stay) watch(ctx context.Context, a *weirv1.Assignment) {
 	}
 }
 
-// outlives reports whether what is under way goes on under the next assignment.
+// survives reports whether the work in progress can continue under the next assignment.
 func (s *stay) outlives(a, next *weirv1.Assignment) bool {
 	t := s.trainer
 	if a.GetLineage() != next.GetLineage() || t.divided() && !paramserver.SameSeats(a, next) {
@@ -137,14 +139,14 @@ func (s *stay) outlives(a, next *weirv1.Assignment) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.async && !s.stepping && changesPrimaries(a, next) {
-		return false // Only the former primary knows that the last version is wanted as a checkpoint.
+		return false // Only the former primary knows that a checkpoint of the last version was requested.
 	}
 	gained := protocol.Gained(training.GangOf(a), training.GangOf(next), t.cfg.TaskID)
 	if len(gained) > 0 || !slices.Equal(t.carries(a), t.carries(next)) {
 		switch {
-		case !s.stepping, t.async, t.divided(), t.scripts != nil: // Others may wait for replicas that only a new part can begin.
+		case !s.stepping, t.async, t.divided(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
 			return false
-		case len(gained) > 0 && (s.backup == nil || gained[0] == 0 && t.scoreEvery > 0): // Whoever has replica 0 scores versions first.
+		case len(gained) > 0 && (s.backup == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
 			return false
 		}
 		s.leaving = true
@@ -154,7 +156,7 @@ func (s *stay) outlives(a, next *weirv1.Assignment) bool {
 	return true
 }
 
-// step begins a training step under the newest assignment, unless the worker has to join anew.
+// beginStep starts a training step under the newest assignment. It returns errReassigned if the worker must rejoin.
 func (s *stay) step() error {
 	s.mu.Lock()
 	s.stepping = !s.leaving
@@ -169,7 +171,7 @@ func (s *stay) step() error {
 	return nil
 }
 
-// rest says that no further step follows.
+// endSteps records that no further step follows. It returns errReassigned if the worker must rejoin.
 func (s *stay) rest() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,7 +182,7 @@ func (s *stay) rest() error {
 	return nil
 }
 
-// clients are those of a worker that live through assignments.
+// clientSet holds a worker's open parameter server clients, so that all of them can be switched to a new assignment.
 type clients struct {
 	mu  sync.Mutex // guards all
 	all []*paramserver.Client
@@ -200,7 +202,7 @@ func (c *clients) add(client *paramserver.Client) {
 	c.all = append(c.all, client)
 }
 
-// close ends a client whose last call has returned.
+// close removes and closes a client, which must have no call in progress.
 func (c *clients) close(client *paramserver.Client) {
 	c.mu.Lock()
 	c.all = slices.DeleteFunc(c.all, func(other *paramserver.Client) bool { return other == client })
@@ -208,7 +210,7 @@ func (c *clients) close(client *paramserver.Client) {
 	client.Close()
 }
 
-// connect returns a client for an assignment and those after it, until ctx ends. clients.close ends it.
+// connect returns a client that follows a and all later assignments until ctx is done. Close it with t.clients.close.
 func (t *trainer) connect(ctx context.Context, a *weirv1.Assignment) (*paramserver.Client, error) {
 	client, err := paramserver.Connect(ctx, t.clientConfig(a), a)
 	if err != nil {

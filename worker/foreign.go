@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// fileIn returns a setting that is a file or folder which a command has handed on.
+// fileSetting returns the value of a setting if it is a file or directory that a command step produced.
 func fileIn(config, setting string) (file cas.File, is bool) {
 	var settings map[string]json.RawMessage
 	var path string
@@ -23,7 +23,7 @@ func fileIn(config, setting string) (file cas.File, is bool) {
 	return source.StoredFile(path)
 }
 
-// exportForeign registers a model that a command has made, once it has answered made-up records.
+// exportImported registers a model file that a command produced, after checking it with synthetic records.
 func exportForeign(ctx context.Context, step Step, file cas.File) (map[string]any, error) {
 	var config struct{ Name string }
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -37,7 +37,7 @@ func exportForeign(ctx context.Context, step Step, file cas.File) (map[string]an
 	if err != nil {
 		return nil, fmt.Errorf("export: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(folder) }() // Nothing depends on it.
+	defer func() { _ = os.RemoveAll(folder) }() // A leftover directory is harmless.
 	path := filepath.Join(folder, file.Name)
 	objects := cas.In(step.Store)
 	if err := objects.Fetch(ctx, file, path); err != nil {

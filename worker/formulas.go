@@ -12,10 +12,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// columnList is the columns that some formulas read, each once.
+// columnList is the deduplicated list of columns that a set of formulas reads.
 type columnList []string
 
-// add returns the places of the columns of a formula.
+// add adds the columns of a formula and returns their indices in the list.
 func (l *columnList) add(f *formula.Formula) (places []int) {
 	for _, column := range f.Columns() {
 		place := slices.Index(*l, column.Name)
@@ -28,24 +28,24 @@ func (l *columnList) add(f *formula.Formula) (places []int) {
 	return places
 }
 
-// row is a record as formulas see it.
+// row is a record with the context that formulas need.
 type row struct {
 	fields []string
-	// origins has one for each field, which is nil unless a formula reads that as a string.
+	// origins has one entry per field, which is nil unless a formula reads the field as a string.
 	origins []*formula.Origin
-	// wrong puts the file, line and column of a field before an error.
+	// wrapErr prefixes an error with the file, line and column of a field.
 	wrong func(place int, err error) error
 }
 
-// boundFormula knows where its columns are in a record.
+// boundFormula is a formula whose columns are resolved to indices in a record.
 type boundFormula struct {
 	*formula.Formula
 	places []int
 	fields []formula.Value // of the last record
-	notes  *Notes          // for warnOfCode; nil once it has warned
+	notes  *Notes          // for warnIfAmbiguous; nil after the warning
 }
 
-// bind parses a text and adds its columns to a list.
+// bind parses a formula and adds its columns to the list.
 func (l *columnList) bind(e edition.Edition, text string) (*boundFormula, error) {
 	f, err := formula.Parse(e, text)
 	if err != nil {
@@ -54,7 +54,7 @@ func (l *columnList) bind(e edition.Edition, text string) (*boundFormula, error)
 	return &boundFormula{Formula: f, places: l.add(f), fields: make([]formula.Value, len(f.Columns()))}, nil
 }
 
-// read takes the fields of a record.
+// read parses the formula's fields of a record into f.fields.
 func (f *boundFormula) read(r row, markers *model.Markers) (err error) {
 	for i, column := range f.Columns() {
 		place := f.places[i]
@@ -70,7 +70,7 @@ func (f *boundFormula) read(r row, markers *model.Markers) (err error) {
 	return nil
 }
 
-// evaluate returns the value of a formula of one record.
+// evaluate returns the value of a per-record formula.
 func (f *boundFormula) evaluate(r row, markers *model.Markers) (formula.Value, error) {
 	if err := f.read(r, markers); err != nil {
 		return formula.Value{}, err
@@ -82,8 +82,8 @@ func (f *boundFormula) evaluate(r row, markers *model.Markers) (formula.Value, e
 	return v, f.locate(r, v.Err())
 }
 
-// locate puts the place of the offending field before an error of the formula. The error of a computed value gets
-// that of the first column.
+// locate prefixes a formula error with the location of the offending field. An error in a computed value gets the
+// location of the first column.
 func (f *boundFormula) locate(r row, err error) error {
 	if err == nil || len(f.places) == 0 {
 		return err
@@ -95,7 +95,7 @@ func (f *boundFormula) locate(r row, err error) error {
 	return r.wrong(f.places[max(i, 0)], err)
 }
 
-// typedValue reads a field by the rules of edition.TypedFormulas.
+// typedValue parses a field by the rules of edition.TypedFormulas.
 func typedValue(text string, column formula.Column, origin *formula.Origin, markers *model.Markers) (formula.Value, error) {
 	if column.Kind == formula.Number {
 		return numberValue(text, column.Name, markers)
@@ -104,12 +104,12 @@ func typedValue(text string, column formula.Column, origin *formula.Origin, mark
 	switch {
 	case column.Kind != formula.Text:
 		return v, err
-	case !v.Is && origin.IsText() && text != "": // An earlier formula has made it a string.
+	case !v.Is && origin.IsText() && text != "": // An earlier formula produced this string.
 		return formula.Field(text, origin), nil
 	case !v.Is:
 		return formula.Marker(text), nil
 	}
-	// Among numbers and times "?" is a missing value, unless the formula treats the column as strings.
+	// In a column of numbers or times, "?" is a missing value, unless the formula treats the column as strings.
 	if column.Free && origin.Type != nil && markers.Placeholder(strings.TrimSpace(text)) {
 		if t, err := origin.Type(); err != nil || t.Numbers || t.Times {
 			return formula.Value{}, err
@@ -118,7 +118,8 @@ func typedValue(text string, column formula.Column, origin *formula.Origin, mark
 	return formula.Field(text, origin), nil
 }
 
-// numberValue reads a field as a number. If it is a time, the formula is the likelier mistake.
+// numberValue parses a field as a number. If the field is a time, the error suggests fixing the formula, which is the
+// likelier mistake.
 func numberValue(text, column string, markers *model.Markers) (formula.Value, error) {
 	v, err := dataloader.ExactQuantity(text, markers)
 	if err != nil && model.IsQuantity(strings.TrimSpace(text)) {
@@ -128,7 +129,7 @@ func numberValue(text, column string, markers *model.Markers) (formula.Value, er
 	return v, err
 }
 
-// reference returns how a formula names a column.
+// reference returns the formula syntax that refers to a column.
 func reference(column string) string {
 	if f, err := formula.Parse(edition.Newest, column); err == nil && len(f.Columns()) == 1 && f.Columns()[0].Name == column {
 		return column
@@ -136,7 +137,8 @@ func reference(column string) string {
 	return fmt.Sprintf("column(%q)", column)
 }
 
-// warnOfCode warns if the last record has no result and has NA in a column of words, where that may be a code.
+// warnIfAmbiguous warns if the last record has "NA" in a text column, where it may be a real value (such as Namibia's
+// country code) rather than a missing one.
 func (f *boundFormula) warnOfCode(r row) {
 	for i, column := range f.Columns() {
 		origin := r.origins[f.places[i]]
@@ -152,7 +154,7 @@ func (f *boundFormula) warnOfCode(r row) {
 	}
 }
 
-// fieldValue reads a field as a kind of value.
+// fieldValue parses a field as the given kind of value.
 func fieldValue(text string, kind formula.Kind, markers *model.Markers) (formula.Value, error) {
 	if kind == formula.Number {
 		x, err := dataloader.Quantity(text, markers)

@@ -20,14 +20,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// minParallelWork is the number of records times parameters of a replica from which other processors are worth waking. A row
-// of a table is found and read in pieces, so that it counts like many parameters of a matrix.
+// minParallelWork is the work per replica (see objective.work) from which computing replicas in parallel pays off.
+// rowWork is the cost of looking up an embedding row, in equivalent dense parameters.
 const (
 	minParallelWork = 1 << 18
 	rowWork         = 64
 )
 
-// work is how much a replica has to do for a version, in records times parameters.
+// work estimates the cost of one replica for one version, in records times parameters.
 func (o *objective) work() int {
 	work := o.model.NumParameters()
 	for _, table := range o.model.Tables() {
@@ -36,34 +36,36 @@ func (o *objective) work() int {
 	return int(o.perVersion()) * o.plan.Batch * work
 }
 
-// objective is what a training minimises: a pure function of training step, replica and parameters.
+// objective is the function that a training job minimizes. It is a pure function of training step, replica and
+// parameters.
 type objective struct {
 	model    *model.Model
 	division *model.Division
 	table    *dataloader.Table
-	// release ends the use of the table.
+	// release frees the table.
 	release func()
 	plan    dataloader.Plan
-	groups  *dataloader.Groups // for models that rank within groups, else nil
+	groups  *dataloader.Groups // nil unless the model ranks within groups
 	codec   codec.Codec
-	local   *local // nil in other modes
-	// programs are nil for a model of layers.
+	local   *local // nil unless the mode is local
+	// external is nil for a model of built-in layers.
 	programs programs
 	pace
 	partitions int
-	// end is the version with which this part of the training ends; 0 for the last one of all.
+	// end is the version at which this round of successive halving stops; 0 means the end of the job.
 	end uint64
 	// earlierSteps is the number of training steps before a warm start. Random streams continue after them.
 	earlierSteps uint64
 }
 
-// programs compute the gradients of a model that is a program of somebody's own.
+// gradientSource computes gradients in a user's program.
 type programs interface {
-	// gradient fills in gradient, loss and count of a replica for training step t. It is asked for several replicas at once.
+	// gradient sets the gradient, loss and count of a replica for training step t. It is called concurrently for
+	// different replicas.
 	gradient(r *replica, t uint64, parameters []float32) error
 }
 
-// openObjective reads the data of a training and checks its settings.
+// openObjective validates the settings of a training job and loads its data.
 func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (o objective, err error) {
 	if o.model, err = model.New(config.Model, config.Data.Schema); err != nil {
 		return o, Permanent(err)
@@ -106,7 +108,7 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	return o, nil
 }
 
-// recordsOf returns the records that a replica uses in training step t, in its own memory.
+// recordsOf returns the indices of a replica's records in training step t. It reuses r.records.
 func (o *objective) recordsOf(r *replica, t uint64) []int {
 	if o.groups != nil {
 		return o.groups.Draw(o.plan, r.records, t, r.index)
@@ -114,45 +116,47 @@ func (o *objective) recordsOf(r *replica, t uint64) []int {
 	return o.plan.Draw(r.records, t, r.index)
 }
 
-// replica is a logical worker with the memory that its gradient needs.
+// replica is a logical data-parallel worker, with the buffers for its gradient.
 type replica struct {
 	index     int
-	shard     int               // of a divided model, else 0: the gradient is that of its parameters
-	seat      *paramserver.Seat // in the exchange with the others; nil for a model that is whole
+	shard     int               // shard whose gradient this is; 0 unless the model is sharded
+	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
 	workspace *model.Workspace
 	records   []int
 	now       drawn
-	next      drawn // for the step after that; unused without a table
+	next      drawn // prefetched for the next step; unused without an embedding table
 
-	// What the last training step gave: sums over the records, or over a subtree that begins with this replica.
+	// Results of the last training step: sums over the replica's records, or over a subtree that starts at this
+	// replica.
 	gradient []float32
 	rows     shard.RowGradients
 	loss     float64
 	count    int
 	control  *optim.Control // nil for most models
 
-	embeddings embeddings // for a program
+	embeddings embeddings // used only by a program
 
 	own   ownState
-	held  held                  // by the codec topk
-	clock uint64                // training steps that the servers have; 0 where all replicas share their steps
-	sums  [2]shard.RowGradients // memory for rows of subtrees; one of them is free at any time
+	held  held                  // used only by the topk codec
+	clock uint64                // training steps that the servers have applied; 0 in the synchronous modes
+	sums  [2]shard.RowGradients // double buffer for the row gradients of subtrees
 }
 
-// gradientLen is the number of values in the gradient of a replica, or of a shard of one.
+// gradientLen returns the number of values in the gradient of a replica, or of one shard of it.
 func (o *objective) gradientLen(leaf int) int {
 	_, shard := o.leaf(leaf)
 	first, end := o.division.Range(shard)
 	return end - first
 }
 
-// draw reads the records of a replica in training step t.
+// draw loads the records of a replica for training step t.
 func (o *objective) draw(r *replica, t uint64) {
 	r.records = o.recordsOf(r, t)
 	o.table.Batch(r.records, &r.now.batch)
 }
 
-// compute makes the gradient of the records that a replica has drawn for training step t. Only a program can fail.
+// compute computes the gradient of the records that a replica has drawn for training step t. Only a user's program can
+// fail.
 func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	if o.programs != nil {
 		return o.programs.gradient(r, t, parameters)
@@ -163,31 +167,31 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	return nil
 }
 
-// draws names the random numbers of a replica in training step t. A gang has at most 2^16 replicas.
+// draws returns the key of a replica's random stream in training step t. A job has at most 2^16 replicas.
 func (o *objective) draws(r *replica, t uint64) random.Key {
 	return random.Key{Seed: o.plan.Seed, Purpose: random.Dropout, Stream: (o.earlierSteps+t)<<16 | uint64(r.index)}
 }
 
-// share is the part of every training step that this worker carries.
+// replicaSet is the set of replicas that this worker computes in every training step.
 type share struct {
 	objective     *objective
-	replicas      []*replica // by shard and index ascending
+	replicas      []*replica // sorted by shard, then index
 	cover         []subtree
-	singles       []subtree                  // the replicas, each by itself
-	together      uint64                     // training step from which cover is sent; before it some partitions lack some replicas
-	contributions []paramserver.Contribution // one for each subtree of cover
-	ahead         *lookahead                 // nil for a model without a table
-	interrupt     context.CancelCauseFunc    // ends all that shards exchange
+	singles       []subtree                  // one subtree per replica
+	together      uint64                     // first training step that sends cover; before it, some partitions lack some replicas
+	contributions []paramserver.Contribution // one per subtree of cover
+	ahead         *lookahead                 // nil for a model without an embedding table
+	interrupt     context.CancelCauseFunc    // cancels the exchanges between shards
 }
 
-// subtree is what this worker contributes at once: the gradient of a subtree of replicas, for one shard of the model.
+// subtree identifies one contribution: the summed gradient of a subtree of replicas, for one shard of the model.
 type subtree struct {
 	shard int
 	shard.Subtree
 }
 
-// newShare takes the indices that an assignment has for this worker, and memory for the gradient of each; it makes that itself if
-// there is none.
+// newReplicaSet returns the set for the indices assigned to this worker. gradients optionally supplies a buffer for
+// each.
 func newShare(o *objective, carried []uint32, gradients ...[]float32) *share {
 	s := &share{objective: o}
 	for i, leaf := range carried {
@@ -211,14 +215,14 @@ func newShare(o *objective, carried []uint32, gradients ...[]float32) *share {
 	return s
 }
 
-// cover returns the subtrees that a worker contributes if it carries some indices.
+// cover returns the largest subtrees that a worker with the assigned indices can sum locally.
 func (o *objective) cover(carried []uint32) []subtree {
 	var singles, cover []subtree
 	for _, leaf := range carried {
 		index, m := o.leaf(int(leaf))
 		singles = append(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}})
 	}
-	if o.codec != codec.None { // Rule C5: what a codec rounds has not been added to anything
+	if o.codec != codec.None { // C5: a lossy codec must see each gradient before any summation.
 		return singles
 	}
 	for m := range o.division.NumShards() {
@@ -241,11 +245,11 @@ func (s *share) find(shard, index int) *replica {
 	return nil
 }
 
-// compute returns this worker's contributions to the step from version t to t+1. They are valid until the next call. Only a divided
-// model can fail, by what its shards exchange, and a program.
+// compute returns this worker's contributions to the step from version t to t+1. They are valid until the next call. It
+// can fail only for a sharded model or a user's program.
 //
-// Processors share the replicas, never the sums within one, and subtrees are added in their fixed order afterwards: so
-// their number changes no bit.
+// Replicas run in parallel, but no sum within a replica is split, and subtrees are added in a fixed order afterward.
+// The result is therefore independent of the number of CPUs.
 func (s *share) compute(t uint64, parameters []float32) ([]paramserver.Contribution, error) {
 	compute := s.computeReplicas
 	if s.objective.divided() {
@@ -261,7 +265,7 @@ func (s *share) computeReplicas(t uint64, parameters []float32) error {
 	o := s.objective
 	processors := min(runtime.GOMAXPROCS(0), len(s.replicas))
 	if o.programs != nil {
-		processors = len(s.replicas) // Their programs compute, and this process waits.
+		processors = len(s.replicas) // The programs do the work; these goroutines only wait.
 	} else if o.work() < minParallelWork {
 		processors = 1
 	}
@@ -287,7 +291,7 @@ func (s *share) computeReplicas(t uint64, parameters []float32) error {
 	return running.Wait()
 }
 
-// add makes contributions of what the replicas have computed for training step t.
+// reduce sums the replicas' results for training step t into contributions.
 func (s *share) add(t uint64) []paramserver.Contribution {
 	made, cover := s.contributions[:0], s.cover
 	if t < s.together {
@@ -314,7 +318,7 @@ func (s *share) add(t uint64) []paramserver.Contribution {
 	return made
 }
 
-// replica makes the gradient of one replica in training step t, unless the servers have it.
+// computeReplica computes the gradient of one replica in training step t, unless the servers already have it.
 func (s *share) replica(r *replica, t uint64, parameters []float32) error {
 	if r.clock > t {
 		return nil
@@ -323,14 +327,14 @@ func (s *share) replica(r *replica, t uint64, parameters []float32) error {
 		return s.objective.round(r, t, parameters)
 	}
 	if s.objective.table == nil {
-		// The program has data of its own.
+		// The script loads its own data.
 	} else if s.ahead == nil {
 		s.objective.draw(r, t)
 	} else {
 		s.ahead.begin(r)
 	}
 	if err := s.objective.compute(r, t, parameters); err != nil {
-		return err // The rows have no gradient.
+		return err
 	}
 	if s.objective.codec == codec.TopK {
 		s.objective.holdBack(r)
@@ -341,7 +345,7 @@ func (s *share) replica(r *replica, t uint64, parameters []float32) error {
 	return nil
 }
 
-// join adds the right half of a subtree to the left one.
+// merge adds the right half of a subtree to the left half.
 func (s *share) join(left, right *replica) *replica {
 	kernel.Add(left.gradient, right.gradient)
 	if s.ahead != nil {
@@ -355,7 +359,7 @@ func (s *share) join(left, right *replica) *replica {
 	return left
 }
 
-// loss is the mean loss over all records of training step t. pull reads rows of the model's table, of the same version as the
+// loss returns the mean loss over all records of training step t. pull must read embedding rows at the same version as
 // parameters.
 func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...paramserver.Rows) error) (float64, error) {
 	step := *o

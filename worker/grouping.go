@@ -8,12 +8,12 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// distinctRecords finds records that have the same values in some columns as an earlier one.
+// distinctRecords implements the unique setting: it detects records whose key columns equal those of an earlier record.
 type distinctRecords struct {
 	*keyColumns
 	seen map[string]bool
 	room *room
-	// dropped is the number of records that were not new.
+	// dropped is the number of duplicates.
 	dropped int
 }
 
@@ -31,13 +31,14 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 	return true, d.room.take("unique", []string{key})
 }
 
-// groups make one record of all with the same values. They keep the order in which these came first.
+// groups implements the group setting: it aggregates records with equal keys into one. Groups are in order of first
+// appearance.
 type groups struct {
 	by      *keyColumns
 	totals  []*madeColumn
 	markers *model.Markers
 	room    *room
-	places  map[string]int // in all
+	places  map[string]int // index in all, by key
 	all     []*group
 }
 

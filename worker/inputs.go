@@ -7,12 +7,12 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 )
 
-// OpenFile opens a file that belongs to no step. Steps open theirs by Step.files.
+// OpenFile opens a data file outside of any step. Operators open their files through Step.Files.
 func OpenFile(ctx context.Context, path string) (dataloader.Input, error) {
 	return source.Open(ctx, path)
 }
 
-// files finds and opens what the step reads: files that were submitted with its run, and those that other steps have made.
+// files returns the resolver for the step's inputs: files submitted with the run, and outputs of other steps.
 func (step Step) files() *source.Files {
 	if step.Files != nil {
 		return step.Files

@@ -13,23 +13,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// join adds columns of another table, which it has in memory.
+// join is a hash join that appends the columns of another table, which it holds in memory.
 type join struct {
 	name      string
-	left      *keyColumns // of the record
-	added     int         // columns
+	left      *keyColumns // key columns of the input record
+	added     int         // number of appended columns
 	otherwise string
 	partners  map[string][]string // by key: the key columns, then the added ones
 	empty     []string
 	spellings *spellings // of the other table's keys
 
-	// matched reports whether any record has found a partner, and tried whether any has looked for one. leftExample and
+	// matched reports whether any record found a match, and tried whether any was looked up. leftExample and
 	// rightExample are the first complete key of each table.
 	matched, tried            bool
 	leftExample, rightExample string
 }
 
-// addJoin reads the other table of a join.
+// addJoin loads the right-hand table of a join.
 func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig) error {
 	files, err := t.step.resolve(ctx, config.Data, dataloader.Preparation{ReadOptions: config.Read})
 	if err != nil {
@@ -124,10 +124,10 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	return err
 }
 
-// extend appends the partner's columns to a record.
+// extend appends the columns of the matching record, or empty values if there is none.
 func (j *join) extend(record []string) (extended []string, found bool) {
 	j.tried = true
-	partner, found := j.partners[j.left.key(record)] // No partner has a missing value in its key.
+	partner, found := j.partners[j.left.key(record)] // Keys with a missing value are never in the map.
 	if !found {
 		if j.leftExample == "" && j.left.isComplete(record) {
 			j.leftExample = j.left.quote(record)

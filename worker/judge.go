@@ -15,38 +15,39 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// A training with validation data scores every so many versions, and its result is the best of them. All follows from these scores:
-//
-//   - The worker that carries replica 0 scores a version before it contributes to the next one. Until then no partition can go on, so
-//     the version is the newest everywhere, and every worker that takes its place finds it.
-//   - It goes on only when the scores are stored and the version is in a committed checkpoint. So whoever has a later version finds both.
-//   - The training ends early if it does not go on at all. The others wait for it, until they are told that the step has its outputs.
+// A job with validation data scores versions at a fixed interval, and outputs the best one. The choice depends only on
+// the scores, regardless of failures (T2, T3):
+//   - The lead worker scores a version before it contributes to the next. Until then no partition can advance, so a
+//     replacement worker finds the same version.
+//   - It continues only once the scores are stored and the version is in a committed checkpoint, so both exist for
+//     every earlier scored version.
+//   - It stops the job early by not continuing. The other workers wait for it until the coordinator stops them.
 
-// judge scores versions.
+// validator scores versions on the validation set.
 type judge struct {
 	contest
 	metric  string
 	scorer  scorer
-	initial []float32 // rows of the keys of the validation data as they are before they have learned anything
+	initial []float32 // initial embedding rows of the validation set's keys
 	release func()
 	warned  bool // about a prediction that is not finite
 }
 
-// scorePrefix begins the names of scores among the points of a training.
+// scorePrefix prefixes the names of validation scores in the metric series.
 const scorePrefix = "validation_"
 
-// isJudged reports whether a version is scored.
+// isScored reports whether a version is scored on the validation set.
 func (t *trainer) isJudged(version uint64) bool {
 	return t.scoreEvery > 0 && version > 0 && (version%t.scoreEvery == 0 || version == t.versions())
 }
 
-// openJudge reads the validation data.
+// openValidator loads the validation set, if there is one and it is not loaded yet.
 func (t *trainer) openJudge(ctx context.Context) error {
 	if t.judge != nil || t.scoreEvery == 0 {
 		return nil
 	}
 	data := *t.config.Validation
-	data.Schema = t.config.Data.Schema // The records must look as they do in training.
+	data.Schema = t.config.Data.Schema // The records must be encoded as in training.
 	table, release, err := openTable(ctx, t.step, data)
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
@@ -67,7 +68,7 @@ func (t *trainer) openJudge(ctx context.Context) error {
 	return nil
 }
 
-// resume takes the scores that are stored of the versions before this one.
+// resume replays the stored scores of the versions before the given one.
 func (j *judge) resume(o *objective, version uint64, patience int, series *series.Series) {
 	j.contest = contest{higher: moreIsBetter(j.metric), patience: patience}
 	for step, score := range series.Values(scorePrefix + j.metric) {
@@ -77,10 +78,11 @@ func (j *judge) resume(o *objective, version uint64, patience int, series *serie
 	}
 }
 
-// pullKeys is how many rows are asked for at once.
+// pullKeys is the maximum number of embedding rows per pull.
 const pullKeys = 1 << 18
 
-// pull reads the rows that the validation data names. Those that have learned nothing say nothing, as in evaluate.
+// pull reads the embedding rows of the validation set. Rows that still have their initial value are zeroed, as Evaluate
+// does for unknown keys.
 func (j *judge) pull(client *paramserver.Client, version uint64, parameters []float32) error {
 	if j.scorer.rows == nil {
 		return nil
@@ -101,7 +103,7 @@ func (j *judge) pull(client *paramserver.Client, version uint64, parameters []fl
 	return nil
 }
 
-// judgeVersion scores the version in t.parameters and sees to its checkpoint. It reports whether the training ends with it.
+// scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
 func (t *trainer) judgeVersion(ctx context.Context, client *paramserver.Client, version uint64) (over bool, err error) {
 	j, began := t.judge, time.Now()
 	if err := j.pull(client, version, t.parameters); err != nil {
@@ -156,7 +158,7 @@ func (t *trainer) judgeVersion(ctx context.Context, client *paramserver.Client, 
 	return j.isOver(), nil
 }
 
-// bestModel returns what the training hands on: the best version that was scored.
+// bestModel returns the best scored version and its number of embedding rows.
 func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
 	manifest, err := checkpoint.Find(ctx, t.cfg.Store, t.assignment.GetTraining(), t.judge.best)
 	if err != nil {

@@ -14,13 +14,13 @@ import (
 // 1.10, are equal unless the column is exact.
 type keyColumns struct {
 	names  []string
-	places []int  // in a record
-	exact  []bool // nil if none is
+	places []int  // indices in a record
+	exact  []bool // nil if no column is exact
 
-	// setting and notes are for the warning about merged spellings. notes is nil if none is due, or after it.
+	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
 	setting string
 	notes   *Notes
-	// spelled has the first values of each key that are not in their plain form; see remember.
+	// spelled holds the first spelling of each key that is not in canonical form; see remember.
 	spelled map[string][]string
 }
 
@@ -58,7 +58,7 @@ func (k *keyColumns) addColumn(name string, place int, isExact bool) {
 	k.names, k.places, k.exact = append(k.names, name), append(k.places, place), append(k.exact, isExact)
 }
 
-// value returns what is compared of the i-th key column.
+// value returns the comparison form of the i-th key column.
 func (k *keyColumns) value(record []string, i int) string {
 	if k.exact != nil && k.exact[i] {
 		return strings.TrimSpace(record[k.places[i]])
@@ -66,7 +66,7 @@ func (k *keyColumns) value(record []string, i int) string {
 	return model.PlainValue(record[k.places[i]])
 }
 
-// key returns a string that records with the same values share, missing ones included.
+// key returns a string that is equal for records with equal key values, including missing ones.
 func (k *keyColumns) key(record []string) string {
 	if len(k.places) == 1 {
 		return k.value(record, 0)
@@ -89,7 +89,7 @@ func (k *keyColumns) isComplete(record []string) bool {
 	return true
 }
 
-// written returns the key columns of a record as they are written.
+// rawValues returns the key columns of a record as spelled in the file.
 func (k *keyColumns) written(record []string) []string {
 	values := make([]string, len(k.places))
 	for i, place := range k.places {
@@ -115,7 +115,7 @@ func (k *keyColumns) describeMerge(first, record []string) string {
 	return ""
 }
 
-// warnIfMerged warns, once, of what describeMerge finds.
+// warnIfMerged warns once if describeMerge finds a difference.
 func (k *keyColumns) warnIfMerged(first, record []string) {
 	if k.notes == nil {
 		return
@@ -126,8 +126,8 @@ func (k *keyColumns) warnIfMerged(first, record []string) {
 	}
 }
 
-// remember keeps the spelling of the first record of a key for checkMerge, for callers that keep only keys. The usual,
-// plain spelling takes no memory.
+// remember saves the spelling of a key's first record for checkMerge, for callers that store only keys. The usual
+// canonical spelling needs no memory.
 func (k *keyColumns) remember(key string, record []string, room *room) error {
 	for i, place := range k.places {
 		if k.notes != nil && k.value(record, i) != strings.TrimSpace(record[place]) {

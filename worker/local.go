@@ -9,18 +9,19 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// local is training in rounds: every replica updates parameters of its own for some steps, then the servers average them. A
-// version is a round. Source: Stich 2019, "Local SGD Converges Fast and Communicates Little".
+// localSGD configures local SGD: in each round, every replica updates its own copy of the parameters for several steps,
+// and the servers then average the copies. One round produces one version. Source: Stich 2019, "Local SGD Converges
+// Fast and Communicates Little".
 //
-// The optimizer's state begins at 0 in every round, so nothing of it is lost with a worker: a round is a pure function of its
-// version, like a training step.
+// The optimizer state is reset in every round, so a worker failure loses nothing: like a training step, a round is a
+// pure function of its version.
 type local struct {
-	steps     uint64 // of a round; the last one may be shorter
+	steps     uint64 // per round; the last round may be shorter
 	optimizer optim.Optimizer
-	ends      []int // of the trained tensors
+	ends      []int // end offsets of the trained tensors
 }
 
-// newLocal returns nil for a training in another mode.
+// newLocalSGD returns nil if the job uses another mode.
 func newLocal(config *workflow.TrainConfig, m *model.Model) (*local, error) {
 	if config.Mode != workflow.ModeLocal {
 		return nil, nil
@@ -35,15 +36,15 @@ func newLocal(config *workflow.TrainConfig, m *model.Model) (*local, error) {
 	return &local{steps: uint64(config.AverageEvery), optimizer: optimizer, ends: m.TrainedEnds()}, err
 }
 
-// ownState is what a replica has for itself in a round.
+// localState is a replica's private parameters and optimizer state during a round.
 type ownState struct {
 	parameters []float32
 	optimizer  [][]float32
 }
 
-// round trains a replica from a version on. What it contributes is n·(parameters before − after), where n is the number of
-// records that it saw: the servers divide the sum by all records and subtract it, which leaves the mean of all replicas'
-// parameters, weighted by their records.
+// round runs one round of a replica, starting from a version. The replica contributes n·(parameters before − after),
+// where n is its number of records. The servers divide the sum by the total number of records and subtract it, which
+// yields the record-weighted mean of all replicas' parameters.
 func (o *objective) round(r *replica, version uint64, parameters []float32) error {
 	l, own := o.local, &r.own
 	own.parameters = append(own.parameters[:0], parameters...)
@@ -80,7 +81,7 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 	return nil
 }
 
-// versions is the number of versions that the training makes, or this part of it.
+// versions returns the last version of the job, or of this round of successive halving.
 func (o *objective) versions() uint64 {
 	if o.end > 0 {
 		return o.end
@@ -88,7 +89,7 @@ func (o *objective) versions() uint64 {
 	return (o.plan.Steps() + o.perVersion() - 1) / o.perVersion()
 }
 
-// records is the number of records that all replicas use on the way from version t to t+1.
+// records returns the number of records that all replicas use between versions t and t+1.
 func (o *objective) records(t uint64) int {
 	count := 0
 	for step := t * o.perVersion(); step < min((t+1)*o.perVersion(), o.plan.Steps()); step++ {
@@ -97,7 +98,7 @@ func (o *objective) records(t uint64) int {
 	return count
 }
 
-// perVersion is the number of training steps, as the data plan counts them, that make a version.
+// perVersion returns the number of data plan steps per version.
 func (o *objective) perVersion() uint64 {
 	if o.local == nil {
 		return 1

@@ -9,32 +9,32 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// lookahead knows which rows of the model's table the next training step reads. That follows from the data plan, so the pull
-// of a version already names the rows of the step that begins with it, and a step remains one round trip.
+// prefetcher computes which embedding rows the next training step reads. The data plan determines them, so the pull of
+// a version can also request the rows of the step that starts from it, and a step needs only one round trip.
 type lookahead struct {
 	dimension int // of a row
-	// wanted are the rows that all replicas of this worker name together, by key: of the step that was prepared last.
+	// wanted is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
 	wanted [1]paramserver.Rows
 
-	// Scratch over all keys of the data. An id is the place of a key there.
+	// Scratch space over all keys of the dataset. An id is an index into keys.
 	keys  []uint64 // ascending
-	named []uint32 // for each id, while a list is made: its place there, counted from 1; otherwise 0
-	marks []uint64 // a bit for each id
-	all   []uint32 // the marked ones, ascending
+	named []uint32 // by id: 1-based position in the list being built, or 0
+	marks []uint64 // bit set of ids
+	all   []uint32 // marked ids, ascending
 }
 
-// drawn are the records of a replica in one training step, and the rows that they name. The rows of a batch are numbered as
-// the records name them first; only what travels is in the order of keys.
+// drawnBatch holds a replica's records for one training step, and the embedding rows that they use. Within a batch,
+// rows are numbered in order of first use; on the wire they are sorted by key.
 type drawn struct {
 	batch  model.Batch
-	memory model.Batch // for records that have to be copied
-	short  model.Batch // for their lists, if an embedding sees the ends of these alone
-	places []uint32    // what the batch's categories become: numbers of rows
-	table  []float32   // memory for the rows
-	ids    []uint32    // of each row
-	counts []uint32    // how often the records name it
-	among  []uint32    // its place in the rows wanted
-	order  []uint32    // the rows by key
+	memory model.Batch // buffer for records that must be copied
+	short  model.Batch // buffer for lists that an embedding truncates to their last items
+	places []uint32    // the batch's categories as row numbers
+	table  []float32   // buffer for the rows
+	ids    []uint32    // id of each row
+	counts []uint32    // number of uses of each row
+	among  []uint32    // position of each row in prefetcher.wanted
+	order  []uint32    // row numbers sorted by key
 
 	gradients shard.RowGradients
 }
@@ -43,17 +43,17 @@ func newLookahead(keys []uint64, dimension int) *lookahead {
 	return &lookahead{dimension: dimension, keys: keys, named: make([]uint32, len(keys)), marks: make([]uint64, (len(keys)+63)/64)}
 }
 
-// mostSharedValues bounds each piece of memory for rows that a worker shares with servers. More rows than fit are copied on their way.
+// maxSharedValues limits each row buffer that a worker shares with servers. Rows that do not fit are copied instead.
 const mostSharedValues = 4 << 20
 
-// rowLengths says how much memory keepRowsIn needs: for the rows that are read, and twice for those of each contribution.
+// rowLengths returns the buffer sizes that useRowBuffers needs: one for pulled rows, and two for each contribution.
 func (o *objective) rowLengths(carried []uint32) []int {
 	tables := o.model.Tables()
 	if len(tables) == 0 || o.table == nil {
 		return nil
 	}
 	values := func(replicas int) int {
-		rows := min(replicas*o.plan.Batch*o.table.NumCategories(), 2*len(o.table.Keys())) // A sum asks for the rows of both its halves.
+		rows := min(replicas*o.plan.Batch*o.table.NumCategories(), 2*len(o.table.Keys())) // A merge reserves space for the rows of both halves.
 		return min(rows*tables[0].Dimension, mostSharedValues)
 	}
 	lengths := []int{values(len(carried))}
@@ -63,7 +63,7 @@ func (o *objective) rowLengths(carried []uint32) []int {
 	return lengths
 }
 
-// keepRowsIn lets rows and their gradients lie in memory of the sizes that rowLengths has named.
+// useRowBuffers places rows and row gradients in buffers of the sizes that rowLengths returned.
 func (s *share) keepRowsIn(rooms [][]float32) {
 	if len(rooms) == 0 {
 		return
@@ -79,8 +79,9 @@ func (s *share) keepRowsIn(rooms [][]float32) {
 	}
 }
 
-// prepare draws the records of training step t and returns the rows that it reads. What the replicas have in hand stays as it
-// is: it may be on its way to the servers. After the last step there are no records. Without a table there is nothing to do.
+// prepare draws the records of training step t and returns the embedding rows to pull for it. It leaves the replicas'
+// current batches untouched, because their gradients may be in flight. After the last step it draws no records. It
+// returns nil for a model without an embedding table.
 func (s *share) prepare(t uint64) []paramserver.Rows {
 	a := s.ahead
 	if a == nil {
@@ -98,7 +99,7 @@ func (s *share) prepare(t uint64) []paramserver.Rows {
 	return a.wanted[:]
 }
 
-// name numbers the rows of a batch, whose categories become these numbers.
+// indexRows numbers the distinct rows of a batch, and replaces its categories with those numbers.
 func (a *lookahead) name(d *drawn) {
 	d.ids, d.counts = d.ids[:0], d.counts[:0]
 	d.places = sparse.Resize(d.places, len(d.batch.Categories))
@@ -124,14 +125,14 @@ func (a *lookahead) name(d *drawn) {
 	}
 }
 
-// unite makes one list of the rows that all replicas name.
+// mergeRows builds the union of the rows that the replicas use.
 func (a *lookahead) unite(replicas []*replica) {
 	if len(replicas) > 1 {
 		for _, r := range replicas {
 			a.mark(r.next.ids)
 		}
 		a.collect()
-	} // A single replica has just left its own list there.
+	} // With a single replica, indexRows has left its list in a.all.
 	wanted := &a.wanted[0]
 	wanted.Keys = sparse.Resize(wanted.Keys, len(a.all))
 	wanted.Values = sparse.Resize(wanted.Values, len(a.all)*a.dimension)
@@ -169,7 +170,7 @@ func (a *lookahead) collect() {
 	}
 }
 
-// begin gives a replica the records that were drawn for it, and the rows that have arrived for them.
+// begin makes the prefetched batch the replica's current one, and copies in its pulled rows.
 func (a *lookahead) begin(r *replica) {
 	r.now, r.next = r.next, r.now
 	r.now.table = sparse.Resize(r.now.table, len(r.now.ids)*a.dimension)
@@ -177,7 +178,7 @@ func (a *lookahead) begin(r *replica) {
 	copyRows(r.now.table, a.wanted[0].Values, r.now.among, a.dimension)
 }
 
-// end brings the gradient of a replica's rows into the order of keys.
+// end sorts a replica's row gradients by key.
 func (a *lookahead) end(r *replica) {
 	copyRows(r.now.gradients.Values, r.workspace.TableGradient(), r.now.order, a.dimension)
 	r.rows = r.now.gradients

@@ -10,7 +10,8 @@ import (
 	"github.com/weir-ml/weir/training/ledger"
 )
 
-// metrics count training steps. The two times tell whether a training waits for its workers or for its parameter servers.
+// metrics are the worker's Prometheus counters. Comparing compute and exchange time shows whether workers or parameter
+// servers are the bottleneck.
 type metrics struct {
 	steps, examples                 prometheus.Counter
 	computeSeconds, exchangeSeconds prometheus.Counter
@@ -41,7 +42,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-// step counts a training step that computed for some time and then exchanged.
+// observeStep counts a training step with its compute and exchange times.
 func (m *metrics) step(contributions []paramserver.Contribution, compute, exchange time.Duration) {
 	records := 0
 	for i := range contributions {

@@ -15,14 +15,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// complete returns the settings of an operator with all that it has to know of its models and data. A model that was exported comes as the
-// place of its files; here it gets what a trained one has, so that operators need not care which it is. A table in the place of a data set
-// becomes one, as the model beside it needs it.
+// resolveSettings returns the step's settings with model and dataset references expanded. An exported model arrives as
+// a blob prefix, and gets the fields of a trained model, so that operators handle both alike. A table name given for a
+// dataset becomes a dataset with the schema of the step's model.
 func complete(ctx context.Context, step Step) (config string, err error) {
 	operator := workflow.OperatorNamed(step.Spec.GetOperator())
 	var settings map[string]json.RawMessage
 	if operator == nil || json.Unmarshal([]byte(step.Spec.GetConfig()), &settings) != nil {
-		return step.Spec.GetConfig(), nil // The operator says what is wrong.
+		return step.Spec.GetConfig(), nil // The operator reports the error.
 	}
 	changed := false
 	set := func(name string, value any) error {
@@ -86,13 +86,13 @@ func complete(ctx context.Context, step Step) (config string, err error) {
 	return string(content), err
 }
 
-// notTrained refuses a model from elsewhere where the way matters in which Weir's own models see their data.
+// importedModelError rejects an imported model in an operator that depends on Weir's own input encoding.
 func notTrained(setting, name, operator string) error {
 	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; export and serve it, "+
 		"then use 'weir predict', or pass its file to a command step", setting, name, operator))
 }
 
-// describeExported fills in what the files of an exported model say, but for the parameters.
+// describeExported fills in t from the description file of an exported model.
 func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	content, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
@@ -106,7 +106,7 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	return nil
 }
 
-// readExported is readTrained for a model that was exported.
+// readExported is readTrained for an exported model.
 func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundle, *model.Model, error) {
 	description, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
@@ -126,10 +126,11 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	return bundle, m, checkpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))
 }
 
-// frameworkBytes is what PyTorch takes before it has computed anything.
+// frameworkBytes is the memory that PyTorch uses before it computes anything.
 const frameworkBytes = 500 << 20
 
-// answer starts the program of a model that only itself can compute, and lets it answer for the bundle until end is called.
+// startProgram starts the program of a model that has no ONNX graph, and installs it as b.Network until stop is called.
+// It does nothing for other models.
 func answer(ctx context.Context, step Step, b *model.Bundle) (end func(), err error) {
 	p := b.Spec.Program
 	if p == nil || b.Network != nil {
@@ -144,10 +145,10 @@ func answer(ctx context.Context, step Step, b *model.Bundle) (end func(), err er
 		return nil, programError(err)
 	}
 	b.Network = answering
-	return func() { _ = answering.Close() }, nil // It has answered all that it was asked.
+	return func() { _ = answering.Close() }, nil // No prediction is pending.
 }
 
-// storedError marks what is missing as permanent: exported files never change.
+// storedError marks a missing file as permanent, because exported files are immutable.
 func storedError(err error) error {
 	if errors.Is(err, blob.ErrNotFound) {
 		return Permanent(err)
@@ -155,7 +156,7 @@ func storedError(err error) error {
 	return err
 }
 
-// tableFor describes the records of a table as a model needs them.
+// tableFor describes a table as a dataset with a model's schema.
 func tableFor(ctx context.Context, step Step, name string, schema model.Schema) (dataloader.Dataset, error) {
 	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatim(schema)})
 	if err != nil {

@@ -7,17 +7,17 @@ import (
 	"sync"
 )
 
-// notesOutput is the output of any step that has what a person should know although the step succeeded: a list of sentences.
+// notesOutput is the name of the output that lists the warnings of a successful step.
 const notesOutput = "notes"
 
-// Notes collects these sentences, each once.
+// Notes collects the distinct warnings of a step. It is safe for concurrent use, and a nil *Notes discards them.
 type Notes struct {
 	logger *slog.Logger
-	mu     sync.Mutex // guards texts
+	mu     sync.Mutex // guards messages
 	texts  []string
 }
 
-// Notef adds a sentence that says what is odd and what to do about it. It also goes to the log.
+// Notef adds and logs a warning, which should state the problem and the fix.
 func (n *Notes) Notef(format string, args ...any) {
 	if n == nil {
 		return
@@ -32,7 +32,7 @@ func (n *Notes) Notef(format string, args ...any) {
 	n.logger.Warn(text)
 }
 
-// addTo puts the notes among the outputs of a step.
+// addTo adds the warnings to the outputs of a step.
 func (n *Notes) addTo(outputs map[string]any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -11,28 +11,28 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Step is what an operator gets to work with.
+// Step is the input of an operator.
 type Step struct {
 	// Spec holds the operator's settings as JSON (package workflow has a type for each), the seed and the input files.
 	Spec  *weirv1.TaskSpec
 	Store blob.Store
-	// Files opens what Spec names. Default: a new one.
+	// Files opens the files that Spec names. If it is nil, one is created from Store and Spec.
 	Files  *source.Files
 	Logger *slog.Logger
-	// Cache has the tables of data sets; nil means that every process keeps its own in memory.
+	// Cache holds decoded datasets. If it is nil, each process keeps its own copy in memory.
 	Cache *cache.Folder
-	// Notes takes what a person should know of a step that succeeds; nil forgets it.
+	// Notes collects warnings for the user. If it is nil, they are discarded.
 	Notes *Notes
 }
 
-// Operator does the work of a step in this process and returns its outputs: values that marshal to JSON.
-// Errors that a new try would meet again are wrapped by Permanent.
+// Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a
+// retry would repeat with Permanent.
 type Operator func(ctx context.Context, step Step) (outputs map[string]any, err error)
 
-// Permanent marks err as one that a new try would meet again: bad data, an impossible shape.
+// Permanent marks err as an error that a retry would repeat, such as invalid data or an impossible shape.
 func Permanent(err error) error { return permanentError{err} }
 
-// IsPermanent reports whether err or what it wraps was marked by Permanent.
+// IsPermanent reports whether any error in err's chain was marked by Permanent.
 func IsPermanent(err error) bool {
 	var p permanentError
 	return errors.As(err, &p)

@@ -12,21 +12,22 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// orders keeps the newest order of each kind, so that nobody has to read them in time.
+// orderState holds the latest order of each kind from the coordinator, so that the training loop never has to drain the
+// stream.
 type orders struct {
-	preempted atomic.Bool // the training has to yield, see yield.go
+	preempted atomic.Bool // the job must yield; see yield.go
 
 	mu         sync.Mutex // guards the fields below
 	spec       *weirv1.TaskSpec
 	assignment *weirv1.Assignment
 	checkpoint *weirv1.Checkpoint
-	learned    time.Time     // when checkpoint came
+	learned    time.Time     // when checkpoint was received
 	changed    chan struct{} // closed and replaced at every change
 }
 
 func newOrders() *orders { return &orders{changed: make(chan struct{})} }
 
-// follow takes in orders until ctx ends. An order to stop ends ctx by cancel.
+// receive applies incoming orders until ctx is done. A stop order calls cancel.
 func (o *orders) follow(ctx context.Context, incoming <-chan *weirv1.TaskOrder, cancel context.CancelCauseFunc) {
 	for {
 		select {
@@ -63,7 +64,8 @@ func (o *orders) take(order *weirv1.TaskOrder) {
 	o.changed = make(chan struct{})
 }
 
-// learn takes an assignment from a server. It comes without the secret, which is the gang's own and stays the same.
+// applyFromServer applies an assignment received from a parameter server. Servers omit the gang's secret, which never
+// changes.
 func (o *orders) learn(a *weirv1.Assignment) {
 	a = proto.CloneOf(a)
 	o.mu.Lock()
@@ -72,7 +74,7 @@ func (o *orders) learn(a *weirv1.Assignment) {
 	o.take(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
 }
 
-// await returns what find finds, as soon as it finds something.
+// await blocks until find, which is called with o.mu held, returns a non-nil value.
 func await[T any](ctx context.Context, o *orders, find func(o *orders) *T) (*T, error) {
 	for {
 		o.mu.Lock()
@@ -89,7 +91,7 @@ func await[T any](ctx context.Context, o *orders, find func(o *orders) *T) (*T, 
 	}
 }
 
-// knownSpec returns the spec of the task, nil before there is one.
+// knownSpec returns the task's spec, or nil before it arrives.
 func (o *orders) knownSpec() *weirv1.TaskSpec {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -100,14 +102,14 @@ func (o *orders) awaitSpec(ctx context.Context) (*weirv1.TaskSpec, error) {
 	return await(ctx, o, func(o *orders) *weirv1.TaskSpec { return o.spec })
 }
 
-// latest returns the newest assignment; nil before the first.
+// latest returns the newest assignment, or nil before the first.
 func (o *orders) latest() *weirv1.Assignment {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.assignment
 }
 
-// awaitAssignment returns the newest assignment once it replaces old.
+// awaitAssignment waits for an assignment that is newer than old.
 func (o *orders) awaitAssignment(ctx context.Context, old *weirv1.Assignment) (*weirv1.Assignment, error) {
 	return await(ctx, o, func(o *orders) *weirv1.Assignment {
 		if training.Newer(o.assignment, old) {
@@ -117,7 +119,7 @@ func (o *orders) awaitAssignment(ctx context.Context, old *weirv1.Assignment) (*
 	})
 }
 
-// awaitCheckpoint returns the newest committed checkpoint once it holds this version or a later one.
+// awaitCheckpoint waits for a committed checkpoint of the given version or a later one.
 func (o *orders) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.Checkpoint, error) {
 	return await(ctx, o, func(o *orders) *weirv1.Checkpoint {
 		if o.checkpoint != nil && o.checkpoint.GetVersion() >= version {
@@ -127,13 +129,13 @@ func (o *orders) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.C
 	})
 }
 
-// committed is the version of the newest committed checkpoint, 0 if there is none.
+// committed returns the version of the newest committed checkpoint, or 0 if there is none.
 func (o *orders) committed() uint64 {
 	version, _ := o.committedAt()
 	return version
 }
 
-// committedAt says also when this worker learned of it.
+// committedAt is like committed, but also returns when this worker was notified.
 func (o *orders) committedAt() (version uint64, at time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,42 +14,42 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// tableOutput is a table that a step makes, as an object in the blob store. Behind each section of it a note says how far it is. So a
-// process that takes the place of another one goes on from there, and the table has each record once.
+// tableOutput writes a step's output table to the blob store. After each section it saves a resume state, so that a
+// replacement process continues from there and each record is written exactly once.
 type tableOutput struct {
 	name    string
 	encoder *dataloader.Encoder
 	writer  *cas.Writer
 	store   blob.Store
-	key     string // of the note; empty for steps that begin anew
-	purpose string // of the table, which another note does not have
+	key     string // of the resume state; empty if the table is not resumable
+	purpose string // identifies the table's inputs, so that stale resume states are ignored
 }
 
-// outputNote is how far a table was written.
+// resumeState records how much of a table has been written.
 type outputNote struct {
 	Purpose string          `json:"purpose"`
 	Encoder json.RawMessage `json:"encoder"`
 	Writer  json.RawMessage `json:"writer"`
 }
 
-// maxNoteBytes bounds a note: a chunk of an object in base64, and the descriptions of row groups.
+// maxResumeBytes limits a resume state, which holds one chunk in base64 and the row group metadata.
 const maxNoteBytes = 256 << 20
 
-// newTableOutput begins a table, or goes on with one of the same purpose that another process of the step has begun. purpose names
-// everything that the content follows from; it is empty for a table that cannot be resumed.
+// newTableOutput starts a table, or resumes one with the same fingerprint that an earlier process of the step started.
+// fingerprint must cover everything that determines the content; if it is empty, the table is not resumable.
 func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, purpose string) (*tableOutput, error) {
 	o := &tableOutput{name: name, store: step.Store, purpose: purpose, writer: cas.In(step.Store).Writer(ctx)}
 	var err error
 	if o.encoder, err = dataloader.NewEncoder(name, fields, markers); err != nil {
 		return nil, Permanent(err)
 	}
-	// Task ids begin with the run and the step. What lies there goes when the run is forgotten.
+	// Task IDs start with the run and the step. Keys under this prefix are deleted with the run.
 	if id := strings.Split(step.Spec.GetTaskId(), "/"); purpose != "" && len(id) > 2 {
 		o.key = path.Join("checkpoints", id[0], id[1], "output.json")
 		switch err := o.resume(ctx, fields, markers); {
 		case err == nil:
 			step.Logger.Info("resuming the output table", "records", o.encoder.Records)
-		case !errors.Is(err, blob.ErrNotFound): // Usually no other process has begun it.
+		case !errors.Is(err, blob.ErrNotFound): // ErrNotFound is the usual case: there is nothing to resume.
 			step.Logger.Info("restarting the output table from the beginning", "reason", err)
 		}
 	}
@@ -106,7 +106,7 @@ func (o *tableOutput) add(ctx context.Context, record []string) error {
 	if err != nil {
 		return err
 	}
-	return o.store.PutUnsynced(ctx, o.key, content) // If it is lost, the table begins anew.
+	return o.store.PutUnsynced(ctx, o.key, content) // If it is lost, the table restarts.
 }
 
 func (o *tableOutput) flush() error {
@@ -118,7 +118,7 @@ func (o *tableOutput) flush() error {
 	return err
 }
 
-// close returns the file when all of it is stored.
+// close finishes the table and returns it once it is fully stored.
 func (o *tableOutput) close(ctx context.Context) (cas.File, error) {
 	if err := o.flush(); err != nil {
 		return cas.File{}, err
@@ -135,7 +135,7 @@ func (o *tableOutput) close(ctx context.Context) (cas.File, error) {
 		return cas.File{}, err
 	}
 	if o.key != "" {
-		_ = o.store.Delete(ctx, o.key) // Otherwise it goes with the run.
+		_ = o.store.Delete(ctx, o.key) // On failure, it is deleted with the run.
 	}
 	return cas.File{Name: o.name, Bytes: ref.Bytes, Digest: ref.Digest}, nil
 }

@@ -20,10 +20,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxProbabilities is the number of classes up to which each has a column of its own.
+// maxProbabilities is the largest number of classes for which each class gets a probability column.
 const maxProbabilities = 100
 
-// Predict is the operator "predict": it adds what a model says to each record of a table.
+// Predict implements the "predict" operator, which appends a model's prediction to each record of a table.
 func Predict(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.PredictConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -77,7 +77,7 @@ func Predict(ctx context.Context, step Step) (map[string]any, error) {
 	return outputs, nil
 }
 
-// newPredictor reads a model for records as they come. The caller calls end when it is done.
+// newPredictor loads a model for predictions on raw records. The caller must call stop.
 func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *model.Predictor, end func(), err error) {
 	bundle, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -94,21 +94,23 @@ func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *mod
 	return predictor, end, nil
 }
 
-// purposeOf names all that the content of a table follows from.
+// fingerprintOf hashes everything that determines the content of the output table.
 func purposeOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
 	content, err := json.Marshal([]any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files})
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:]), err
 }
 
-// prediction goes through a table: one goroutine reads, some ask the model, and the caller of run writes.
+// predictPipeline scores a table: one goroutine reads records, several run the model, and one writes the results in
+// order.
 type prediction struct {
 	*model.Predictor
 	source dataloader.Source
 	open   dataloader.Opener
-	// kept are the columns that stay, and read all that are read: these, then numbers and texts for the model.
+	// kept lists the input columns that are copied to the output. read lists all columns to read: kept, then the
+	// model's numeric and string inputs.
 	kept, read []string
-	// Of categories: values, and those that the model has never seen.
+	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
 	// invalid counts the records whose prediction is not finite. With omitsInvalid they get missing values.
 	invalid      int
@@ -116,7 +118,7 @@ type prediction struct {
 	omitsInvalid bool
 }
 
-// plan finds out which columns the new table has.
+// plan returns the columns of the output table, and sets p.kept and p.read.
 func (p *prediction) plan(ctx context.Context, to string) (fields []dataloader.Field, err error) {
 	names, err := p.source.Names(ctx, p.open)
 	if err != nil {
@@ -148,7 +150,7 @@ func (p *prediction) plan(ctx context.Context, to string) (fields []dataloader.F
 	return fields, nil
 }
 
-// added are the columns that the model fills.
+// predictionFields returns the columns that hold the prediction.
 func (p *prediction) added() []dataloader.Field {
 	number := func(name string) dataloader.Field {
 		return dataloader.Field{Name: name, Storage: dataloader.StoreSingle, Quantity: true}
@@ -167,7 +169,7 @@ func (p *prediction) added() []dataloader.Field {
 	return added
 }
 
-// answer returns the texts of these columns for a record.
+// appendPrediction appends the values of the predictionFields for one record to dst.
 func (p *prediction) answer(dst []string, values []float32) []string {
 	text := func(x float32) string { return strconv.FormatFloat(float64(x), 'f', -1, 32) }
 	if !p.Bundle.Schema.IsNumber() {
@@ -183,18 +185,18 @@ func (p *prediction) answer(dst []string, values []float32) []string {
 	return dst
 }
 
-// portion is some records on their way.
+// recordBatch is a batch of records that passes through the pipeline.
 type portion struct {
-	kept    []string // the fields that stay, record by record
+	kept    []string // copied fields, in row-major order
 	places  []dataloader.RecordPlace
 	records model.Records
 	answers []float32
-	ready   chan struct{} // closed when there are answers
+	ready   chan struct{} // closed when predictions is filled
 	values  int
 	unknown int
 }
 
-// portionRecords is how many records go together.
+// batchRecords is the number of records per recordBatch.
 const portionRecords = 1024
 
 func (p *prediction) newPortion() *portion {
@@ -205,7 +207,7 @@ func (p *prediction) newPortion() *portion {
 func (p *prediction) run(ctx context.Context, output *tableOutput) error {
 	group, ctx := errgroup.WithContext(ctx)
 	askers := runtime.GOMAXPROCS(0)
-	// Both have room for what all askers can do, so that memory is bounded and none waits for the others.
+	// The buffers keep every goroutine busy while bounding memory. order preserves the input order for the writer.
 	work, order := make(chan *portion, askers), make(chan *portion, 2*askers)
 	group.Go(func() error {
 		defer close(work)
@@ -263,7 +265,7 @@ func (p *prediction) run(ctx context.Context, output *tableOutput) error {
 	return group.Wait()
 }
 
-// readRecords hands on all records but the first ones, some at a time.
+// readRecords skips the first skip records and sends the rest in batches.
 func (p *prediction) readRecords(ctx context.Context, skip int, send func(*portion) error) error {
 	next, numbers, texts := p.newPortion(), len(p.kept), len(p.kept)+len(p.Numeric)
 	err := p.source.Read(ctx, p.open, p.read, func(fields []string, at *dataloader.Place) error {
@@ -296,7 +298,7 @@ func (p *prediction) readRecords(ctx context.Context, skip int, send func(*porti
 	return send(next)
 }
 
-// ask lets the model answer.
+// predictBatch runs the model on a batch.
 func (p *prediction) ask(ctx context.Context, next *portion) error {
 	next.answers = make([]float32, next.records.Count*p.Model.NumOutputs())
 	err := p.CheckNumbers(next.records.Features)

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// tellEvery is the least time between two reports of progress, while the same processes take part.
+// progressInterval is the minimum time between progress reports while the job's tasks stay the same.
 const tellEvery = 100 * time.Millisecond
 
-// progress tells the coordinators how a training goes. The worker that carries replica 0 speaks for all.
+// progressReporter reports a job's progress to the coordinator. Only the lead worker sends reports.
 type progress struct {
 	session    Session
 	objective  *objective
@@ -22,15 +22,15 @@ type progress struct {
 	faults     *fault.Plan
 	assignment *weirv1.Assignment
 
-	told    time.Time // when the last report left; zero if the next one is due at once
-	since   time.Time // when records began to be counted
+	told    time.Time // zero if the next report is due immediately
+	since   time.Time // start of the throughput window
 	records int
-	loss    float64 // mean of the last training step that was not skipped
+	loss    float64 // mean loss of the last training step that was not skipped
 
-	earlier map[uint32]uint64 // leaves counted in earlier lineages, by worker index
-	counts  map[uint32]uint64 // and in this one
+	earlier map[uint32]uint64 // gradients counted in earlier lineages, by worker index
+	counts  map[uint32]uint64 // the same for the current lineage
 
-	// Of the last version that was scored; no metric before.
+	// The latest validation result; metric is empty before the first.
 	metric      string
 	score, best float64
 }
@@ -39,7 +39,8 @@ func newProgress(session Session, o *objective, b *book) *progress {
 	return &progress{session: session, objective: o, book: b, earlier: make(map[uint32]uint64)}
 }
 
-// begin is called for every assignment. The servers count from 0 in a new lineage; what went before was work too.
+// observeAssignment is called for every assignment. The servers restart their counts in a new lineage, so the old
+// counts are accumulated here.
 func (p *progress) begin(a *weirv1.Assignment) {
 	if a.GetLineage() != p.assignment.GetLineage() {
 		for worker, leaves := range p.counts {
@@ -48,13 +49,13 @@ func (p *progress) begin(a *weirv1.Assignment) {
 		p.counts = nil
 	}
 	if p.assignment == nil || !slices.Equal(taskIDs(a), taskIDs(p.assignment)) {
-		p.told = time.Time{} // Without news of the next version, the coordinators would take further losses for a crash loop.
+		p.told = time.Time{} // Without prompt progress, the coordinator would treat further failures as a crash loop.
 	}
 	p.assignment = a
 	p.book.follow(a, time.Now())
 }
 
-// taskIDs returns the processes of an assignment.
+// taskIDs returns the IDs of all tasks of an assignment.
 func taskIDs(a *weirv1.Assignment) (ids []string) {
 	for _, member := range slices.Concat(a.GetWorkers(), a.GetServers()) {
 		ids = append(ids, member.GetTaskId())
@@ -62,16 +63,17 @@ func taskIDs(a *weirv1.Assignment) (ids []string) {
 	return ids
 }
 
-// resume is called when the worker gets other replicas. It may not have spoken for long.
+// resetWindow restarts the throughput window when the worker's replicas change, since it may not have been the lead for
+// a long time.
 func (p *progress) resume() { p.since, p.records = time.Now(), 0 }
 
-// judged notes the score of a version, and how long it took to find out.
+// recordScore records the validation score of a version and the time spent on it.
 func (p *progress) judged(metric string, score, best float64, took time.Duration) {
 	p.metric, p.score, p.best = metric, score, best
 	p.book.work(took)
 }
 
-// step notes a new version and reports it if the last report is old enough or the version is the last one.
+// recordVersion records a new version, and reports it if the last report is old enough or the version is the final one.
 func (p *progress) step(client *paramserver.Client, version uint64, s paramserver.Summary) error {
 	p.book.publish(version, time.Now())
 	p.records += p.objective.records(version - 1)

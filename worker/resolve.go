@@ -10,7 +10,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// resolve returns the data files that a name refers to, see source.Files.Table, and reports what was skipped or inferred.
+// resolve returns the data files that a name refers to (see source.Files.Table), and warns of anything skipped or
+// inferred.
 func (step Step) resolve(ctx context.Context, data string, p dataloader.Preparation) ([]dataloader.File, error) {
 	if data == "" {
 		return nil, errors.New("data: a file path is missing")

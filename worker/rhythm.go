@@ -11,26 +11,29 @@ import (
 )
 
 const (
-	// longestPause between two checkpoints is what a death costs at most.
+	// maxCheckpointInterval bounds the work that a failure can lose.
 	longestPause = time.Minute
-	// usualLife is taken for the mean time between deaths before there was one, and usualCost for what a checkpoint costs before the first.
+	// defaultMTBF is the assumed mean time between failures before the first failure, and defaultCheckpointCost the
+	// assumed cost before the first checkpoint.
 	usualLife = time.Hour
 	usualCost = 10 * time.Millisecond
-	// leastGap is how many times its cost lies between two checkpoints where a death loses nothing. So they take 1 % of the time at most, also
-	// on a machine that trains no step meanwhile.
+	// minGapFactor is the minimum interval between checkpoints, as a multiple of their cost, when replication makes
+	// failures lossless. It limits checkpoints to 1% of the time, even on a machine that cannot train while it writes
+	// one.
 	leastGap = 100
 )
 
-// rhythm says when a training has trained for long enough since its last checkpoint.
+// checkpointTimer decides when the next checkpoint is due.
 type rhythm struct {
-	began  time.Time     // the training's step
-	last   time.Time     // when the newest checkpoint was wished for, or a worker went on from one
-	cost   time.Duration // from there to its commitment; 0 before the first
-	deaths int           // of processes, since began
-	copied bool          // a death loses nothing: every partition has a second copy
+	began  time.Time     // start of the workflow step
+	last   time.Time     // when the newest checkpoint was requested, or training resumed from one
+	cost   time.Duration // time from request to commit; 0 before the first checkpoint
+	deaths int           // task failures since began
+	copied bool          // every partition has a backup, so a failure loses nothing
 }
 
-// pause between two checkpoints loses as much time by them as by what is repeated after deaths (Young 1974).
+// interval returns the checkpoint interval that balances checkpoint cost against work repeated after failures (Young
+// 1974).
 func (r *rhythm) pause(now time.Time) time.Duration {
 	life, cost := usualLife, usualCost
 	if r.deaths > 0 && !r.copied {
@@ -44,13 +47,14 @@ func (r *rhythm) pause(now time.Time) time.Duration {
 
 func (r *rhythm) due(now time.Time) bool { return now.Sub(r.last) >= r.pause(now) }
 
-// affords reports whether a checkpoint is taken at a version that checkpoint_every divides. Whoever has chosen that distance gets it. At the
-// default, where a death loses nothing, it has to take a small part of the time since the last one.
+// allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. An explicit setting is always
+// honored. The default is subject to minGapFactor if all partitions are replicated.
 func (r *rhythm) affords(every int, now time.Time) bool {
 	return every != workflow.DefaultCheckpointEvery || !r.copied || now.Sub(r.last) >= leastGap*r.cost
 }
 
-// follow notes an assignment. The names of tasks count how often each was replaced, also after preemptions.
+// observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
+// also counts restarts after preemptions.
 func (r *rhythm) follow(a *weirv1.Assignment) {
 	r.deaths, r.copied = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
 	for _, copies := range a.GetCopies() {
@@ -65,10 +69,10 @@ func (r *rhythm) follow(a *weirv1.Assignment) {
 	}
 }
 
-// frozen notes that a checkpoint is on its way.
+// recordRequest records that a checkpoint has started.
 func (r *rhythm) frozen(now time.Time) { r.last = now }
 
-// committed notes when the last one that was on its way was there.
+// recordCommit records when the last requested checkpoint was committed.
 func (r *rhythm) committed(at time.Time) {
 	if at.After(r.last) {
 		r.cost = at.Sub(r.last)

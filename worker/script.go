@@ -17,23 +17,24 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// script is the process that carries a replica, see scripts. One goroutine uses it at a time.
+// script is the process that runs one replica of a custom training loop; see scriptPool. It is not safe for concurrent
+// use.
 type script struct {
 	replica int
 	process *plugin.Process
 	memory  *shm.Memory
-	asked   question // which waits for an answer
+	asked   question // latest request, which awaits a response
 	joined  bool
-	// With brought the memory has the gradient of this training step.
+	// If hasGradient is set, the shared memory holds the gradient of this training step.
 	step    uint64
 	brought bool
-	done    bool // It does what it does behind its loop, or has.
+	done    bool // The script has left its training loop.
 }
 
-// question is a line of a script.
+// scriptRequest is one JSON line sent by a script.
 type question struct {
 	Verb string `json:"verb"`
-	// Of "join": what is trained, and where values and gradients lie in the memory.
+	// For "join": the model and optimizer, and the location of values and gradients in the shared memory.
 	Tensors   []model.TensorShape `json:"tensors"`
 	Optimizer optim.Spec          `json:"optimizer"`
 	Steps     int                 `json:"steps"`
@@ -42,14 +43,14 @@ type question struct {
 	// Averages and Reserved are those of model.Layout.
 	Averages int `json:"averages"`
 	Reserved int `json:"reserved"`
-	// Of "step": sums over the records of the gradient. A script may tell no loss.
+	// For "step": sums over the gradient's records. The loss is optional.
 	Records int      `json:"records"`
 	Loss    *float64 `json:"loss"`
 	// Control takes the values of its writes from the memory at Values.
 	Control *optim.Control `json:"control"`
 }
 
-// scriptMemory bounds what a script shares with its worker. Pages take no room before they are written to.
+// scriptMemory is the size of the memory that a script shares with its worker. Pages are allocated only when written.
 const scriptMemory = 64 << 30
 
 func (s *scripts) start(replica int) (*script, error) {
@@ -62,7 +63,7 @@ func (s *scripts) start(replica int) (*script, error) {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputs(), "WEIR_NOTES="+s.notesFile())
 	}
 	command := slices.Clone(s.config.Command)
-	if command[0] == "python3" { // as for the classes and functions of people
+	if command[0] == "python3" { // Use the same interpreter as for user classes and functions.
 		command[0] = plugin.Interpreter()
 	}
 	p := &script{replica: replica, memory: memory}
@@ -74,7 +75,7 @@ func (s *scripts) start(replica int) (*script, error) {
 	return p, nil
 }
 
-// answer gives a script the values of a version.
+// sendVersion responds to a script with the parameters of a version.
 func (s *scripts) answer(p *script, version uint64, parameters []float32) error {
 	copy(p.values(), parameters)
 	p.brought = false
@@ -88,10 +89,10 @@ func (s *scripts) answer(p *script, version uint64, parameters []float32) error 
 	return nil
 }
 
-// endedWell is how a process ends that has done its work.
+// exitSuccess is the exit description of a process that succeeded.
 const endedWell = "exit status 0"
 
-// listen waits for the next question of a script.
+// receive waits for the next request of a script.
 func (s *scripts) listen(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
 	p.asked.Verb, p.asked.Records, p.asked.Loss, p.asked.Control = "", 0, nil, nil
@@ -101,12 +102,13 @@ func (s *scripts) listen(p *script) error {
 	return nil
 }
 
-// fault says why a script does not talk any more. What it has done by itself, another one would do too.
+// scriptError explains why communication with a script failed. A protocol violation or a voluntary exit is permanent,
+// because a restarted script would repeat it; death by a signal is not.
 func (s *scripts) fault(p *script, err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}
-	if broken := (*plugin.BrokenError)(nil); errors.As(err, &broken) && broken.Lives { // It waits for an answer, and would wait for ever.
+	if broken := (*plugin.BrokenError)(nil); errors.As(err, &broken) && broken.Lives { // The script is blocked on a response, so it would never exit.
 		return Permanent(fmt.Errorf("%s %w", p.title(), err))
 	}
 	select {
@@ -129,7 +131,7 @@ func (p *script) title() string { return fmt.Sprintf("the script of replica %d",
 
 func (p *script) part(place plugin.Place) []float32 {
 	if place.Offset < 0 || place.Bytes < 0 || place.Offset > scriptMemory-place.Bytes || place.Offset%4 != 0 {
-		return nil // The length is then found to be wrong.
+		return nil // The caller reports the wrong length.
 	}
 	return raw.Floats(p.memory.Bytes()[place.Offset:][:place.Bytes])
 }
@@ -171,5 +173,5 @@ func (s *scripts) takeControl(p *script) error {
 }
 
 func (p *script) end() {
-	_ = errors.Join(p.process.End(), p.memory.Close()) // Nothing in it is needed.
+	_ = errors.Join(p.process.End(), p.memory.Close()) // The script's state is no longer needed.
 }

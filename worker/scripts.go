@@ -25,17 +25,18 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// scripts are the processes of the operator "replicate": each carries a replica, and has a loop and data of its own. They ask, and this worker
-// answers, see docs/guides/plugins.md: a script joins, brings the gradient of a training step, and gets the values of the next version. So it goes on
-// where the others are, whenever it begins.
+// scriptPool runs the processes of the "replicate" operator. Each runs one replica with its own training loop and data.
+// A script sends requests and the worker responds (see docs/guides/plugins.md): it joins, then repeatedly submits the
+// gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
+// version.
 type scripts struct {
 	ctx         context.Context // of the task
 	store       blob.Store
 	config      workflow.ReplicateConfig
 	folder      string
 	environment []string
-	source      *shm.Memory // of the Python package
-	leave       func()      // deletes the folder
+	source      *shm.Memory // holds the Python package
+	leave       func()      // deletes dir
 	user        *uid.User
 	edition     edition.Edition
 	notes       *Notes
@@ -45,15 +46,15 @@ type scripts struct {
 
 	mu      sync.Mutex // guards running
 	running map[int]*script
-	// layout and loop are what all scripts have to say.
+	// layout and loop are the declarations that all scripts must agree on.
 	layout *model.Layout
 	loop   workflow.Loop
 }
 
-// maxOutputs bounds what a script hands on as values.
+// maxOutputs limits the size in bytes of a script's outputs file.
 const maxOutputs = 1 << 20
 
-// replicate trains by scripts. It is train with a program that keeps the loop.
+// replicate implements the "replicate" operator. It is like train, but the user's script owns the training loop.
 func replicate(ctx context.Context, cfg Config, step Step, session Session, o *orders) (map[string]any, error) {
 	t := newTrainer(cfg, step, session, o)
 	a, err := o.awaitAssignment(ctx, nil)
@@ -119,7 +120,8 @@ func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
 	return s, nil
 }
 
-// describe returns the settings of the training, as the first script says them that anybody has heard.
+// describe returns the job's settings. They derive from the stored description, which the first script to join on any
+// worker provides.
 func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica int) (config workflow.TrainConfig, err error) {
 	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
@@ -136,7 +138,7 @@ func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica i
 		}
 		d.Layout = p.layout()
 		d.Layout.NoNetwork = "its script has trained these parameters, and said nothing of its layers"
-		if _, err := d.Training(step.Spec); err != nil { // before anybody goes by it
+		if _, err := d.Training(step.Spec); err != nil { // Validate before other tasks can read it.
 			return config, Permanent(err)
 		}
 		start := p.values() // check reports a wrong length.
@@ -162,7 +164,7 @@ func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica i
 	return config, nil
 }
 
-// keep ends the scripts of replicas that others carry now.
+// retain stops the scripts of all replicas except the assigned ones.
 func (s *scripts) keep(carried []uint32) {
 	if s == nil {
 		return
@@ -177,7 +179,7 @@ func (s *scripts) keep(carried []uint32) {
 	}
 }
 
-// of returns the script of a replica, which has joined.
+// scriptFor returns the joined script of a replica, and starts it if necessary.
 func (s *scripts) of(replica int) (*script, error) {
 	s.mu.Lock()
 	p := s.running[replica]
@@ -203,7 +205,7 @@ func (s *scripts) of(replica int) (*script, error) {
 	return p, s.check(p)
 }
 
-// outputs is the file in which the script of replica 0 leaves values for other steps.
+// outputsFile returns the file to which the script of replica 0 writes its outputs.
 func (s *scripts) outputs() string {
 	return filepath.Join(filepath.Dir(s.folder), "outputs", "outputs.json")
 }
@@ -211,7 +213,7 @@ func (s *scripts) outputs() string {
 // notesFile is the file in which the script of replica 0 leaves warnings, as a JSON list of strings.
 func (s *scripts) notesFile() string { return filepath.Join(filepath.Dir(s.outputs()), "notes.json") }
 
-// check says why a script does not train what the others do. s.mu is held.
+// check returns an error if a script's declarations differ from the job's. s.mu must be held.
 func (s *scripts) check(p *script) error {
 	if s.layout == nil || !p.joined {
 		return nil
@@ -245,10 +247,10 @@ func sizeOf(l *model.Layout) (size int) {
 	return size
 }
 
-// maxScriptDeaths is how many scripts of one replica may be killed in one training step.
+// maxScriptDeaths is how often the script of a replica may be killed within one training step.
 const maxScriptDeaths = 3
 
-// gradient lets the script of a replica go on with a version, and takes what it brings. One that was killed has a successor.
+// gradient implements gradientSource. It restarts a script that was killed.
 func (s *scripts) gradient(r *replica, t uint64, parameters []float32) (err error) {
 	for range maxScriptDeaths {
 		if err = s.bring(r, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
@@ -259,7 +261,7 @@ func (s *scripts) gradient(r *replica, t uint64, parameters []float32) (err erro
 	return err
 }
 
-// drop ends the script of a replica.
+// drop stops the script of a replica.
 func (s *scripts) drop(replica int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -271,14 +273,14 @@ func (s *scripts) drop(replica int) {
 
 func (s *scripts) bring(r *replica, t uint64, parameters []float32) error {
 	p, err := s.of(r.index)
-	if err == nil && p.done { // All went back to a checkpoint after their last step.
+	if err == nil && p.done { // The job rolled back to a checkpoint after its last step.
 		s.drop(r.index)
 		p, err = s.of(r.index)
 	}
 	if err != nil {
 		return err
 	}
-	if !p.brought || p.step != t { // else it waits for the next version
+	if !p.brought || p.step != t { // Otherwise the script has submitted this gradient and awaits the next version.
 		if err := s.answer(p, t, parameters); err != nil {
 			return err
 		}
@@ -304,7 +306,8 @@ func (s *scripts) bring(r *replica, t uint64, parameters []float32) error {
 	return nil
 }
 
-// conclude lets the scripts of some replicas do what they do behind their loop, and returns what that of replica 0 hands on.
+// finish sends the final version to the scripts of the given replicas and waits for them to exit. It returns the
+// outputs of replica 0, if that is among them.
 func (s *scripts) conclude(replicas []*replica, version uint64, parameters []float32) (map[string]any, error) {
 	if s == nil {
 		return nil, nil
@@ -346,7 +349,7 @@ func (s *scripts) conclude(replicas []*replica, version uint64, parameters []flo
 	return s.handOn()
 }
 
-// handOn returns what the script of replica 0 leaves for other steps.
+// readOutputs returns the values and files that the script of replica 0 produced.
 func (s *scripts) handOn() (map[string]any, error) {
 	outputs := make(map[string]any)
 	content, err := s.user.ReadFile(s.outputs(), maxOutputs)
@@ -394,7 +397,7 @@ func (s *scripts) handOnFiles(outputs map[string]any) error {
 	return nil
 }
 
-// add puts what a script hands on beside the outputs of the training, and takes away those that say nothing of it.
+// mergeOutputs adds the script's outputs to those of the job, and removes the outputs that do not apply to scripts.
 func (s *scripts) add(own, outputs map[string]any) {
 	if s == nil {
 		return
@@ -402,7 +405,7 @@ func (s *scripts) add(own, outputs map[string]any) {
 	delete(outputs, "lost")
 	delete(outputs, "rows")
 	s.mu.Lock()
-	if p := s.running[0]; p != nil && p.asked.Loss == nil && outputs["loss"] == 0.0 { // else another one has told it
+	if p := s.running[0]; p != nil && p.asked.Loss == nil && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
 	s.mu.Unlock()
@@ -419,6 +422,6 @@ func (s *scripts) close() {
 	for _, p := range s.running {
 		p.end()
 	}
-	_ = s.source.Close() // as above
+	_ = s.source.Close() // Nothing reads it any more.
 	s.leave()
 }

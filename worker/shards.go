@@ -10,19 +10,19 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// A model that is divided has shards, and a worker carries shards of replicas: each with a seat in the exchange of its model group,
-// and all at once, since they wait for each other. A worker has the parameters of its shards only. The whole model is in no worker
-// at any time, not even at the end.
+// Under model parallelism, a worker runs shards of replicas. Each shard has a paramserver.Seat in the exchange of its
+// model group, and all shards run concurrently, because they wait for each other. A worker holds only the parameters of
+// its own shards, even when it computes the final digest.
 
-// divided reports whether the model has several shards.
+// isSharded reports whether the model has several shards.
 func (o *objective) divided() bool { return o.division.NumShards() > 1 }
 
-// leaf returns the replica and the shard that an index of an assignment stands for.
+// leaf splits an index of an assignment into replica and shard.
 func (o *objective) leaf(index int) (replica, shard int) {
 	return index % o.plan.Replicas, index / o.plan.Replicas
 }
 
-// carries returns the indices that an assignment gives to this worker, in ascending order.
+// assignedIndices returns the indices that an assignment gives to this worker, in ascending order.
 func (t *trainer) carries(a *weirv1.Assignment) []uint32 {
 	for _, member := range a.GetWorkers() {
 		if member.GetTaskId() == t.cfg.TaskID {
@@ -32,15 +32,15 @@ func (t *trainer) carries(a *weirv1.Assignment) []uint32 {
 	return nil
 }
 
-// shards returns the first and the last shard that some indices belong to.
+// shards returns the first and last shard of the given sorted indices.
 func (o *objective) shards(indices []uint32) (first, last int) {
 	_, first = o.leaf(int(indices[0]))
 	_, last = o.leaf(int(indices[len(indices)-1]))
 	return first, last
 }
 
-// hold takes memory of a client for the parameters of this worker's shards, and makes a share with some for gradients and rows. A program of
-// somebody's own that computes them sees that memory, so the records lie there too.
+// allocate builds the replica set, with parameters, gradients and embedding rows in the client's shared memory. For a
+// user's program, which maps that memory, the input features are placed there too.
 func (t *trainer) hold(client *paramserver.Client, carried []uint32) *share {
 	firstShard, lastShard := t.shards(carried)
 	first, _ := t.division.Range(firstShard)
@@ -65,17 +65,17 @@ func (t *trainer) hold(client *paramserver.Client, carried []uint32) *share {
 	return s
 }
 
-// speaks reports whether this worker carries replica 0, and of a divided model its first shard: it speaks for all.
+// isLead reports whether this is the lead worker, which runs shard 0 of replica 0 and reports for the job.
 func (s *share) speaks() bool { return s.replicas[0].index == 0 && s.replicas[0].shard == 0 }
 
-// of returns the part of this worker's parameters that belongs to the shard of a replica.
+// shardParameters returns the part of this worker's parameters that belongs to a replica's shard.
 func (s *share) of(r *replica, parameters []float32) []float32 {
 	start, _ := s.objective.division.Range(s.replicas[0].shard)
 	first, end := s.objective.division.Range(r.shard)
 	return parameters[first-start : end-start]
 }
 
-// sit gives every shard its seat until the returned function is called.
+// joinExchange connects every shard to its model group until leave is called.
 func (t *trainer) sit(ctx context.Context, s *share) (leave func()) {
 	if !t.divided() {
 		return func() {}
@@ -92,8 +92,8 @@ func (t *trainer) sit(ctx context.Context, s *share) (leave func()) {
 	}
 }
 
-// atOnce does something for some shards at once. The first error ends the exchanges of all: others may wait for what will not
-// come.
+// runConcurrently calls work for the given shards concurrently. The first error cancels all exchanges, because the
+// other shards would otherwise wait forever.
 func (s *share) atOnce(replicas []*replica, work func(r *replica) error) error {
 	var running sync.WaitGroup
 	var once sync.Once
@@ -112,7 +112,7 @@ func (s *share) atOnce(replicas []*replica, work func(r *replica) error) error {
 	return first
 }
 
-// computeShards makes the gradients of all shards of this worker in training step t.
+// computeShards computes the gradients of all of this worker's shards in training step t.
 func (s *share) computeShards(t uint64, parameters []float32) error {
 	return s.atOnce(s.replicas, func(r *replica) error {
 		r.seat.Begin(t, r.index, 0)
@@ -120,7 +120,7 @@ func (s *share) computeShards(t uint64, parameters []float32) error {
 	})
 }
 
-// computeShard is draw and compute for a shard of a replica.
+// computeShard is draw and compute for one shard of a replica.
 func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parameters []float32) (err error) {
 	o.draw(r, t)
 	r.now.batch.Draws = o.draws(r, t)
@@ -129,7 +129,7 @@ func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parame
 	return err
 }
 
-// shardsOfFirst returns the shards of replica 0 that this worker carries.
+// leadShards returns the shards of replica 0 that this worker runs.
 func (s *share) shardsOfFirst() (shards []*replica) {
 	for _, r := range s.replicas {
 		if r.index == 0 {
@@ -139,8 +139,8 @@ func (s *share) shardsOfFirst() (shards []*replica) {
 	return shards
 }
 
-// agree returns whether the version that training step t makes shall be frozen. Every partition hears it from replica 0 (H1), whose
-// shards may be carried by several workers, so shard 0 decides and tells the others.
+// agreeOnCheckpoint returns whether to freeze the version that training step t produces. Every partition takes that
+// decision from replica 0 (H1), whose shards may run on several workers, so shard 0 decides and broadcasts it.
 func (s *share) agree(t uint64, wanted bool) (bool, error) {
 	for _, r := range s.shardsOfFirst() { // in ascending order
 		r.seat.Begin(t, 0, 1)
@@ -152,8 +152,8 @@ func (s *share) agree(t uint64, wanted bool) (bool, error) {
 	return wanted, nil
 }
 
-// lossTogether is objective.loss for a divided model: the shards of replica 0 take all replicas in turn. version is that of the
-// parameters, the last one.
+// shardedLoss is objective.loss for a sharded model: the shards of replica 0 compute every replica in turn. version is
+// the final version, which parameters holds.
 func (s *share) lossTogether(version, t uint64, parameters []float32) (float64, error) {
 	o := s.objective
 	division := o.division.InOnePiece()
@@ -175,7 +175,7 @@ func (s *share) lossTogether(version, t uint64, parameters []float32) (float64, 
 	return sums[shards[0].shard] / float64(o.plan.Count(t)), err
 }
 
-// digestDivided returns the digest of the whole model at a version, which it reads from the servers piece by piece.
+// digestSharded returns the digest of the whole model at a version, which it streams from the servers (G6).
 func (t *trainer) digestDivided(client *paramserver.Client, version uint64) (string, error) {
 	return t.division.Digest(func(dst []float32, first int) error { return client.Read(version, dst, first) })
 }

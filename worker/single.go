@@ -13,26 +13,26 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Single is a synchronous training in one process, in memory and with one copy of the parameters: no server, no message and no
-// checkpoint. It has the replicas, records and kernels of a gang and ends in the same bits, so it tells what a gang's
-// messages cost.
+// Single runs a synchronous training job in one process, with one in-memory copy of the parameters and no servers,
+// messages or checkpoints. It uses the same replicas, records and kernels as a distributed job and produces a
+// bit-for-bit identical model, which makes it the baseline for measuring communication overhead.
 type Single struct {
 	objective
 	optimizer  optim.Optimizer
 	ofRows     optim.Optimizer
 	parameters []float32
 	state      [][]float32 // of the optimizer
-	rows       *wholeTable // nil for a model without a table
+	rows       *wholeTable // nil for a model without an embedding table
 }
 
-// OpenSingle reads the data of a train step and makes version 0 of its model.
+// OpenSingle loads the data of a train step and initializes its model.
 func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	config, err := workflow.DecodeTrain(step.Spec.GetConfig())
 	if err != nil {
 		return nil, err
 	}
-	step.Cache = nil                        // What is in memory ends with the value.
-	config.ModelParallel = model.Parallel{} // which changes no bit, and here there is but one process
+	step.Cache = nil                        // The table is then garbage collected with the Single.
+	config.ModelParallel = model.Parallel{} // Sharding does not affect the result.
 	o, err := openObjective(ctx, step, &config)
 	if err != nil {
 		return nil, err
@@ -61,10 +61,10 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	return a, nil
 }
 
-// Records is the number of records that Train uses: all of them in every epoch.
+// Records returns the number of records that Train processes over all epochs.
 func (a *Single) Records() int { return a.plan.Records * a.plan.Epochs }
 
-// Train goes to the last version and returns its digest.
+// Train trains to the last version and returns the model digest.
 func (a *Single) Train(ctx context.Context) (digest string, err error) {
 	replicas := make([]uint32, a.plan.Replicas)
 	for i := range replicas {
@@ -82,7 +82,7 @@ func (a *Single) Train(ctx context.Context) (digest string, err error) {
 		if err != nil {
 			return "", err
 		}
-		sum := &contributions[0] // whoever carries all replicas has one
+		sum := &contributions[0] // All replicas are local, so there is one contribution.
 		scale := 1 / float32(sum.Records)
 		kernel.Scale(scale, sum.Gradient)
 		step := a.optimizer.Step(0, t+1)
@@ -98,16 +98,17 @@ func (a *Single) Train(ctx context.Context) (digest string, err error) {
 	return a.model.Digest(a.parameters, a.rows.digest()), nil
 }
 
-// wholeTable holds a row for every key of the data, in their order: values, then the optimizer's state.
+// denseTable holds an embedding row for every key of the dataset, in key order. A row is its values followed by the
+// optimizer state.
 type wholeTable struct {
 	keys             []uint64
 	optimizer        optim.Optimizer
 	dimension, width int
 	values           []float32
 
-	// Of the training step in progress.
-	ids    []uint32    // places of its rows
-	slices [][]float32 // what its rows hold, side by side: values, then each slot of state
+	// Scratch space for the current training step.
+	ids    []uint32    // indices of the step's rows
+	slices [][]float32 // those rows, gathered: first the values, then each slot of the optimizer state
 }
 
 func (a *Single) newWholeTable(dimension int) *wholeTable {
@@ -123,7 +124,7 @@ func (a *Single) newWholeTable(dimension int) *wholeTable {
 	return w
 }
 
-// read gathers the rows that the next training step names. values is where its replicas look for them.
+// read gathers the rows of the next training step. It writes their values to values, where the replicas read them.
 func (w *wholeTable) read(ahead *lookahead, values []float32) {
 	w.ids = ahead.all
 	w.slices[0] = values
@@ -146,7 +147,7 @@ func (w *wholeTable) read(ahead *lookahead, values []float32) {
 	}
 }
 
-// update changes these rows by their mean gradient, which has the same order.
+// update applies the mean gradient, which is in the same order, to the gathered rows and writes them back.
 func (w *wholeTable) update(version uint64, gradient *shard.RowGradients) {
 	d, state := w.dimension, w.optimizer.StateOf(w.dimension)
 	step := w.optimizer.Step(0, version)

@@ -10,16 +10,16 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// maxSliceValues is the number of values of a category that are scored apart: those that most records have.
+// maxSliceValues is the number of most frequent values of a category that are scored separately.
 const maxSliceValues = 20
 
-// part is the records of a data set in which a category has one value.
+// dataSlice is the set of records in which a category has one value.
 type part struct {
-	value   string // of several spellings the first
+	value   string // the lexically first of its spellings
 	records []int  // ascending
 }
 
-// scoreSlices returns the metrics of the records of each value of some categories.
+// scoreSlices returns the metrics for each value of the given categories.
 func (s *scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categories []model.Category) ([]map[string]any, error) {
 	var scores []map[string]any
 	for _, category := range categories {
@@ -42,7 +42,8 @@ func (s *scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 	return scores, nil
 }
 
-// divide returns the parts of a data set by the values of a category, the largest first and no more than maxSliceValues.
+// sliceBy groups the records of a dataset by the values of a category. It returns at most maxSliceValues slices,
+// largest first.
 func divide(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]part, error) {
 	var parts []part
 	places := make(map[string]int)

@@ -15,7 +15,7 @@ import (
 type sortKey struct {
 	name   string
 	place  int
-	turn   int  // -1 for the largest first, else 1
+	turn   int  // -1 for descending, 1 for ascending
 	isText bool // The values are compared as strings.
 }
 
@@ -38,7 +38,7 @@ func (t *transformation) sortKeys() (keys []sortKey, err error) {
 	return keys, nil
 }
 
-// sortedRecords keeps all records until it is known which one is first.
+// sortedRecords implements the sort setting by buffering all records in memory.
 type sortedRecords struct {
 	keys    []sortKey
 	room    *room
@@ -67,7 +67,7 @@ func (s *sortedRecords) add(r row) error {
 		}
 		origin := r.origins[key.place]
 		s.keys[k].isText = key.isText || origin.IsText()
-		// The order of day and month follows from the whole column, of which few records may be left here.
+		// The order of day and month is inferred from the whole column, since few of its records may reach the sort.
 		if isTimes, err := holdsTimes(text, origin); err != nil {
 			return dataError(err)
 		} else if isTimes {
@@ -81,7 +81,7 @@ func (s *sortedRecords) add(r row) error {
 	return s.room.take("sort", r.fields)
 }
 
-// holdsTimes reports whether a field belongs to a column of times. For a number it spares the pass that detects types.
+// holdsTimes reports whether a field belongs to a column of times. For a number, it avoids the pass that detects types.
 func holdsTimes(text string, origin *formula.Origin) (bool, error) {
 	if origin == nil || origin.Type == nil {
 		return false, nil
@@ -93,7 +93,7 @@ func holdsTimes(text string, origin *formula.Origin) (bool, error) {
 	return column.Times, err
 }
 
-// convert turns the values of key k into numbers or times if the column holds such.
+// convert parses the values of key k as numbers or times, if the whole column has that type.
 func (s *sortedRecords) convert(k int) error {
 	key := &s.keys[k]
 	toNumber := func(text string) (formula.Value, error) { return fieldValue(text, formula.Number, s.markers) }
@@ -104,7 +104,7 @@ func (s *sortedRecords) convert(k int) error {
 	if odd < 0 {
 		for _, item := range s.items {
 			if v := &item.values[k]; v.Is {
-				*v, _ = toNumber(v.Text) // None has failed.
+				*v, _ = toNumber(v.Text) // The search above found no error.
 				v.Is = v.Is || !s.typed  // Earlier editions sort a placeholder such as "?" by its number.
 			}
 		}
@@ -135,7 +135,7 @@ func (s *sortedRecords) convert(k int) error {
 	return nil
 }
 
-// each visits the records. Those with equal keys keep their order.
+// each sorts the records stably and calls next for each.
 func (s *sortedRecords) each(next func(record []string) error) error {
 	for k, key := range s.keys {
 		if key.isText {

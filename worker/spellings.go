@@ -13,19 +13,19 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// spellings warns, once, of two keys that differ only in how they spell a time. Formulas find them equal, whereas
-// unique, group and join do not. A nil value does nothing.
+// timeFormatCheck warns once about two keys that are the same time in different formats. Formulas treat them as equal,
+// but unique, group and join do not. A nil value does nothing.
 type spellings struct {
 	setting string
 	columns []string
 	advice  func(column string) string
 	notes   *Notes
-	// seen maps the hash of a key's values to that of its spelling, for each reading of formula.Value.TimeKeys. Keys
-	// without a time are left out. It is nil after the warning.
+	// seen maps the hash of a key's values to the hash of its spelling, for each interpretation that
+	// formula.Value.TimeKeys returns. Keys without a time are omitted. The maps are nil after the warning.
 	seen [2]map[uint64]uint64
 }
 
-// newSpellings returns nil in editions whose formulas compare spellings too.
+// newTimeFormatCheck returns nil in editions whose formulas also compare spellings.
 func (t *transformation) newSpellings(setting string, advice func(column string) string, columns []string) *spellings {
 	if !t.edition.Has(edition.TypedFormulas) || len(columns) == 0 {
 		return nil
@@ -33,7 +33,7 @@ func (t *transformation) newSpellings(setting string, advice func(column string)
 	return &spellings{setting, columns, advice, t.step.Notes, [2]map[uint64]uint64{{}, {}}}
 }
 
-// watchKeys returns next with checks of the keys of unique and group before it.
+// withTimeFormatChecks wraps next with checks of the keys of unique and group.
 func (t *transformation) watchKeys(next func(row) error) func(row) error {
 	watch := func(setting string, columns []string, places []int) {
 		s, rest := t.newSpellings(setting, convertKey, columns), next
@@ -56,7 +56,7 @@ func (t *transformation) watchKeys(next func(row) error) func(row) error {
 
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 
-// convertKey returns the advice for a key column of unique or group.
+// timeKeyAdvice returns the suggested fix for a key column of unique or group.
 func convertKey(column string) string {
 	value := column
 	if !identifier.MatchString(column) {
@@ -72,7 +72,8 @@ func (s *spellings) add(r row, places []int) {
 	}
 }
 
-// check warns if a key was added in another spelling. It returns the hashes of a key that is worth remembering.
+// check warns if a key was already added in another format. ok is true if the key should be remembered under the
+// returned hashes.
 func (s *spellings) check(r row, places []int) (values [2]uint64, spelling uint64, ok bool) {
 	if s == nil || s.seen[0] == nil {
 		return values, 0, false

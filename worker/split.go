@@ -14,10 +14,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxLoggedRecords is how many records that cannot be read are named in the log.
+// maxLoggedRecords is the number of invalid records that are logged individually.
 const maxLoggedRecords = 20
 
-// Split is the operator "split": it checks a table and divides its records into those to train on, to test with and perhaps to validate by.
+// Split implements the "split" operator, which validates a table and splits it into a training set, a test set and
+// optionally a validation set.
 func Split(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.SplitConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -126,13 +127,14 @@ func Split(ctx context.Context, step Step) (map[string]any, error) {
 	return outputs, nil
 }
 
-// dataError marks what package dataloader found wrong as permanent, unless the file system or the caller ended the reading.
+// dataError marks an error from package dataloader as permanent, unless it is a cancellation or a possibly transient
+// I/O error.
 func dataError(err error) error {
 	if err == nil {
 		return nil
 	}
 	var failed *fs.PathError
-	if errors.Is(err, bucket.ErrNoCredentials) { // Whoever submitted the run had them.
+	if errors.Is(err, bucket.ErrNoCredentials) { // The submitter had credentials, so it is the agent that lacks them.
 		err = fmt.Errorf("%w of the agent that ran this step, and restart the agent", err)
 	}
 	switch {

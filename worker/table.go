@@ -9,12 +9,12 @@ import (
 	"github.com/weir-ml/weir/dataloader/cache"
 )
 
-// smallTableBytes is what a process decodes sooner than it is synced to a disk.
+// smallTableBytes is the size below which decoding a dataset is faster than syncing it to the disk cache.
 const smallTableBytes = 4 << 20
 
-// openTable returns the records of a data set. Those of larger ones lie in the cache of this machine, where they take no memory that
-// somebody else could need. Without that they are kept in memory, unless they are more than the task may use: it would be killed
-// for it in the middle of its work. The caller calls release when it uses nothing of the table any more.
+// OpenTable loads the records of a dataset. Large datasets are mapped from the node's cache, so their memory is
+// reclaimable. Without a cache they are held in memory, and a dataset that exceeds the task's limit is rejected up
+// front rather than causing an OOM kill later. The caller must call release when it no longer uses the table.
 func openTable(ctx context.Context, step Step, data dataloader.Dataset) (table *dataloader.Table, release func(), err error) {
 	needed, allowed := data.TableBytes(), int64(step.Spec.GetResources().GetMemoryBytes())
 	var trouble *cache.Error
@@ -43,7 +43,7 @@ func openTable(ctx context.Context, step Step, data dataloader.Dataset) (table *
 	return table, func() {}, nil
 }
 
-// memory writes a number of bytes as a spec has it, rounded up.
+// formatMemory formats a number of bytes in the syntax of a resource spec, rounded up.
 func memory(bytes int64) string {
 	const mebibyte, gibibyte = 1 << 20, 1 << 30
 	if bytes < 10*gibibyte {

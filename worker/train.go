@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trainer is a worker's part in a training, through all assignments.
+// trainer is one worker's state in a training job, across all assignments.
 type trainer struct {
 	objective
 
@@ -26,34 +26,35 @@ type trainer struct {
 	config     workflow.TrainConfig
 	session    Session
 	orders     *orders
-	earlier    *warmstart.Model // that the training goes on from, if there is one
-	crew       *crew            // nil for a model of layers
-	scripts    *scripts         // nil unless they keep the loop
+	earlier    *warmstart.Model // the model to warm start from, if any
+	crew       *crew            // nil unless the model is a user's program
+	scripts    *scripts         // nil unless the operator is replicate
 	progress   *progress
-	chronicle  *chronicle     // nil if the servers tell nothing
+	chronicle  *chronicle     // nil in editions without metric series
 	judge      *judge         // nil unless this worker scores versions
-	scoreEvery uint64         // versions between two that are scored; 0 for none
-	reports    sync.WaitGroup // digests on their way to the coordinators
+	scoreEvery uint64         // validation interval in versions; 0 means none
+	reports    sync.WaitGroup // background digest reports and metric writes
 
 	clients    clients
 	stay       *stay
-	assignment *weirv1.Assignment  // under which the step in hand has begun
-	parameters []float32           // the version read last; of a divided model, this worker's shards
+	assignment *weirv1.Assignment  // under which the current training step began
+	parameters []float32           // last pulled version; only this worker's shards if the model is sharded
 	reached    paramserver.Summary // of that version
-	last       uint64              // version with which the training ends, once that is known
-	frozen     uint64              // version of the last checkpoint that this worker asked for in this lineage
-	abandoned  atomic.Uint64       // version of the last one that came to nothing
+	last       uint64              // final version of the job, once known
+	frozen     uint64              // version of the last checkpoint that this worker requested in this lineage
+	abandoned  atomic.Uint64       // version of the last abandoned checkpoint
 	rhythm     rhythm
-	copied     atomic.Pointer[[]float32] // parameters of the last checkpoint, for their memory
+	copied     atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
 
-	// Of replicas that do not wait for each other, see async.go.
-	carried []*replica // under the assignment before
-	lineage uint32     // of that one
-	lost    int        // updates of this worker's replicas that disappeared
+	// State of the ssp and async modes; see async.go.
+	carried []*replica // replicas under the previous assignment
+	lineage uint32     // lineage of that assignment
+	lost    int        // updates of this worker's replicas that were lost in rollbacks
 }
 
-// train carries some replicas of a training until its last version is in a committed checkpoint. Only the worker that then
-// carries replica 0 returns outputs; the others go on until they are told to stop, since they may have to take its place.
+// train implements the "train" operator. It computes the assigned replicas until the last version is in a committed
+// checkpoint. Only the lead worker returns outputs; the others wait until they are stopped, because they may have to
+// replace it.
 func train(ctx context.Context, cfg Config, step Step, session Session, o *orders) (map[string]any, error) {
 	t := newTrainer(cfg, step, session, o)
 	var err error
@@ -94,13 +95,13 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 func newTrainer(cfg Config, step Step, session Session, o *orders) *trainer {
 	t := &trainer{cfg: cfg, step: step, session: session, orders: o}
 	t.rhythm.began = time.Now()
-	if started := step.Spec.GetStepStartedAt(); started != nil { // A coordinator of an older release does not say.
+	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.
 		t.rhythm.began = started.AsTime()
 	}
 	return t
 }
 
-// begin trains, once settings and objective are known.
+// start runs the job once t.config and t.objective are set.
 func (t *trainer) begin(ctx context.Context) (map[string]any, error) {
 	step := t.step
 	if end, ends := t.config.Optimizer.Schedule.End(); ends && end < t.plan.Steps() {
@@ -122,13 +123,14 @@ func (t *trainer) begin(ctx context.Context) (map[string]any, error) {
 	}()
 
 	defer t.reports.Wait()
-	// What is still to be reported belongs to checkpoints that nobody needs once the outputs are there, or a failure is.
+	// After success or failure, pending reports concern only checkpoints that are no longer needed.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	return t.run(ctx)
 }
 
-// join takes part in the training, with memory that servers may use until then.
+// join connects to the servers and trains the assigned replicas. The buffers are shared with the servers until it
+// returns.
 func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, backup *backupWorker) (map[string]any, error) {
 	client, err := t.connect(ctx, t.assignment)
 	if err != nil {
@@ -142,7 +144,7 @@ func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, backup *b
 	return t.complete(ctx, taskCtx, client, share, backup)
 }
 
-// complete goes on to the last version. The worker that carries replica 0 then returns the outputs; the others wait until ctx ends.
+// complete trains to the last version. The lead worker then returns the outputs; the others wait until ctx is done.
 func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) (map[string]any, error) {
 	defer t.sit(ctx, s)()
 	if err := t.advance(ctx, taskCtx, client, s, backup); err != nil {
@@ -166,7 +168,7 @@ func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Cli
 		}
 	}
 	if len(s.shardsOfFirst()) > 0 {
-		if _, err := t.finalLoss(client, s); err != nil { // the one that speaks needs it
+		if _, err := t.finalLoss(client, s); err != nil { // The lead worker needs these shards to compute it.
 			return nil, err
 		}
 	}
@@ -188,8 +190,8 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 }
 
-// advance reads the newest version that all partitions have and goes from there to the last one. Reports that it starts may
-// outlive the assignment; taskCtx ends them with the task.
+// advance is the training loop. It pulls the newest version that all partitions have, and trains from there to the last
+// one. The reports that it starts use taskCtx, because they may outlive the assignment.
 func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) error {
 	version, err := t.resume(client, s)
 	if err != nil {
@@ -248,7 +250,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
 		}
 		own := computed.Sub(began)
-		if t.isJudged(version) || t.orders.preempted.Load() { // Replica 0 may be late with good reason, and no other may take its place.
+		if t.isJudged(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
 			own = anyTime
 		}
 		backup.begin(version, wanted, own)
@@ -283,7 +285,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 				if err := t.chronicle.collect(&t.objective, client); err != nil {
 					return err
 				}
-				t.reports.Go(func() { _ = t.chronicle.write(taskCtx) }) // What the store does not take now is tried again.
+				t.reports.Go(func() { _ = t.chronicle.write(taskCtx) }) // A failed write is repeated with the next one.
 			}
 		}
 	}
@@ -301,11 +303,12 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	return err
 }
 
-// describe writes down what others need to compute with the checkpoints of this lineage, before there is one.
+// storeModelSpec stores the description that readers need to use this lineage's checkpoints, before the first one
+// exists.
 func (t *trainer) describe(ctx context.Context) error {
 	run := t.step.Spec.GetRunNumber()
 	if run == 0 {
-		return nil // The coordinators would not know when to delete it.
+		return nil // Without a run number, the coordinator could not garbage collect it.
 	}
 	if team := t.step.Spec.GetScope().GetTeam(); team != "" {
 		if err := reader.SetOwner(ctx, t.cfg.Store, run, team); err != nil {
@@ -318,7 +321,7 @@ func (t *trainer) describe(ctx context.Context) error {
 	})
 }
 
-// remember reads what is stored of the versions before this one, for the worker that speaks.
+// loadMetrics restores the lead worker's metric series and validation scores up to the given version.
 func (t *trainer) remember(ctx context.Context, version uint64) error {
 	if t.chronicle == nil {
 		return nil
@@ -334,11 +337,11 @@ func (t *trainer) remember(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// wantsCheckpoint reports whether a version is to be frozen: the last one always, others at the wished distance or when it is time, while
-// no checkpoint is on its way (rule H1).
+// wantsCheckpoint reports whether to freeze a version. The last version and scored versions are always frozen. Others
+// are frozen at the configured or the adaptive interval, provided that no checkpoint is in progress (H1).
 func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool, error) {
 	if version == t.versions() {
-		return !t.async, nil // there the end of the training asks for it, see paramserver.Client.Last
+		return !t.async, nil // In async modes, paramserver.Client.Last requests it.
 	}
 	if t.isJudged(version) {
 		return true, nil // It may be the best one.
@@ -350,13 +353,14 @@ func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool
 		return wanted, nil
 	}
 	if version%every != 0 && version%t.agreeEvery() != 0 {
-		return false, nil // Whoever carries shards of replica 0 has to ask the others at the same versions.
+		return false, nil // All workers with shards of replica 0 must reach agreeOnCheckpoint at the same versions.
 	}
 	return s.agree(version-1, wanted)
 }
 
-// agreeEvery is how often the workers with shards of replica 0 ask each other whether it is time for a checkpoint. The steps of a large model
-// are so long that the question costs nothing, and a preemption must not wait for many of them. Workers of earlier releases do not know that.
+// agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.
+// For a large model it is 1: its steps are long enough to hide the exchange, and a preemption must not wait for many of
+// them. Workers of earlier releases, whose assignments list no copies, always use 16.
 func (t *trainer) agreeEvery() uint64 {
 	const large = 1 << 22
 	if t.model.NumParameters() >= large && len(t.assignment.GetCopies()) > 0 {
@@ -365,7 +369,7 @@ func (t *trainer) agreeEvery() uint64 {
 	return 16
 }
 
-// mayFreeze reports whether no checkpoint is on its way.
+// mayFreeze reports whether no checkpoint is in progress.
 func (t *trainer) mayFreeze() bool {
 	committed, at := t.orders.committedAt()
 	if t.frozen != 0 && t.frozen == committed {

@@ -19,7 +19,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Transform is the operator "transform": it makes a table of others.
+// Transform implements the "transform" operator, which derives a table from others by joining, computing columns,
+// filtering, deduplicating, grouping and sorting.
 func Transform(ctx context.Context, step Step) (map[string]any, error) {
 	var config workflow.TransformConfig
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
@@ -38,8 +39,8 @@ func Transform(ctx context.Context, step Step) (map[string]any, error) {
 
 var errWidened = errors.New("a new column needs a wider type")
 
-// transform makes the table. widened has the types of new columns that a float64 cannot hold; it returns errWidened
-// after it has changed them.
+// transform writes the table once. widened holds the types of new columns that a float64 cannot hold; transform returns
+// errWidened after it changes the map.
 func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
 	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), room: &room{left: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
 	t.room.bounded = t.room.left > 0
@@ -74,8 +75,8 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	return map[string]any{"table": table, "records": output.encoder.Records}, nil
 }
 
-// transformation goes through a table once. A record grows on its way: first it has the columns of the source, then those of the joins, and
-// then the new ones.
+// transformation makes one pass over a table. A record grows as it is processed: the source columns come first, then
+// those of the joins, then the computed ones.
 type transformation struct {
 	config  workflow.TransformConfig
 	step    Step
@@ -84,25 +85,25 @@ type transformation struct {
 	edition edition.Edition
 	widened map[string]dataloader.Storage // see transform
 
-	// tables has the table of each column of the source and the joins, and origins their origins; see row.
+	// tables holds the table of each column of the source and the joins, and origins their origins; see row.
 	tables  []tableColumn
 	origins []*formula.Origin
 
 	source  dataloader.Source
-	sourced []string // names of the columns that the source has
+	sourced []string // column names of the source
 	columns []dataloader.Field
 	joins   []*join
 	made    []*madeColumn
 	where   *boundFormula
 	unique  *distinctRecords
 	groups  *groups // nil unless records are grouped
-	chosen  []int   // columns of the result, among those of the groups if there are any
+	chosen  []int   // indices of the output columns, among the grouped columns if there are groups
 	names   []string
 
 	read int
 }
 
-// madeColumn is one that a formula fills.
+// computedColumn is a column that a formula fills.
 type madeColumn struct {
 	*boundFormula
 	name  string
@@ -162,20 +163,20 @@ func (t *transformation) addTable(ctx context.Context, source dataloader.Source,
 	}
 }
 
-// needOrigin gives a column of a table an origin, and so includes it in the detection of types.
+// needOrigin gives a table column an origin, which includes it in type detection.
 func (t *transformation) needOrigin(place int) {
 	if place < len(t.tables) {
 		t.origins[place] = t.tables[place].types.origin(t.tables[place].name)
 	}
 }
 
-// room is the memory that a step may still take for what it keeps of tables.
+// memoryBudget is the memory that a step may still use for buffered records.
 type room struct {
 	left    int64
 	bounded bool
 }
 
-// take returns an error if there is none.
+// charge deducts the estimated size of a record, and returns an error if the budget is exhausted.
 func (r *room) take(what string, record []string) error {
 	bytes := int64(64)
 	for _, text := range record {
@@ -187,7 +188,7 @@ func (r *room) take(what string, record []string) error {
 	return nil
 }
 
-// place returns that of a column by its name.
+// columnIndex returns the index of the named column.
 func (t *transformation) place(name string) (int, error) {
 	if i := dataloader.FieldNamed(t.columns, name); i >= 0 {
 		return i, nil
@@ -222,7 +223,7 @@ func (t *transformation) places(names []string) ([]int, error) {
 	return places, nil
 }
 
-// bind finds the columns of a formula.
+// bind resolves the columns of a formula.
 func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
 	bound := &boundFormula{Formula: f, fields: make([]formula.Value, len(f.Columns())), notes: t.step.Notes}
 	for _, column := range f.Columns() {
@@ -237,7 +238,7 @@ func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
 	return bound, nil
 }
 
-// plan reads the headers and finds out what each part has to do.
+// plan reads the headers and sets up every stage of the transformation.
 func (t *transformation) plan(ctx context.Context) error {
 	files, err := t.step.resolve(ctx, t.config.Data, dataloader.Preparation{ReadOptions: t.config.Read, Header: t.config.Header})
 	if err != nil {
@@ -297,7 +298,8 @@ func (t *transformation) plan(ctx context.Context) error {
 	return t.choose()
 }
 
-// fieldsOf returns the columns of a source: these, or all. What they hold is known if the file that is made must say it.
+// fieldsOf returns the named columns of a source, or all of them if names is nil. It detects their types only if the
+// output format requires them.
 func fieldsOf(ctx context.Context, open dataloader.Opener, source dataloader.Source, to string, names []string) ([]dataloader.Field, error) {
 	if names == nil {
 		var err error
@@ -325,8 +327,8 @@ func (t *transformation) fieldOfFormula(name string, f *formula.Formula) dataloa
 	return dataloader.Field{Name: name, Storage: dataloader.StoreText}
 }
 
-// planColumns puts the new columns into an order in which each comes behind those that it reads. One that has the name of an old column
-// reads the old one by it, and takes its place.
+// planColumns sorts the new columns topologically, so that each follows those that it reads. A new column with the name
+// of an existing one reads the old value and replaces it.
 func (t *transformation) planColumns() error {
 	waiting := make(map[string]*formula.Formula)
 	for name, text := range t.config.New {
@@ -376,7 +378,7 @@ func (t *transformation) planColumns() error {
 	return nil
 }
 
-// choose finds the columns of the result, and their names.
+// selectColumns resolves the output columns and their names.
 func (t *transformation) choose() (err error) {
 	if t.config.Columns != nil {
 		if t.chosen, err = t.places(t.config.Columns); err != nil {
@@ -402,7 +404,7 @@ func (t *transformation) choose() (err error) {
 	return nil
 }
 
-// result returns the columns of the new table.
+// outputFields returns the columns of the output table.
 func (t *transformation) result() []dataloader.Field {
 	fields := make([]dataloader.Field, len(t.chosen))
 	for i, place := range t.chosen {
@@ -412,10 +414,10 @@ func (t *transformation) result() []dataloader.Field {
 	return fields
 }
 
-// run reads the source, and writes what becomes of it.
+// run reads the source and writes the transformed records.
 func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 	selected := make([]string, len(t.chosen))
-	var typedColumns []*madeColumn                                          // those whose type the file declares
+	var typedColumns []*madeColumn                                          // columns whose type the file declares
 	if format, _ := dataloader.FormatOf(t.config.To); format == "parquet" { // newTableOutput has checked the name.
 		if typedColumns = t.made; t.groups != nil {
 			typedColumns = slices.Concat(t.made, t.groups.totals)
@@ -476,7 +478,8 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 	})
 }
 
-// readSource hands on each record that is wanted, with all its columns. It is valid until next returns.
+// readSource calls next for each record that passes the sample, the joins and the filter. The row is valid until next
+// returns.
 func (t *transformation) readSource(ctx context.Context, next func(row) error) error {
 	var record []string
 	var names []string // of the record's columns, which differ from t.columns if there are groups
@@ -489,7 +492,7 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 		}
 	}
 	origins := make([]*formula.Origin, len(names))
-	var handed error // an error that is none of the data
+	var handed error // from next, as opposed to an error in the data
 	err := t.source.Read(ctx, t.step.files().Open, t.sourced, func(fields []string, at *dataloader.Place) error {
 		t.read++
 		if share := t.config.Sample; share > 0 {

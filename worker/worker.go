@@ -30,23 +30,24 @@ import (
 	"github.com/weir-ml/weir/internal/transport"
 )
 
-// Config is what a worker needs from its process.
+// Config configures a worker.
 type Config struct {
 	TaskID string
 	Store  blob.Store
-	// Storage is the URL of Store. Steps cannot read the store by its URL or path, nor the directories in Private.
+	// Storage is the URL of Store. Steps are denied access to the store by its URL or path, and to the directories in
+	// Private.
 	Storage string
 	Private []string
-	// Dial opens connections to parameter servers; nil means link.Dial.
+	// Dial opens connections to parameter servers; nil means transport.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Faults are planned for this process; nil means none.
+	// Faults are the faults to inject into this process; nil means none.
 	Faults *fault.Plan
 	Logger *slog.Logger
-	// Folder is where the code of a program lies that computes the model. Empty means a temporary one.
+	// Folder is the directory into which a model program's code is unpacked. Empty means a temporary directory.
 	Folder string
-	// Cache has the tables of data sets; nil means that this process keeps its own in memory.
+	// Cache holds decoded datasets; nil means that this process keeps them in memory.
 	Cache *cache.Folder
-	// Registry takes the series of this worker; nil means none.
+	// Registry receives the worker's Prometheus metrics; nil means none.
 	Registry prometheus.Registerer
 
 	// Set by Run:
@@ -54,19 +55,19 @@ type Config struct {
 	fallbacks *transport.Fallbacks
 }
 
-// Session is the connection to the coordinators that Run uses; *control.Session is one.
+// Session is the task's connection to the coordinators. *control.Session implements it.
 type Session interface {
 	Orders() <-chan *weirv1.TaskOrder
 	Tell(report *weirv1.TaskReport)
 	Deliver(ctx context.Context, report *weirv1.TaskReport) error
 }
 
-// errStopped ends a worker that was told to stop.
+// errStopped is the cancellation cause after a stop order.
 var errStopped = errors.New("stop requested")
 
-// Run does the work of the task that the coordinators describe in their first order, and delivers its outputs. It returns nil
-// when they are recorded or when the task is told to stop, and an error when ctx ends or the work failed; the latter was
-// delivered to them before.
+// Run executes the task described by the coordinator's first order, and delivers its outputs. It returns nil once the
+// outputs are recorded or the task is ordered to stop. It returns an error if ctx is done or the task failed; a failure
+// is reported to the coordinator first.
 func Run(ctx context.Context, cfg Config, session Session) error {
 	if cfg.Dial == nil {
 		cfg.Dial = transport.Dial
@@ -93,11 +94,11 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	return workErr
 }
 
-// work returns what the coordinators shall be told at the end. The error is that of a failure.
+// runTask runs the task and returns its final report. The error is non-nil if the task failed.
 func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.TaskReport, error) {
 	spec, err := o.awaitSpec(ctx)
 	if err != nil {
-		return nil, err // ctx has ended, so nothing is delivered.
+		return nil, err // ctx is done, so no report is delivered.
 	}
 	store := scope.ForTask(cfg.Store, spec)
 	cfg.Store = store
@@ -126,7 +127,7 @@ func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.
 	return &weirv1.TaskReport{Report: &weirv1.TaskReport_Outputs{Outputs: delivered}}, nil
 }
 
-// operate runs the operator that the task's spec names.
+// runStep checks that this binary can run the step, prepares its inputs and runs its operator.
 func operate(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.TaskSpec, session Session, o *orders) (_ map[string]any, err error) {
 	if n := spec.GetNumerics(); n != "" && n != kernel.Numerics {
 		return nil, Permanent(fmt.Errorf("floating-point behavior mismatch: the run uses numerics class %s, but this binary uses %s, so the result would differ", n, kernel.Numerics))

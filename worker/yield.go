@@ -10,14 +10,16 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A preempted training yields (rule PR2): the worker with replica 0 wishes for a checkpoint of the next version and begins no further step, so
-// the others cannot get beyond that version either. When the checkpoint is committed it says so, and all processes are told to end.
+// A preempted job yields (PR2): the lead worker requests a checkpoint of the next version and starts no further step,
+// so no other worker can pass that version either. Once the checkpoint is committed, the lead worker reports it, and
+// the coordinator stops all tasks.
 
-// marksPause is the time between two looks at how far the replicas are that still have to catch up.
+// marksPollInterval is the polling interval while slower replicas catch up.
 const marksPause = 10 * time.Millisecond
 
-// yield is called between two training steps of a preempted training. It returns nil if the worker has to make another one, and otherwise when
-// its part ends. frozen says that this worker has seen to a checkpoint of the version.
+// yield is called between two training steps of a preempted job. It returns nil if the worker must run another step,
+// and otherwise blocks until the worker is stopped or reassigned. frozen reports that this worker has started a
+// checkpoint of the version.
 func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *share, version uint64, frozen bool) error {
 	if t.async {
 		return t.yieldAsync(ctx, taskCtx, client, s, version)
@@ -31,10 +33,10 @@ func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client
 	return t.reportYielded(ctx, version)
 }
 
-// yieldAsync stops replicas that do not wait for each other. All go on until they have made as many steps as the one that is furthest, so the
-// checkpoint has every update that a server has taken.
+// yieldAsync is yield for the ssp and async modes. All replicas continue until they catch up with the fastest, so that
+// the checkpoint includes every update that a server has accepted.
 func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.Client, s *share, version uint64) error {
-	var frozenUnder *weirv1.Assignment // another primary has to be asked again
+	var frozenUnder *weirv1.Assignment // A new primary needs the request again.
 	for {
 		marks, err := client.Marks(t.lost)
 		if err != nil || version < slices.Max(marks.Highest) {
@@ -61,7 +63,7 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 	}
 }
 
-// reportYielded says that the training stands still at a committed checkpoint, and waits for the order to end.
+// reportYielded reports that the job has stopped at a committed checkpoint, and waits for the stop order.
 func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 	if err := t.chronicle.write(ctx); err != nil {
 		t.cfg.Logger.Warn("cannot store the time breakdown for the last training steps", "error", err)
@@ -73,7 +75,8 @@ func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 	return t.standStill(ctx, func(*orders) bool { return false })
 }
 
-// standStill waits until the orders say that it is done. A newer assignment may have made the checkpoint void: then the worker joins anew.
+// awaitOrReassign waits until done returns true. It returns errReassigned if a new assignment arrives first, since that
+// may have invalidated the checkpoint.
 func (t *trainer) standStill(ctx context.Context, done func(*orders) bool) error {
 	outcome, err := await(ctx, t.orders, func(o *orders) *error {
 		switch {
