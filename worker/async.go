@@ -17,24 +17,24 @@ import (
 // replicas that are ahead of it.
 
 // consistency is the synchronization model of a training job: it bounds how far replicas may drift apart.
-type pace struct {
+type consistency struct {
 	async     bool   // replicas do not step in lockstep
 	staleness uint64 // number of other replicas' steps that a pull may lack
 }
 
-func paceOf(config *workflow.TrainConfig) pace {
+func consistencyOf(config *workflow.TrainConfig) consistency {
 	switch config.Mode {
 	case workflow.ModeSSP:
-		return pace{async: true, staleness: uint64(max(config.Staleness, 0))}
+		return consistency{async: true, staleness: uint64(max(config.Staleness, 0))}
 	case workflow.ModeAsync:
-		return pace{async: true, staleness: training.Unbounded}
+		return consistency{async: true, staleness: training.Unbounded}
 	}
-	return pace{}
+	return consistency{}
 }
 
 // resume pulls the version from which this worker continues, and restores the clocks of its replicas.
-func (t *trainer) resume(client *paramserver.Client, s *share) (version uint64, err error) {
-	version, t.reached, err = client.Join(t.parameters, func(version uint64) []paramserver.Rows {
+func (t *trainer) resume(client *paramserver.Client, s *replicaSet) (version uint64, err error) {
+	version, t.summary, err = client.Join(t.parameters, func(version uint64) []paramserver.Rows {
 		t.cfg.Faults.At(fault.VersionFound, version)
 		return s.prepare(version)
 	}, t.lost)
@@ -50,25 +50,25 @@ func (t *trainer) resume(client *paramserver.Client, s *share) (version uint64, 
 			return 0, err
 		}
 	}
-	s.together = 0
+	s.coverFrom = 0
 	for _, r := range s.replicas {
 		r.clock = marks.Lowest[r.index]
-		s.together = max(s.together, marks.Highest[r.index])
+		s.coverFrom = max(s.coverFrom, marks.Highest[r.index])
 		if t.codec == codec.TopK && r.clock > 0 {
 			t.cfg.metrics.residuals.Inc()
 		}
 	}
-	t.carried, t.lineage = s.replicas, t.assignment.GetLineage()
+	t.prevReplicas, t.prevLineage = s.replicas, t.assignment.GetLineage()
 	return version, nil
 }
 
 // countLost returns how many training steps of this worker's replicas were lost in a rollback to a checkpoint.
 func (t *trainer) countLost(marks []uint64) int {
-	if t.lineage == t.assignment.GetLineage() {
+	if t.prevLineage == t.assignment.GetLineage() {
 		return 0
 	}
 	lost := uint64(0)
-	for _, r := range t.carried {
+	for _, r := range t.prevReplicas {
 		lost += r.clock - min(r.clock, marks[r.index])
 	}
 	return int(lost)
@@ -76,25 +76,25 @@ func (t *trainer) countLost(marks []uint64) int {
 
 // topKState holds the gradient values that the top-k codec has not sent yet. It is not checkpointed, so it is lost
 // whenever the worker rejoins the job.
-type held struct {
+type topKState struct {
 	thinner  codec.Thinner
 	residual []float32
 }
 
 // sparsify keeps the largest values of each partition in the replica's gradient, and carries the rest over to the next
 // step.
-func (o *objective) holdBack(r *replica) {
-	if r.held.residual == nil {
-		r.held.residual = make([]float32, len(r.gradient))
+func (o *objective) sparsify(r *replica) {
+	if r.topK.residual == nil {
+		r.topK.residual = make([]float32, len(r.gradient))
 	}
 	for p := range o.partitions {
 		first, end := shard.Range(len(r.gradient), o.partitions, p)
-		r.held.thinner.Thin(r.gradient[first:end], r.held.residual[first:end])
+		r.topK.thinner.Thin(r.gradient[first:end], r.topK.residual[first:end])
 	}
 }
 
 // advanceClocks records that all partitions have applied the step that produced version.
-func (s *share) advanceClocks(version uint64) {
+func (s *replicaSet) advanceClocks(version uint64) {
 	for _, r := range s.replicas {
 		r.clock = max(r.clock, version)
 	}
@@ -105,21 +105,21 @@ func (s *share) advanceClocks(version uint64) {
 func (t *trainer) digestFrozen(ctx context.Context, version uint64) {
 	a := t.assignment
 	t.reports.Go(func() {
-		if err := t.deliverFrozen(ctx, a, version); err != nil && ctx.Err() == nil {
+		if err := t.reportFrozen(ctx, a, version); err != nil && ctx.Err() == nil {
 			t.cfg.Logger.Info("checkpoint abandoned", "version", version, "err", err)
 			t.abandoned.Store(version)
 		}
 	})
 }
 
-func (t *trainer) deliverFrozen(ctx context.Context, a *weirv1.Assignment, version uint64) error {
+func (t *trainer) reportFrozen(ctx context.Context, a *weirv1.Assignment, version uint64) error {
 	client, err := t.connect(ctx, a)
 	if err != nil {
 		return err
 	}
 	defer t.clients.close(client)
-	if t.divided() {
-		digest, err := t.digestDivided(client, version)
+	if t.isSharded() {
+		digest, err := t.digestSharded(client, version)
 		if err != nil {
 			return err
 		}

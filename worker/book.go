@@ -16,48 +16,48 @@ import (
 
 // goodputRecorder maintains the time ledger of a training job (T5). Only the lead worker stores it. The other workers
 // track the assignments too, because any of them may become the lead.
-type book struct {
-	store   blob.Store
-	logger  *slog.Logger
-	metrics *metrics
-	task    string
-	saving  func() bool // reports whether a checkpoint is being written
-	tried   time.Time   // start of this attempt; zero if an older coordinator did not send it
+type goodputRecorder struct {
+	store        blob.Store
+	logger       *slog.Logger
+	metrics      *metrics
+	task         string
+	saving       func() bool // reports whether a checkpoint is being written
+	attemptStart time.Time   // start of this attempt; zero if an older coordinator did not send it
 
-	mu     sync.Mutex // guards the fields below
-	ledger *ledger.Ledger
-	own    bool // this worker stores the ledger
-	first  time.Time
+	mu            sync.Mutex // guards the fields below
+	ledger        *ledger.Ledger
+	isWriter      bool // this worker stores the ledger
+	firstAssigned time.Time
 	// These fields form the ledger's blob key. writerID orders the workers that have written it.
-	run, step, turn string
-	counted         [ledger.NumParts]time.Duration // time per category already added to the Prometheus counters
+	run, step, writerID string
+	exported            [ledger.NumParts]time.Duration // time per category already added to the Prometheus counters
 }
 
-func newBook(t *trainer) *book {
-	b := &book{
+func newGoodputRecorder(t *trainer) *goodputRecorder {
+	g := &goodputRecorder{
 		store: t.cfg.Store, logger: t.cfg.Logger, metrics: t.cfg.metrics, task: t.cfg.TaskID, ledger: &ledger.Ledger{Preemptions: t.step.Spec.GetPreemptions()},
 		saving: func() bool { return t.frozen > max(t.orders.committed(), t.abandoned.Load()) },
 	}
 	if began := t.step.Spec.GetStepStartedAt(); began != nil {
-		b.tried = began.AsTime()
+		g.attemptStart = began.AsTime()
 	}
-	return b
+	return g
 }
 
 // observeAssignment records a new assignment.
-func (b *book) follow(a *weirv1.Assignment, now time.Time) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.first.IsZero() {
-		b.first = now
-		b.ledger.Begin(now)
+func (g *goodputRecorder) observeAssignment(a *weirv1.Assignment, now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.firstAssigned.IsZero() {
+		g.firstAssigned = now
+		g.ledger.Begin(now)
 	}
-	b.ledger.Follow(a)
-	b.own = b.own && carriesFirst(a) == b.task
+	g.ledger.Follow(a)
+	g.isWriter = g.isWriter && leadWorker(a) == g.task
 }
 
 // leadWorker returns the task ID of the worker that runs replica 0.
-func carriesFirst(a *weirv1.Assignment) string {
+func leadWorker(a *weirv1.Assignment) string {
 	for _, member := range a.GetWorkers() {
 		if len(member.GetIndices()) > 0 && member.GetIndices()[0] == 0 {
 			return member.GetTaskId()
@@ -67,74 +67,74 @@ func carriesFirst(a *weirv1.Assignment) string {
 }
 
 // load continues the stored ledger, unless this worker is already its writer.
-func (b *book) open(ctx context.Context, a *weirv1.Assignment) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.own {
+func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isWriter {
 		return nil
 	}
-	b.run, b.step, _ = strings.Cut(a.GetTraining(), "/")
-	b.turn = fmt.Sprintf("%06d-%020d", a.GetFence().GetIncarnation(), a.GetFence().GetIndex())
-	content, err := series.Ledger(ctx, b.store, b.run, b.step)
+	g.run, g.step, _ = strings.Cut(a.GetTraining(), "/")
+	g.writerID = fmt.Sprintf("%06d-%020d", a.GetFence().GetIncarnation(), a.GetFence().GetIndex())
+	content, err := series.Ledger(ctx, g.store, g.run, g.step)
 	if err != nil {
 		return err
 	}
 	if content != nil {
 		if stored, err := ledger.Decode(content); err != nil {
-			b.logger.Warn("cannot read the stored time breakdown; time accounting restarts now", "error", err)
+			g.logger.Warn("cannot read the stored time breakdown; time accounting restarts now", "error", err)
 		} else {
-			if preemptions := b.ledger.Preemptions; stored.Preemptions < preemptions {
+			if preemptions := g.ledger.Preemptions; stored.Preemptions < preemptions {
 				stored.Resume(preemptions)
-			} else if stored.At.Before(b.tried) {
-				stored.Begin(b.first)
+			} else if stored.At.Before(g.attemptStart) {
+				stored.Begin(g.firstAssigned)
 			}
 			stored.Follow(a)
-			b.ledger = stored
+			g.ledger = stored
 		}
 	}
-	b.own, b.counted = true, b.ledger.Parts
+	g.isWriter, g.exported = true, g.ledger.Parts
 	return nil
 }
 
 // recordVersion records that a version was published.
-func (b *book) publish(version uint64, now time.Time) {
-	saving := b.saving()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (g *goodputRecorder) recordVersion(version uint64, now time.Time) {
+	saving := g.saving()
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if saving {
-		b.ledger.Save()
+		g.ledger.Save()
 	}
-	if b.ledger.Publish(version, now); saving {
-		b.ledger.Save()
+	if g.ledger.Publish(version, now); saving {
+		g.ledger.Save()
 	}
 }
 
 // recordWork records time spent on useful work other than training steps, such as validation.
-func (b *book) work(took time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.ledger.Work(took)
+func (g *goodputRecorder) recordWork(took time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ledger.Work(took)
 }
 
 // report returns the time breakdown so far, and updates the Prometheus counters.
-func (b *book) report() *weirv1.Ledger {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for part, took := range b.ledger.Parts {
-		b.metrics.time[part].Add(max(took-b.counted[part], 0).Seconds())
+func (g *goodputRecorder) report() *weirv1.Ledger {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for part, took := range g.ledger.Parts {
+		g.metrics.time[part].Add(max(took-g.exported[part], 0).Seconds())
 	}
-	b.counted = b.ledger.Parts
-	return b.ledger.Report()
+	g.exported = g.ledger.Parts
+	return g.ledger.Report()
 }
 
 // write stores the ledger, so that a replacement worker can continue it.
-func (b *book) write(ctx context.Context) error {
-	b.mu.Lock()
-	content, err := b.ledger.Encode()
-	run, step, turn := b.run, b.step, b.turn
-	b.mu.Unlock()
+func (g *goodputRecorder) write(ctx context.Context) error {
+	g.mu.Lock()
+	content, err := g.ledger.Encode()
+	run, step, writerID := g.run, g.step, g.writerID
+	g.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return series.PutLedger(ctx, b.store, run, step, turn, content)
+	return series.PutLedger(ctx, g.store, run, step, writerID, content)
 }

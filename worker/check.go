@@ -43,9 +43,9 @@ func Check(ctx context.Context, step Step) (map[string]any, error) {
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("check: %w", err))
 	}
-	i := &inspection{source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2)}
+	i := &checker{source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2)}
 	i.edition, i.types = edition.Edition(step.Spec.GetEdition()), newColumnTypes(ctx, i.open, source)
-	if err := i.expect(config); err != nil {
+	if err := i.addExpectations(config); err != nil {
 		return nil, dataError(fmt.Errorf("check: %w", err))
 	}
 	for _, e := range i.expectations {
@@ -56,7 +56,7 @@ func Check(ctx context.Context, step Step) (map[string]any, error) {
 	}
 	failures := []string{}
 	for _, e := range i.expectations {
-		failure, err := i.judge(ctx, e)
+		failure, err := i.failure(ctx, e)
 		if err != nil {
 			return nil, dataError(fmt.Errorf("check: %w", err))
 		}
@@ -101,7 +101,7 @@ func displayFailure(failure string) string {
 }
 
 // checker evaluates expectations in one pass over a table. It makes a second pass only to locate duplicates.
-type inspection struct {
+type checker struct {
 	source       dataloader.Source
 	open         dataloader.Opener
 	markers      model.Markers
@@ -117,14 +117,14 @@ type inspection struct {
 // expectation is a formula that should be true, together with its violations.
 type expectation struct {
 	*boundFormula
-	totals *formula.Totals // nil for a per-record formula
-	wrong  int             // number of violating records
-	first  string          // location and values of the first violation
+	totals     *formula.Totals // nil for a per-record formula
+	violations int             // number of violating records
+	first      string          // location and values of the first violation
 	// verdict describes what is wrong with the aggregate result, or returns "". If it is nil, the result must be true.
 	verdict func(formula.Value) string
 }
 
-func (i *inspection) add(text string) (*expectation, error) {
+func (i *checker) add(text string) (*expectation, error) {
 	f, err := i.columns.bind(i.edition, text)
 	if err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (i *inspection) add(text string) (*expectation, error) {
 }
 
 // addExpectations adds the configured formulas, and the drift checks against the reference data.
-func (i *inspection) expect(config workflow.CheckConfig) error {
+func (i *checker) addExpectations(config workflow.CheckConfig) error {
 	for _, text := range config.Expect {
 		if _, err := i.add(text); err != nil {
 			return err
@@ -178,12 +178,12 @@ func (i *inspection) expect(config workflow.CheckConfig) error {
 	return nil
 }
 
-func (i *inspection) read(ctx context.Context) error {
+func (i *checker) read(ctx context.Context) error {
 	i.origins = make([]*formula.Origin, len(i.columns))
 	for _, e := range i.expectations {
 		for j, column := range e.Columns() {
 			if column.Kind == formula.Text {
-				i.origins[e.places[j]] = i.types.origin(column.Name)
+				i.origins[e.indices[j]] = i.types.origin(column.Name)
 			}
 		}
 	}
@@ -191,13 +191,13 @@ func (i *inspection) read(ctx context.Context) error {
 		i.records++
 		r := row{record, i.origins, at.Wrong}
 		for _, e := range i.expectations {
-			switch v, err := e.take(r, &i.markers); {
+			switch v, err := e.observe(r, &i.markers); {
 			case i.types.err != nil: // The table is unreadable, which is not a fault of this record.
 				return i.types.err
 			case err != nil:
-				e.note(err.Error())
+				e.addViolation(err.Error())
 			case v.Is && v.Number == 0:
-				e.wrong++
+				e.violations++
 				if e.first == "" {
 					e.first = e.describe(record, at)
 				}
@@ -211,7 +211,7 @@ func (i *inspection) read(ctx context.Context) error {
 }
 
 // observe returns the formula's value for a record. For an aggregate formula, it adds the record to the totals instead.
-func (e *expectation) take(r row, markers *model.Markers) (formula.Value, error) {
+func (e *expectation) observe(r row, markers *model.Markers) (formula.Value, error) {
 	if e.totals == nil {
 		return e.evaluate(r, markers)
 	}
@@ -221,22 +221,22 @@ func (e *expectation) take(r row, markers *model.Markers) (formula.Value, error)
 	return formula.Value{}, e.locate(r, e.totals.Add(e.fields))
 }
 
-func (e *expectation) note(what string) {
-	if e.wrong++; e.first == "" {
-		e.first = what
+func (e *expectation) addViolation(description string) {
+	if e.violations++; e.first == "" {
+		e.first = description
 	}
 }
 
 // describe returns the location of a record and its values in the formula's columns.
 func (e *expectation) describe(record []string, at *dataloader.Place) string {
-	if len(e.places) == 0 {
+	if len(e.indices) == 0 {
 		return at.Later().String()
 	}
 	var values []string
 	for i, column := range e.Columns() {
-		values = append(values, fmt.Sprintf("%s is %s", column.Name, quoteField(record[e.places[i]], column.Kind)))
+		values = append(values, fmt.Sprintf("%s is %s", column.Name, quoteField(record[e.indices[i]], column.Kind)))
 	}
-	return at.Where(e.places[0]) + ": " + strings.Join(values, ", ")
+	return at.Where(e.indices[0]) + ": " + strings.Join(values, ", ")
 }
 
 func quoteField(text string, kind formula.Kind) string {
@@ -249,7 +249,7 @@ func quoteField(text string, kind formula.Kind) string {
 	return fmt.Sprintf("%.80q", text)
 }
 
-func (i *inspection) checkMemory() error {
+func (i *checker) checkMemory() error {
 	bytes := int64(0)
 	for _, e := range i.expectations {
 		if e.totals != nil {
@@ -257,15 +257,15 @@ func (i *inspection) checkMemory() error {
 		}
 	}
 	if bytes > i.limit {
-		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations", i.records, memory(bytes), memory(4*bytes))
+		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations", i.records, formatMemory(bytes), formatMemory(4*bytes))
 	}
 	return nil
 }
 
 // failure describes how the table violates an expectation, or returns "".
-func (i *inspection) judge(ctx context.Context, e *expectation) (string, error) {
-	if e.wrong > 0 {
-		return fmt.Sprintf("%s: %d of %d records do not fit, the first is %s", e, e.wrong, i.records, e.first), nil
+func (i *checker) failure(ctx context.Context, e *expectation) (string, error) {
+	if e.violations > 0 {
+		return fmt.Sprintf("%s: %d of %d records do not fit, the first is %s", e, e.violations, i.records, e.first), nil
 	}
 	if e.totals == nil {
 		return "", nil
@@ -280,7 +280,7 @@ func (i *inspection) judge(ctx context.Context, e *expectation) (string, error) 
 		return "", nil
 	}
 	if repeated := e.totals.Repetitions(); repeated != nil {
-		return i.findEqual(ctx, e, repeated)
+		return i.findDuplicate(ctx, e, repeated)
 	}
 	values := e.totals.Values()
 	var is []string
@@ -299,7 +299,7 @@ func (i *inspection) judge(ctx context.Context, e *expectation) (string, error) 
 var errFound = errors.New("found")
 
 // findDuplicate rereads the table up to the first pair of records that unique() found to be equal.
-func (i *inspection) findEqual(ctx context.Context, e *expectation, repeated func([]formula.Value) (uint64, bool)) (failure string, _ error) {
+func (i *checker) findDuplicate(ctx context.Context, e *expectation, repeated func([]formula.Value) (uint64, bool)) (failure string, _ error) {
 	seen := make(map[uint64]string)
 	source := i.source
 	source.Files = nil
@@ -318,7 +318,7 @@ func (i *inspection) findEqual(ctx context.Context, e *expectation, repeated fun
 			failure = fmt.Sprintf("%s: %s, as in %s", e, e.describe(record, at), before)
 			return errFound
 		}
-		seen[hash] = at.Where(e.places[0])
+		seen[hash] = at.Where(e.indices[0])
 		return nil
 	})
 	if errors.Is(err, errFound) {

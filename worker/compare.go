@@ -20,28 +20,28 @@ func Compare(ctx context.Context, step Step) (map[string]any, error) {
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
 		return nil, Permanent(fmt.Errorf("compare: settings: %w", err))
 	}
-	mine, err := compared(ctx, step, &config, config.Model)
+	candidate, err := scoreForComparison(ctx, step, &config, config.Model)
 	if err != nil {
 		return nil, fmt.Errorf("compare: model: %w", err)
 	}
-	outputs := map[string]any{"metric": config.Metric, "records": len(mine.truth), "score": mine.evaluation.Metrics()[config.Metric]}
+	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels), "score": candidate.evaluation.Metrics()[config.Metric]}
 	if config.Against == nil {
 		outputs["better"] = true
 		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
 		return outputs, nil
 	}
-	if err := sameTask(config.Model.Schema, config.Against.Schema); err != nil {
+	if err := checkSameTask(config.Model.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(fmt.Errorf("compare: %w", err))
 	}
-	other, err := compared(ctx, step, &config, *config.Against)
+	baseline, err := scoreForComparison(ctx, step, &config, *config.Against)
 	if err != nil {
 		return nil, fmt.Errorf("compare: against: %w", err)
 	}
-	if err := sameRecords(mine.truth, other.truth); err != nil {
+	if err := checkSameRecords(candidate.labels, baseline.labels); err != nil {
 		return nil, Permanent(fmt.Errorf("compare: %w", err))
 	}
-	outputs["score_against"] = other.evaluation.Metrics()[config.Metric]
-	result, err := mine.evaluation.Compare(other.evaluation, config.Confidence)
+	outputs["score_against"] = baseline.evaluation.Metrics()[config.Metric]
+	result, err := candidate.evaluation.Compare(baseline.evaluation, config.Confidence)
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("compare: %w", err))
 	}
@@ -60,19 +60,19 @@ func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
 }
 
 // scoredModel is the evaluation of one model. labels holds the label of each record in a model-independent encoding.
-type verdict struct {
+type scoredModel struct {
 	evaluation *model.Evaluation
-	truth      []float32
+	labels     []float32
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
-func compared(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained) (*verdict, error) {
+func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained) (*scoredModel, error) {
 	s, data, release, err := openScorer(ctx, step, trained, config.Data)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	v := &verdict{evaluation: s.model.NewEvaluation()}
+	v := &scoredModel{evaluation: s.model.NewEvaluation()}
 	config.Metric = cmp.Or(config.Metric, s.model.MainMetric())
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)
@@ -80,23 +80,23 @@ func compared(ctx context.Context, step Step, config *workflow.CompareConfig, tr
 	if err := s.evaluateAll(ctx, v.evaluation, data); err != nil {
 		return nil, err
 	}
-	v.truth = truths(s.table, data.Schema)
+	v.labels = canonicalLabels(s.table, data.Schema)
 	return v, nil
 }
 
 // canonicalLabels returns the label of every record: the unnormalized target for regression, or the alphabetical rank
 // of the class.
-func truths(table *dataloader.Table, schema model.Schema) []float32 {
+func canonicalLabels(table *dataloader.Table, schema model.Schema) []float32 {
 	values := make([]float32, 0, table.Records())
-	places := make([]float32, len(schema.Classes))
+	ranks := make([]float32, len(schema.Classes))
 	sorted := slices.Sorted(slices.Values(schema.Classes))
 	for i, class := range schema.Classes {
-		places[i] = float32(slices.Index(sorted, class))
+		ranks[i] = float32(slices.Index(sorted, class))
 	}
 	for first := 0; first < table.Records(); first += scoreBlock {
 		b := table.Block(first, min(first+scoreBlock, table.Records()))
 		for _, label := range b.Labels {
-			values = append(values, places[label])
+			values = append(values, ranks[label])
 		}
 		for _, target := range b.Targets {
 			values = append(values, target/schema.Target.Scale+schema.Target.Offset)
@@ -106,7 +106,7 @@ func truths(table *dataloader.Table, schema model.Schema) []float32 {
 }
 
 // checkSameTask returns an error unless two models predict the same column with the same classes.
-func sameTask(a, b model.Schema) error {
+func checkSameTask(a, b model.Schema) error {
 	switch {
 	case a.Label != b.Label:
 		return fmt.Errorf("the models predict different columns: %s and %s", a.Label, b.Label)
@@ -120,7 +120,7 @@ func sameTask(a, b model.Schema) error {
 
 // checkSameRecords returns an error if the models were scored on different records, which happens when only one of them
 // can read a record.
-func sameRecords(a, b []float32) error {
+func checkSameRecords(a, b []float32) error {
 	same := len(a) == len(b)
 	for i := 0; same && i < len(a); i++ {
 		// Each model normalizes targets differently, so allow for rounding.

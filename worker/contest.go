@@ -8,31 +8,31 @@ import (
 
 // bestTracker tracks the best scored version, for model selection and early stopping. The result depends only on the
 // scores and their order: the earlier version wins a tie, and NaN is the worst score.
-type contest struct {
-	higher   bool
-	patience int // consecutive scores without improvement before stopping; 0 means never stop
+type bestTracker struct {
+	higherIsBetter bool
+	patience       int // consecutive scores without improvement before stopping; 0 means never stop
 
-	best  uint64 // best version; 0 before the first score
-	score float64
-	no    int // versions scored since best
+	best      uint64 // best version; 0 before the first score
+	score     float64
+	sinceBest int // versions scored since best
 }
 
 // observe records the score of the next version and reports whether it is the best so far.
-func (c *contest) enter(version uint64, score float64) (wins bool) {
+func (c *bestTracker) observe(version uint64, score float64) (isBest bool) {
 	better := score > c.score
-	if !c.higher {
+	if !c.higherIsBetter {
 		better = score < c.score
 	}
 	if c.best == 0 || better || math.IsNaN(c.score) && !math.IsNaN(score) {
-		c.best, c.score, c.no = version, score, 0
+		c.best, c.score, c.sinceBest = version, score, 0
 		return true
 	}
-	c.no++
+	c.sinceBest++
 	return false
 }
 
 // shouldStop reports whether the early stopping patience is exhausted.
-func (c *contest) isOver() bool { return c.patience > 0 && c.no >= c.patience }
+func (c *bestTracker) shouldStop() bool { return c.patience > 0 && c.sinceBest >= c.patience }
 
 // usualScore is the metric that says which version of a model is the best, unless the settings name another one.
 func usualScore(spec model.Spec, schema model.Schema) string {

@@ -28,67 +28,67 @@ import (
 // processPool runs the processes of a user's model program, such as a PyTorch module. Each process computes one replica
 // at a time on one CPU, so the pool size is the smaller of the worker's CPUs and replicas. The choice of process does
 // not affect the result, because random streams are keyed by training step and replica.
-type crew struct {
-	config    program.Config
-	layout    *model.Layout // that every process must match
-	most      int
-	objective *objective
-	updates   uint64 // optimizer updates before the warm start
-	skips     bool   // skip training steps whose loss is not finite
+type processPool struct {
+	config        program.Config
+	layout        *model.Layout // that every process must match
+	maxProcs      int
+	objective     *objective
+	updates       uint64 // optimizer updates before the warm start
+	skipNonFinite bool   // skip training steps whose loss is not finite
 
 	// procs holds all started processes; after openProcessPool, only attach adds to it. idle holds those that are not
 	// computing.
-	members []*program.Program
+	procs   []*program.Program
 	idle    chan *program.Program
-	leave   func()
+	cleanup func()
 }
 
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
-func openCrew(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig) (c *crew, err error) {
+func openProcessPool(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
 	}
-	tell := func(waits string) {
-		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: waits}}})
+	reportBlocked := func(reason string) {
+		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: reason}}})
 	}
-	tell(config.Model.Title() + " is starting")
-	defer tell("")
-	folder, leave, err := layCode(ctx, cfg, step)
+	reportBlocked(config.Model.Title() + " is starting")
+	defer reportBlocked("")
+	dir, cleanup, err := unpackCode(ctx, cfg, step)
 	if err != nil {
 		return nil, err
 	}
-	most := max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1)
-	c = &crew{
-		config: program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Folder: folder, Seed: step.Spec.GetSeed()},
-		most:   most, skips: config.NonFinite == "skip", idle: make(chan *program.Program, most), leave: leave,
+	maxProcs := max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1)
+	pool = &processPool{
+		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Folder: dir, Seed: step.Spec.GetSeed()},
+		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 	}
 	defer func() {
 		if err != nil {
-			c.close()
+			pool.close()
 		}
 	}()
 	key, err := modelspec.KeyOf(step.Spec, config)
 	if err != nil {
-		return c, err
+		return pool, err
 	}
-	if c.config.Sample, err = dataloader.Head(ctx, step.files().Of(config.Data), config.Data, program.SampleRecords); err != nil {
-		return c, dataError(err)
+	if pool.config.Sample, err = dataloader.Head(ctx, step.files().Of(config.Data), config.Data, program.SampleRecords); err != nil {
+		return pool, dataError(err)
 	}
-	first, own, err := c.start(ctx)
+	first, own, err := pool.start(ctx)
 	if err != nil {
-		return c, err
+		return pool, err
 	}
-	c.add(first)
+	pool.add(first)
 	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
-		d, err = describe(ctx, cfg.Store, key, first, own)
+		d, err = storeDescription(ctx, cfg.Store, key, first, own)
 	}
 	if err != nil {
-		return c, err
+		return pool, err
 	}
-	if c.layout = &d.Layout; c.differs(&own.Layout) != nil {
-		return c, c.differs(&own.Layout)
+	if pool.layout = &d.Layout; pool.checkLayout(&own.Layout) != nil {
+		return pool, pool.checkLayout(&own.Layout)
 	}
 	for _, note := range own.Notes {
 		step.Notes.Notef("%s", note)
@@ -98,50 +98,50 @@ func openCrew(ctx context.Context, cfg Config, step Step, session Session, confi
 	}
 	d.Take(config)
 	config.Model.Program.Code = step.Spec.GetFolder().GetCode().GetDigest()
-	return c, nil
+	return pool, nil
 }
 
 // unpackCode unpacks the step's code into a directory, and returns it with a cleanup function.
-func layCode(ctx context.Context, cfg Config, step Step) (folder string, leave func(), err error) {
-	leave = func() {}
+func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup func(), err error) {
+	cleanup = func() {}
 	var inputs []string // The program may open the input files in place.
 	for _, file := range step.Spec.GetFiles() {
 		inputs = append(inputs, file.GetPath())
 	}
 	if err := sandbox.Current().Expose(inputs...); err != nil {
-		return "", leave, err
+		return "", cleanup, err
 	}
-	if folder = cfg.Folder; folder == "" {
-		if folder, err = os.MkdirTemp("", "weir-model-"); err != nil {
-			return "", leave, err
+	if dir = cfg.Folder; dir == "" {
+		if dir, err = os.MkdirTemp("", "weir-model-"); err != nil {
+			return "", cleanup, err
 		}
-		leave = func() { _ = os.RemoveAll(folder) }
+		cleanup = func() { _ = os.RemoveAll(dir) }
 	}
-	folder = filepath.Join(folder, "model")
-	if err := os.Mkdir(folder, 0o700); err != nil {
-		leave()
+	dir = filepath.Join(dir, "model")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		cleanup()
 		return "", nil, err
 	}
 	if code := step.Spec.GetFolder().GetCode(); code != nil {
 		files, err := cas.In(cfg.Store).Open(ctx, code.GetDigest())
 		if err == nil {
-			err = cas.Unpack(files, folder)
+			err = cas.Unpack(files, dir)
 		}
 		if err != nil {
-			leave()
+			cleanup()
 			return "", nil, fmt.Errorf("unpack the model's code: %w", err)
 		}
 	}
-	return folder, leave, nil
+	return dir, cleanup, nil
 }
 
 // start starts another process and checks its layout. The caller adds it to the pool.
-func (c *crew) start(ctx context.Context) (p *program.Program, own *program.Description, err error) {
-	if p, err = program.Start(ctx, c.config); err != nil {
+func (pool *processPool) start(ctx context.Context) (p *program.Program, own *program.Description, err error) {
+	if p, err = program.Start(ctx, pool.config); err != nil {
 		return nil, nil, programError(err)
 	}
-	if own, err = p.Describe(ctx); err == nil && c.layout != nil {
-		err = c.differs(&own.Layout)
+	if own, err = p.Describe(ctx); err == nil && pool.layout != nil {
+		err = pool.checkLayout(&own.Layout)
 	}
 	if err != nil {
 		_ = p.Close() // err is more informative.
@@ -150,13 +150,13 @@ func (c *crew) start(ctx context.Context) (p *program.Program, own *program.Desc
 	return p, own, nil
 }
 
-func (c *crew) add(p *program.Program) {
-	c.members = append(c.members, p)
-	c.idle <- p
+func (pool *processPool) add(p *program.Program) {
+	pool.procs = append(pool.procs, p)
+	pool.idle <- p
 }
 
 // storeDescription stores a program's model description and ONNX graph for all tasks of the job.
-func describe(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d modelspec.Description, err error) {
+func storeDescription(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d modelspec.Description, err error) {
 	d.Layout = own.Layout
 	graph, reason, err := p.Graph(ctx, own)
 	if err != nil {
@@ -173,67 +173,67 @@ func describe(ctx context.Context, store blob.Store, key string, p *program.Prog
 }
 
 // checkLayout returns an error if a process's model or numerics differ from those that the job started with.
-func (c *crew) differs(own *model.Layout) error {
-	name := c.config.Program.Title()
-	if difference := c.layout.Difference(own); difference != "" {
+func (pool *processPool) checkLayout(own *model.Layout) error {
+	name := pool.config.Program.Title()
+	if difference := pool.layout.Difference(own); difference != "" {
 		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs", name, difference))
 	}
-	if c.layout.Repeatable && c.layout.Numerics != own.Numerics {
-		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes", name, own.Numerics, c.layout.Numerics))
+	if pool.layout.Repeatable && pool.layout.Numerics != own.Numerics {
+		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes", name, own.Numerics, pool.layout.Numerics))
 	}
 	return nil
 }
 
 // attach grows the pool to the size that the replicas need, and maps the client's shared memory into every process.
-func (c *crew) join(ctx context.Context, client *paramserver.Client, replicas int) error {
-	if c == nil {
+func (pool *processPool) attach(ctx context.Context, client *paramserver.Client, replicas int) error {
+	if pool == nil {
 		return nil
 	}
-	want := min(replicas, c.most)
+	want := min(replicas, pool.maxProcs)
 	var starting errgroup.Group
-	started := make([]*program.Program, max(want-len(c.members), 0))
+	started := make([]*program.Program, max(want-len(pool.procs), 0))
 	for i := range started {
 		starting.Go(func() (err error) {
-			started[i], _, err = c.start(ctx)
+			started[i], _, err = pool.start(ctx)
 			return err
 		})
 	}
 	err := starting.Wait()
 	for _, p := range started {
 		if p != nil {
-			c.add(p)
+			pool.add(p)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	var all []*program.Program // Drain the pool, since a process may still be computing for the speculator.
-	for range c.members {
-		p := <-c.idle
+	for range pool.procs {
+		p := <-pool.idle
 		all = append(all, p)
 		err = errors.Join(err, p.Share(client.SharedMemory()))
 	}
 	for _, p := range all {
-		c.idle <- p
+		pool.idle <- p
 	}
 	return err
 }
 
 // gradient implements gradientSource.
-func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) {
-	m, drawn := c.objective.model, r.now.batch
+func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
+	m, drawn := pool.objective.model, r.now.batch
 	b := program.Batch{
-		Arrays: model.Arrays{Rows: drawn.Rows, Features: drawn.Features}, Labels: drawn.Labels, Targets: drawn.Targets, Draws: c.objective.draws(r, t),
+		Arrays: model.Arrays{Rows: drawn.Rows, Features: drawn.Features}, Labels: drawn.Labels, Targets: drawn.Targets, Draws: pool.objective.draws(r, t),
 	}
 	if len(m.Embeddings()) > 0 {
-		b.Embedded, b.EmbeddedGradients = r.embeddings.look(m, drawn)
+		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, drawn)
 	}
-	controls := c.config.Schema.Edition.Has(edition.TensorControl)
-	if step := c.updates + t; controls {
+	controls := pool.config.Schema.Edition.Has(edition.TensorControl)
+	if step := pool.updates + t; controls {
 		b.Step = &step
 	}
-	p := <-c.idle
-	defer func() { c.idle <- p }()
+	p := <-pool.idle
+	defer func() { pool.idle <- p }()
 	var absent []int
 	if r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient); err != nil {
 		return programError(err)
@@ -246,8 +246,8 @@ func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) 
 	if r.control = nil; controls && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
-	if sum := r.loss * 0; sum != 0 && !c.skips { // The servers would also fail the job, but with a less specific message.
-		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", c.config.Program.Title(), t,
+	if sum := r.loss * 0; sum != 0 && !pool.skipNonFinite { // The servers would also fail the job, but with a less specific message.
+		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", pool.config.Program.Title(), t,
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}
 	r.count = drawn.Rows
@@ -260,51 +260,53 @@ func (c *crew) gradient(r *replica, t uint64, parameters []float32) (err error) 
 }
 
 // embeddingBuffers holds the embedded inputs of a batch and their gradients.
-type embeddings struct {
-	seen      []model.Embedded
+type embeddingBuffers struct {
+	inputs    []model.Embedded
 	gradients [][]float32
 }
 
-func (e *embeddings) look(m *model.Model, b model.Batch) ([]model.Embedded, [][]float32) {
+func (e *embeddingBuffers) lookup(m *model.Model, b model.Batch) ([]model.Embedded, [][]float32) {
 	declared := m.Embeddings()
-	if e.seen == nil {
-		e.seen, e.gradients = make([]model.Embedded, len(declared)), make([][]float32, len(declared))
+	if e.inputs == nil {
+		e.inputs, e.gradients = make([]model.Embedded, len(declared)), make([][]float32, len(declared))
 	}
 	for i, d := range declared {
-		seen := &e.seen[i]
-		seen.Values = sparse.Resize(seen.Values, b.Rows*d.Rows()*d.Dimension)
-		e.gradients[i] = sparse.Resize(e.gradients[i], len(seen.Values))
+		input := &e.inputs[i]
+		input.Values = sparse.Resize(input.Values, b.Rows*d.Rows()*d.Dimension)
+		e.gradients[i] = sparse.Resize(e.gradients[i], len(input.Values))
 		if d.Length > 0 {
-			seen.Mask = sparse.Resize(seen.Mask, b.Rows*d.Length)
+			input.Mask = sparse.Resize(input.Mask, b.Rows*d.Length)
 		}
-		m.Embed(i, b, seen.Values, seen.Mask)
+		m.Embed(i, b, input.Values, input.Mask)
 	}
-	return e.seen, e.gradients
+	return e.inputs, e.gradients
 }
 
 // network returns a model.Network that runs the program with the contents of parameters at the time of each call.
-func (c *crew) with(parameters []float32) model.Network { return crewNetwork{c, parameters} }
+func (pool *processPool) network(parameters []float32) model.Network {
+	return poolNetwork{pool, parameters}
+}
 
-type crewNetwork struct {
-	crew       *crew
+type poolNetwork struct {
+	pool       *processPool
 	parameters []float32
 }
 
-func (n crewNetwork) Outputs(in model.Arrays, out []float32) error {
-	p := <-n.crew.idle
-	defer func() { n.crew.idle <- p }()
+func (n poolNetwork) Outputs(in model.Arrays, out []float32) error {
+	p := <-n.pool.idle
+	defer func() { n.pool.idle <- p }()
 	return programError(p.Outputs(n.parameters, in, out))
 }
 
 // close stops all processes.
-func (c *crew) close() {
-	if c == nil {
+func (pool *processPool) close() {
+	if pool == nil {
 		return
 	}
-	for _, p := range c.members {
+	for _, p := range pool.procs {
 		_ = p.Close() // The exit status of a process that was asked to stop is irrelevant.
 	}
-	c.leave()
+	pool.cleanup()
 }
 
 // programError marks an error in the user's program as permanent, because a retry would repeat it.

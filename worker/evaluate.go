@@ -71,20 +71,20 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 	if err != nil {
 		return nil, data, nil, err
 	}
-	end, err := answer(ctx, step, b)
+	stop, err := startProgram(ctx, step, b)
 	if err != nil {
 		return nil, data, nil, err
 	}
 	data = from
 	data.Schema = trained.Schema
-	table, leave, err := openTable(ctx, step, data)
+	table, releaseTable, err := openTable(ctx, step, data)
 	if err != nil {
-		end()
+		stop()
 		return nil, data, nil, err
 	}
 	release = func() {
-		leave()
-		end()
+		releaseTable()
+		stop()
 	}
 	if table.Records() == 0 {
 		release()
@@ -94,7 +94,7 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 	if b.Rows != nil {
 		s.rows = make([]float32, len(table.Keys())*m.Tables()[0].Dimension)
 		s.unknown = make([]bool, len(table.Keys()))
-		b.Rows.Read(s.rows, table.Keys(), func(place int) { s.unknown[place] = true })
+		b.Rows.Read(s.rows, table.Keys(), func(index int) { s.unknown[index] = true })
 	}
 	return s, data, release, nil
 }
@@ -102,8 +102,8 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 // absentClasses returns the classes that no record has. It returns nil if there are so many classes that this is
 // expected.
 func absentClasses(table *dataloader.Table, classes []string) (absent []string) {
-	const usual = 20 // AUC is not computed for more classes than this.
-	if len(classes) > usual {
+	const maxClasses = 20 // AUC is not computed for more classes than this.
+	if len(classes) > maxClasses {
 		return nil
 	}
 	seen := make([]bool, len(classes))

@@ -213,8 +213,8 @@ func TestAllProcessorsTrainOneModel(t *testing.T) {
 }
 
 func TestSplitReadsWhatWasSubmitted(t *testing.T) {
-	folder := t.TempDir()
-	path := func(name string) string { return filepath.Join(folder, name) }
+	dir := t.TempDir()
+	path := func(name string) string { return filepath.Join(dir, name) }
 	for _, name := range []string{"a.csv", "b.csv", "later.csv"} {
 		if err := os.WriteFile(path(name), []byte("x,y\n1,a\n2,b\n3,a\n4,b\n5,a\n6,b\n"), 0o600); err != nil {
 			t.Fatal(err)

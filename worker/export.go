@@ -18,13 +18,13 @@ import (
 )
 
 // dirDigits is the length of the digest prefix that names an exported model's directory.
-const folderDigits = 16
+const dirDigits = 16
 
 // Export implements the "export" operator, which writes a trained model as a bundle to "models/<name>/<digest>/" in the
 // blob store. The coordinator registers the model version when the step succeeds.
 func Export(ctx context.Context, step Step) (map[string]any, error) {
-	if file, is := fileIn(step.Spec.GetConfig(), "model"); is {
-		return exportForeign(ctx, step, file)
+	if file, is := fileSetting(step.Spec.GetConfig(), "model"); is {
+		return exportImported(ctx, step, file)
 	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
@@ -46,7 +46,7 @@ func Export(ctx context.Context, step Step) (map[string]any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("export: %w", err)
 	}
-	prefix, err := writeBundle(ctx, step.Store, folderOf(config.Name, trained), model.Bundle{
+	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Graph: b.Graph, Code: b.Code,
 	})
@@ -58,14 +58,14 @@ func Export(ctx context.Context, step Step) (map[string]any, error) {
 }
 
 // modelDir derives the directory of an exported model from its content, which makes exporting idempotent.
-func folderOf(name string, t model.Trained) string {
-	folder := path.Join("models", name, t.Digest[:folderDigits])
+func modelDir(name string, t model.Trained) string {
+	dir := path.Join("models", name, t.Digest[:dirDigits])
 	if p := t.Spec.Program; p != nil {
 		if digest := cmp.Or(p.Layout.Network, p.Code); digest != "" {
-			folder += "-" + digest[:folderDigits]
+			dir += "-" + digest[:dirDigits]
 		}
 	}
-	return folder
+	return dir
 }
 
 func checkModelName(name string) error {
@@ -78,37 +78,37 @@ func checkModelName(name string) error {
 // writeBundle writes a bundle to dir and returns its location. If dir holds another model with the same parameters but,
 // say, other column or class names, it uses a sibling directory. The description is written last, so its presence marks
 // a complete bundle. Existing files are replaced only if damaged, because a registered version may be served from them.
-func writeBundle(ctx context.Context, store blob.Store, folder string, b model.Bundle) (string, error) {
+func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bundle) (string, error) {
 	description, weights, err := b.Marshal()
 	if err != nil {
 		return "", err
 	}
 	for {
-		if err := writeWeights(ctx, store, path.Join(folder, model.WeightsFile), description, weights); err != nil {
+		if err := writeWeights(ctx, store, path.Join(dir, model.WeightsFile), description, weights); err != nil {
 			return "", err
 		}
 		for name, content := range map[string][]byte{model.NetworkFile: b.Graph, model.CodeFile: b.Code} {
 			if content == nil {
 				continue
 			}
-			if err := store.Put(ctx, path.Join(folder, name), content); err != nil {
+			if err := store.Put(ctx, path.Join(dir, name), content); err != nil {
 				return "", err
 			}
 		}
-		created, err := store.Create(ctx, path.Join(folder, model.DescriptionFile), description)
+		created, err := store.Create(ctx, path.Join(dir, model.DescriptionFile), description)
 		if err != nil || created {
-			return folder, err
+			return dir, err
 		}
 		// An earlier attempt or another run has exported to this directory.
-		if _, err := store.Touch(ctx, path.Join(folder, model.DescriptionFile)); err != nil {
+		if _, err := store.Touch(ctx, path.Join(dir, model.DescriptionFile)); err != nil {
 			return "", err
 		}
-		same, err := describes(ctx, store, path.Join(folder, model.DescriptionFile), b, description)
+		same, err := matchesDescription(ctx, store, path.Join(dir, model.DescriptionFile), b, description)
 		if err != nil || same {
-			return folder, err
+			return dir, err
 		}
-		sum := sha256.Sum256(append([]byte(folder), description...))
-		folder += "-" + hex.EncodeToString(sum[:4])
+		sum := sha256.Sum256(append([]byte(dir), description...))
+		dir += "-" + hex.EncodeToString(sum[:4])
 	}
 }
 
@@ -119,15 +119,15 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 	if err != nil || created {
 		return err
 	}
-	there, err := store.Get(ctx, key, model.MaxWeightsBytes)
+	existing, err := store.Get(ctx, key, model.MaxWeightsBytes)
 	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
 		return err
 	}
-	if bytes.Equal(there, weights) {
+	if bytes.Equal(existing, weights) {
 		_, err = store.Touch(ctx, key)
 		return err
 	}
-	if _, _, err := model.UnmarshalBundle(description, there); err == nil {
+	if _, _, err := model.UnmarshalBundle(description, existing); err == nil {
 		_, err = store.Touch(ctx, key) // An older release wrote the same parameters in another encoding.
 		return err
 	}
@@ -135,7 +135,7 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 }
 
 // matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters.
-func describes(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
+func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	if err != nil {
 		return false, err

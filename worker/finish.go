@@ -17,7 +17,7 @@ import (
 
 // finish waits until the last version, which is in t.parameters, is in a committed checkpoint, and returns the job's
 // outputs.
-func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *share) (map[string]any, error) {
+func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *replicaSet) (map[string]any, error) {
 	last := t.last
 	t.cfg.Faults.At(fault.LastVersion, last)
 	tables, err := client.Digests(last)
@@ -62,7 +62,7 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *sha
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the parameter servers have %s, but %s is recorded in checkpoint %s",
 			last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
-	if err := t.concludeChronicle(ctx, client); err != nil {
+	if err := t.finishMetrics(ctx, client); err != nil {
 		return nil, err
 	}
 	rows := uint64(0)
@@ -81,13 +81,13 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *sha
 		"lost":     marks.Lost,
 		"rows":     rows,
 	}
-	if t.judge != nil {
+	if t.validator != nil {
 		best, rows, err := t.bestModel(ctx)
 		if err != nil {
 			return nil, err
 		}
 		outputs["model"], outputs["digest"], outputs["rows"] = best, best.Digest, rows
-		outputs["score"], outputs["best"] = t.judge.score, t.stepOf(t.judge.best)
+		outputs["score"], outputs["best"] = t.validator.score, t.stepOf(t.validator.best)
 	}
 	t.cfg.Faults.At(fault.OutputsMade, last)
 	return outputs, nil
@@ -117,21 +117,21 @@ func (t *trainer) history(version uint64) model.History {
 		return model.History{} // Readers of this edition's outputs may not support the field.
 	}
 	steps := t.stepOf(version)
-	return t.earlier.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
+	return t.warmStart.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
 }
 
 // finishMetrics stores the last points and compacts the series.
-func (t *trainer) concludeChronicle(ctx context.Context, client *paramserver.Client) error {
-	if t.chronicle == nil {
+func (t *trainer) finishMetrics(ctx context.Context, client *paramserver.Client) error {
+	if t.series == nil {
 		return nil
 	}
-	if err := t.chronicle.collect(&t.objective, client); err != nil {
+	if err := t.series.collect(&t.objective, client); err != nil {
 		return err
 	}
-	if err := t.chronicle.insist(ctx); err != nil {
+	if err := t.series.writeWithRetry(ctx); err != nil {
 		return err
 	}
-	if err := t.chronicle.join(ctx); err != nil {
+	if err := t.series.compact(ctx); err != nil {
 		t.cfg.Logger.Warn("cannot compact the training metrics", "error", err)
 	}
 	return nil
@@ -139,8 +139,8 @@ func (t *trainer) concludeChronicle(ctx context.Context, client *paramserver.Cli
 
 // digest returns the model digest of the last version, which is in t.parameters unless the model is sharded.
 func (t *trainer) digest(client *paramserver.Client, last uint64, tables []sparse.Digest) (string, error) {
-	if t.divided() {
-		return t.digestDivided(client, last)
+	if t.isSharded() {
+		return t.digestSharded(client, last)
 	}
 	return t.model.Digest(t.parameters, tables...), nil
 }
@@ -148,16 +148,16 @@ func (t *trainer) digest(client *paramserver.Client, last uint64, tables []spars
 // finalLoss returns the mean loss of the last training step under the parameters that the step read, as reported by the
 // servers. In the first edition, in modes without a common last step, and if that step was skipped, it recomputes the
 // loss of the step's records under the final parameters. Neither value depends on which worker ran which step.
-func (t *trainer) finalLoss(client *paramserver.Client, s *share) (float64, error) {
-	if r := t.reached; t.config.Data.Schema.Edition.Has(edition.LossAsRead) && !t.async && r.Records > 0 && kernel.Finite(t.parameters) {
+func (t *trainer) finalLoss(client *paramserver.Client, s *replicaSet) (float64, error) {
+	if r := t.summary; t.config.Data.Schema.Edition.Has(edition.LossAsRead) && !t.async && r.Records > 0 && kernel.Finite(t.parameters) {
 		return r.Loss / float64(r.Records), nil
 	}
 	last := t.last
 	for step := t.stepOf(last); step > 0; step-- {
 		var loss float64
 		var err error
-		if t.divided() {
-			loss, err = s.lossTogether(last, step-1, t.parameters)
+		if t.isSharded() {
+			loss, err = s.shardedLoss(last, step-1, t.parameters)
 		} else {
 			loss, err = t.loss(step-1, t.parameters, func(rows ...paramserver.Rows) error {
 				_, err := client.Pull(last, t.parameters, rows...)
@@ -177,16 +177,16 @@ func (t *trainer) finalLoss(client *paramserver.Client, s *share) (float64, erro
 
 // digestCheckpoint completes the checkpoint of a version that this worker has just pulled. finish handles the last
 // version.
-func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Client, version uint64, speaks bool) error {
+func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Client, version uint64, isLead bool) error {
 	if version == t.versions() {
 		return nil
 	}
-	if speaks {
-		if err := t.chronicle.collect(&t.objective, client); err != nil {
+	if isLead {
+		if err := t.series.collect(&t.objective, client); err != nil {
 			return err
 		}
 	}
-	if t.async || t.divided() {
+	if t.async || t.isSharded() {
 		t.digestFrozen(ctx, version)
 		return nil
 	}
@@ -204,14 +204,14 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 // deliverDigest completes the checkpoint of the version in t.parameters in the background.
 func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
 	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
-	var room []float32
-	if kept := t.copied.Swap(nil); kept != nil {
-		room = *kept
+	var buffer []float32
+	if kept := t.digestBuffer.Swap(nil); kept != nil {
+		buffer = *kept
 	}
-	parameters, a := append(room[:0], t.parameters...), t.assignment
+	parameters, a := append(buffer[:0], t.parameters...), t.assignment
 	t.reports.Go(func() {
 		digest := t.model.Digest(parameters, tables...)
-		t.copied.Store(&parameters)
+		t.digestBuffer.Store(&parameters)
 		// An error means that the task is ending, which abandons the checkpoint.
 		_ = t.reportDigest(ctx, a, version, digest, false)
 	})
@@ -220,7 +220,7 @@ func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sp
 // reportDigest completes a checkpoint by reporting its digest, after storing all pending metrics (T1). best marks it as
 // the best version so far.
 func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, version uint64, digest string, best bool) error {
-	if err := t.chronicle.insist(ctx); err != nil {
+	if err := t.series.writeWithRetry(ctx); err != nil {
 		return err
 	}
 	t.cfg.Faults.At(fault.DigestComputed, version)
@@ -231,7 +231,7 @@ func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, versio
 	return err
 }
 
-func (t *trainer) accuse(a *weirv1.Assignment, taskID, reason string) {
+func (t *trainer) reportSuspect(a *weirv1.Assignment, taskID, reason string) {
 	t.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Accusation{Accusation: &weirv1.Accusation{
 		TaskId: taskID, Reason: reason, Fence: a.GetFence(),
 	}}})

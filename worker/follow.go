@@ -29,16 +29,16 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
-			t.frozen, t.rhythm.last = 0, time.Now()
+			t.frozen, t.timer.last = 0, time.Now()
 			t.abandoned.Store(0) // The new lineage recomputes those versions.
 		}
-		outputs, err := t.follow(ctx, next)
+		outputs, err := t.runAssignment(ctx, next)
 		var reassigned *paramserver.ReassignedError
 		switch {
 		case err == nil:
 			return outputs, nil
 		case errors.As(err, &reassigned):
-			t.orders.learn(reassigned.Assignment)
+			t.orders.applyFromServer(reassigned.Assignment)
 		case !errors.Is(err, errReassigned):
 			return nil, err
 		}
@@ -46,27 +46,27 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 }
 
 // runAssignment trains the replicas that an assignment gives to this worker, until they change or the job completes.
-func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[string]any, error) {
+func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (map[string]any, error) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancelCause(taskCtx)
 	defer cancel(nil)
-	t.heed(a)
+	t.applyAssignment(a)
 	t.clients.follow(a) // Clients that read checkpoints in the background outlive a membership.
-	t.progress.resume()
-	carried := t.carries(a)
-	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", carried)
+	t.progress.resetWindow()
+	assigned := t.assignedIndices(a)
+	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", assigned)
 	t.cfg.Faults.At(fault.ReplicasReceived, fault.Whenever)
-	t.scripts.keep(carried)
-	s := &stay{trainer: t, assignment: a, backup: t.backUp(ctx, &running, a, carried), leave: cancel}
-	t.stay = s
+	t.scripts.retain(assigned)
+	s := &membership{trainer: t, assignment: a, speculator: t.startSpeculator(ctx, &running, a, assigned), cancel: cancel}
+	t.membership = s
 	running.Go(func() { s.watch(ctx, a) })
-	if len(carried) == 0 {
+	if len(assigned) == 0 {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
 	for {
-		outputs, err := t.join(ctx, taskCtx, carried, s.backup)
+		outputs, err := t.join(ctx, taskCtx, assigned, s.speculator)
 		if errors.Is(err, paramserver.ErrGone) {
 			continue // The job has moved on; rejoin at its current version.
 		}
@@ -81,19 +81,19 @@ func (t *trainer) follow(taskCtx context.Context, a *weirv1.Assignment) (map[str
 }
 
 // applyAssignment switches to an assignment between two training steps.
-func (t *trainer) heed(a *weirv1.Assignment) {
+func (t *trainer) applyAssignment(a *weirv1.Assignment) {
 	if losesCheckpoint(t.assignment, a) { // The next checkpoint must not wait for the lost one.
 		t.abandoned.Store(max(t.abandoned.Load(), t.frozen))
 	}
 	t.assignment = a
-	t.progress.begin(a)
-	t.rhythm.follow(a)
+	t.progress.observeAssignment(a)
+	t.timer.observeAssignment(a)
 }
 
 // losesCheckpoint reports whether a checkpoint in progress may never complete. It needs a part from the primary of each
 // partition, and the model digest from the lead worker.
 func losesCheckpoint(before, after *weirv1.Assignment) bool {
-	return changesPrimaries(before, after) || carriesFirst(before) != carriesFirst(after)
+	return changesPrimaries(before, after) || leadWorker(before) != leadWorker(after)
 }
 
 // changesPrimaries reports whether some partition has a new primary within the same lineage.
@@ -102,38 +102,38 @@ func changesPrimaries(before, after *weirv1.Assignment) bool {
 }
 
 // membership is the period during which a worker runs a fixed set of replicas. It can span several assignments.
-type stay struct {
-	trainer *trainer
-	backup  *backupWorker
-	leave   context.CancelCauseFunc // cancels all work in progress
+type membership struct {
+	trainer    *trainer
+	speculator *speculator
+	cancel     context.CancelCauseFunc // cancels all work in progress
 
 	mu         sync.Mutex         // guards the fields below
 	assignment *weirv1.Assignment // newest assignment, to be applied before the next training step
 	stepping   bool               // a training step is in progress, which the worker finishes before it rejoins
-	leaving    bool               // the worker's replicas have changed
+	reassigned bool               // the worker's replicas have changed
 }
 
 // watch switches the clients to each new assignment, and cancels the membership if it cannot survive one.
-func (s *stay) watch(ctx context.Context, a *weirv1.Assignment) {
+func (s *membership) watch(ctx context.Context, a *weirv1.Assignment) {
 	for {
 		next, err := s.trainer.orders.awaitAssignment(ctx, a)
 		if err != nil {
 			return
 		}
-		if !s.outlives(a, next) {
-			s.leave(errReassigned)
+		if !s.survives(a, next) {
+			s.cancel(errReassigned)
 			return
 		}
 		s.trainer.clients.follow(next)
-		s.backup.recheck()
+		s.speculator.recheck()
 		a = next
 	}
 }
 
 // survives reports whether the work in progress can continue under the next assignment.
-func (s *stay) outlives(a, next *weirv1.Assignment) bool {
+func (s *membership) survives(a, next *weirv1.Assignment) bool {
 	t := s.trainer
-	if a.GetLineage() != next.GetLineage() || t.divided() && !paramserver.SameSeats(a, next) {
+	if a.GetLineage() != next.GetLineage() || t.isSharded() && !paramserver.SameSeats(a, next) {
 		return false
 	}
 	s.mu.Lock()
@@ -142,53 +142,53 @@ func (s *stay) outlives(a, next *weirv1.Assignment) bool {
 		return false // Only the former primary knows that a checkpoint of the last version was requested.
 	}
 	gained := protocol.Gained(training.GangOf(a), training.GangOf(next), t.cfg.TaskID)
-	if len(gained) > 0 || !slices.Equal(t.carries(a), t.carries(next)) {
+	if len(gained) > 0 || !slices.Equal(t.assignedIndices(a), t.assignedIndices(next)) {
 		switch {
-		case !s.stepping, t.async, t.divided(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
+		case !s.stepping, t.async, t.isSharded(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
 			return false
-		case len(gained) > 0 && (s.backup == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
+		case len(gained) > 0 && (s.speculator == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
 			return false
 		}
-		s.leaving = true
-		s.backup.takeOver(gained)
+		s.reassigned = true
+		s.speculator.adopt(gained)
 	}
 	s.assignment = next
 	return true
 }
 
 // beginStep starts a training step under the newest assignment. It returns errReassigned if the worker must rejoin.
-func (s *stay) step() error {
+func (s *membership) beginStep() error {
 	s.mu.Lock()
-	s.stepping = !s.leaving
+	s.stepping = !s.reassigned
 	stepping, next := s.stepping, s.assignment
 	s.mu.Unlock()
 	if !stepping {
 		return errReassigned
 	}
 	if next != s.trainer.assignment {
-		s.trainer.heed(next)
+		s.trainer.applyAssignment(next)
 	}
 	return nil
 }
 
 // endSteps records that no further step follows. It returns errReassigned if the worker must rejoin.
-func (s *stay) rest() error {
+func (s *membership) endSteps() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stepping = false
-	if s.leaving {
+	if s.reassigned {
 		return errReassigned
 	}
 	return nil
 }
 
 // clientSet holds a worker's open parameter server clients, so that all of them can be switched to a new assignment.
-type clients struct {
+type clientSet struct {
 	mu  sync.Mutex // guards all
 	all []*paramserver.Client
 }
 
-func (c *clients) follow(a *weirv1.Assignment) {
+func (c *clientSet) follow(a *weirv1.Assignment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, client := range c.all {
@@ -196,14 +196,14 @@ func (c *clients) follow(a *weirv1.Assignment) {
 	}
 }
 
-func (c *clients) add(client *paramserver.Client) {
+func (c *clientSet) add(client *paramserver.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all = append(c.all, client)
 }
 
 // close removes and closes a client, which must have no call in progress.
-func (c *clients) close(client *paramserver.Client) {
+func (c *clientSet) close(client *paramserver.Client) {
 	c.mu.Lock()
 	c.all = slices.DeleteFunc(c.all, func(other *paramserver.Client) bool { return other == client })
 	c.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 )
 
 // fileSetting returns the value of a setting if it is a file or directory that a command step produced.
-func fileIn(config, setting string) (file cas.File, is bool) {
+func fileSetting(config, setting string) (file cas.File, is bool) {
 	var settings map[string]json.RawMessage
 	var path string
 	if json.Unmarshal([]byte(config), &settings) != nil || json.Unmarshal(settings[setting], &path) != nil {
@@ -24,7 +24,7 @@ func fileIn(config, setting string) (file cas.File, is bool) {
 }
 
 // exportImported registers a model file that a command produced, after checking it with synthetic records.
-func exportForeign(ctx context.Context, step Step, file cas.File) (map[string]any, error) {
+func exportImported(ctx context.Context, step Step, file cas.File) (map[string]any, error) {
 	var config struct{ Name string }
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
 		return nil, Permanent(fmt.Errorf("export: settings: %w", err))
@@ -33,12 +33,12 @@ func exportForeign(ctx context.Context, step Step, file cas.File) (map[string]an
 	if err := checkModelName(name); err != nil {
 		return nil, err
 	}
-	folder, err := os.MkdirTemp("", "weir-export-*")
+	dir, err := os.MkdirTemp("", "weir-export-*")
 	if err != nil {
 		return nil, fmt.Errorf("export: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(folder) }() // A leftover directory is harmless.
-	path := filepath.Join(folder, file.Name)
+	defer func() { _ = os.RemoveAll(dir) }() // A leftover directory is harmless.
+	path := filepath.Join(dir, file.Name)
 	objects := cas.In(step.Store)
 	if err := objects.Fetch(ctx, file, path); err != nil {
 		return nil, fmt.Errorf("export: %w", err)

@@ -16,16 +16,16 @@ import (
 type columnList []string
 
 // add adds the columns of a formula and returns their indices in the list.
-func (l *columnList) add(f *formula.Formula) (places []int) {
+func (l *columnList) add(f *formula.Formula) (indices []int) {
 	for _, column := range f.Columns() {
-		place := slices.Index(*l, column.Name)
-		if place < 0 {
-			place = len(*l)
+		index := slices.Index(*l, column.Name)
+		if index < 0 {
+			index = len(*l)
 			*l = append(*l, column.Name)
 		}
-		places = append(places, place)
+		indices = append(indices, index)
 	}
-	return places
+	return indices
 }
 
 // row is a record with the context that formulas need.
@@ -34,15 +34,15 @@ type row struct {
 	// origins has one entry per field, which is nil unless a formula reads the field as a string.
 	origins []*formula.Origin
 	// wrapErr prefixes an error with the file, line and column of a field.
-	wrong func(place int, err error) error
+	wrapErr func(index int, err error) error
 }
 
 // boundFormula is a formula whose columns are resolved to indices in a record.
 type boundFormula struct {
 	*formula.Formula
-	places []int
-	fields []formula.Value // of the last record
-	notes  *Notes          // for warnIfAmbiguous; nil after the warning
+	indices []int
+	fields  []formula.Value // of the last record
+	notes   *Notes          // for warnIfAmbiguous; nil after the warning
 }
 
 // bind parses a formula and adds its columns to the list.
@@ -51,20 +51,20 @@ func (l *columnList) bind(e edition.Edition, text string) (*boundFormula, error)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", text, err)
 	}
-	return &boundFormula{Formula: f, places: l.add(f), fields: make([]formula.Value, len(f.Columns()))}, nil
+	return &boundFormula{Formula: f, indices: l.add(f), fields: make([]formula.Value, len(f.Columns()))}, nil
 }
 
 // read parses the formula's fields of a record into f.fields.
 func (f *boundFormula) read(r row, markers *model.Markers) (err error) {
 	for i, column := range f.Columns() {
-		place := f.places[i]
+		index := f.indices[i]
 		if f.Typed() {
-			f.fields[i], err = typedValue(r.fields[place], column, r.origins[place], markers)
+			f.fields[i], err = typedValue(r.fields[index], column, r.origins[index], markers)
 		} else {
-			f.fields[i], err = fieldValue(r.fields[place], column.Kind, markers)
+			f.fields[i], err = fieldValue(r.fields[index], column.Kind, markers)
 		}
 		if err != nil {
-			return r.wrong(place, err)
+			return r.wrapErr(index, err)
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func (f *boundFormula) evaluate(r row, markers *model.Markers) (formula.Value, e
 	}
 	v := f.Eval(f.fields)
 	if !v.Is && v.Err() == nil && f.notes != nil {
-		f.warnOfCode(r)
+		f.warnIfAmbiguous(r)
 	}
 	return v, f.locate(r, v.Err())
 }
@@ -85,14 +85,14 @@ func (f *boundFormula) evaluate(r row, markers *model.Markers) (formula.Value, e
 // locate prefixes a formula error with the location of the offending field. An error in a computed value gets the
 // location of the first column.
 func (f *boundFormula) locate(r row, err error) error {
-	if err == nil || len(f.places) == 0 {
+	if err == nil || len(f.indices) == 0 {
 		return err
 	}
 	i := -1
 	if failed := (*formula.Error)(nil); errors.As(err, &failed) && failed.Origin != nil {
-		i = slices.IndexFunc(f.places, func(place int) bool { return r.origins[place] == failed.Origin })
+		i = slices.IndexFunc(f.indices, func(index int) bool { return r.origins[index] == failed.Origin })
 	}
-	return r.wrong(f.places[max(i, 0)], err)
+	return r.wrapErr(f.indices[max(i, 0)], err)
 }
 
 // typedValue parses a field by the rules of edition.TypedFormulas.
@@ -139,9 +139,9 @@ func reference(column string) string {
 
 // warnIfAmbiguous warns if the last record has "NA" in a text column, where it may be a real value (such as Namibia's
 // country code) rather than a missing one.
-func (f *boundFormula) warnOfCode(r row) {
+func (f *boundFormula) warnIfAmbiguous(r row) {
 	for i, column := range f.Columns() {
-		origin := r.origins[f.places[i]]
+		origin := r.origins[f.indices[i]]
 		if v := f.fields[i]; v.Is || v.Text != model.AmbiguousMarker || origin == nil || origin.Type == nil {
 			continue
 		}

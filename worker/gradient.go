@@ -47,10 +47,10 @@ type objective struct {
 	plan    dataloader.Plan
 	groups  *dataloader.Groups // nil unless the model ranks within groups
 	codec   codec.Codec
-	local   *local // nil unless the mode is local
+	local   *localSGD // nil unless the mode is local
 	// external is nil for a model of built-in layers.
-	programs programs
-	pace
+	external gradientSource
+	consistency
 	partitions int
 	// end is the version at which this round of successive halving stops; 0 means the end of the job.
 	end uint64
@@ -59,7 +59,7 @@ type objective struct {
 }
 
 // gradientSource computes gradients in a user's program.
-type programs interface {
+type gradientSource interface {
 	// gradient sets the gradient, loss and count of a replica for training step t. It is called concurrently for
 	// different replicas.
 	gradient(r *replica, t uint64, parameters []float32) error
@@ -76,8 +76,8 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if o.codec, err = codec.Parse(config.Codec); err != nil {
 		return o, Permanent(err)
 	}
-	o.pace, o.partitions = paceOf(config), config.Partitions
-	if o.divided() && (o.async || config.Mode == workflow.ModeLocal || config.DoubleAfter > 0) {
+	o.consistency, o.partitions = consistencyOf(config), config.Partitions
+	if o.isSharded() && (o.async || config.Mode == workflow.ModeLocal || config.DoubleAfter > 0) {
 		return o, Permanent(errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after"))
 	}
 	if o.codec == codec.TopK && !o.async {
@@ -86,7 +86,7 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if o.codec == codec.TopK && o.model.NumAverages() > 0 {
 		return o, Permanent(errors.New("the topk codec does not support models with running averages (batch normalization); use layer_norm instead of batch_norm, or another codec"))
 	}
-	if o.local, err = newLocal(config, o.model); err != nil {
+	if o.local, err = newLocalSGD(config, o.model); err != nil {
 		return o, Permanent(err)
 	}
 	o.plan = config.Plan(step.Spec.GetSeed())
@@ -123,8 +123,8 @@ type replica struct {
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
 	workspace *model.Workspace
 	records   []int
-	now       drawn
-	next      drawn // prefetched for the next step; unused without an embedding table
+	now       drawnBatch
+	next      drawnBatch // prefetched for the next step; unused without an embedding table
 
 	// Results of the last training step: sums over the replica's records, or over a subtree that starts at this
 	// replica.
@@ -134,10 +134,10 @@ type replica struct {
 	count    int
 	control  *optim.Control // nil for most models
 
-	embeddings embeddings // used only by a program
+	embeddings embeddingBuffers // used only by a program
 
-	own   ownState
-	held  held                  // used only by the topk codec
+	local localState
+	topK  topKState             // used only by the topk codec
 	clock uint64                // training steps that the servers have applied; 0 in the synchronous modes
 	sums  [2]shard.RowGradients // double buffer for the row gradients of subtrees
 }
@@ -158,8 +158,8 @@ func (o *objective) draw(r *replica, t uint64) {
 // compute computes the gradient of the records that a replica has drawn for training step t. Only a user's program can
 // fail.
 func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
-	if o.programs != nil {
-		return o.programs.gradient(r, t, parameters)
+	if o.external != nil {
+		return o.external.gradient(r, t, parameters)
 	}
 	r.now.batch.Draws = o.draws(r, t)
 	r.loss = o.model.Gradient(r.workspace, parameters, r.now.batch, r.gradient)
@@ -173,14 +173,14 @@ func (o *objective) draws(r *replica, t uint64) random.Key {
 }
 
 // replicaSet is the set of replicas that this worker computes in every training step.
-type share struct {
+type replicaSet struct {
 	objective     *objective
 	replicas      []*replica // sorted by shard, then index
 	cover         []subtree
 	singles       []subtree                  // one subtree per replica
-	together      uint64                     // first training step that sends cover; before it, some partitions lack some replicas
+	coverFrom     uint64                     // first training step that sends cover; before it, some partitions lack some replicas
 	contributions []paramserver.Contribution // one per subtree of cover
-	ahead         *lookahead                 // nil for a model without an embedding table
+	prefetch      *prefetcher                // nil for a model without an embedding table
 	interrupt     context.CancelCauseFunc    // cancels the exchanges between shards
 }
 
@@ -192,9 +192,9 @@ type subtree struct {
 
 // newReplicaSet returns the set for the indices assigned to this worker. gradients optionally supplies a buffer for
 // each.
-func newShare(o *objective, carried []uint32, gradients ...[]float32) *share {
-	s := &share{objective: o}
-	for i, leaf := range carried {
+func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *replicaSet {
+	s := &replicaSet{objective: o}
+	for i, leaf := range assigned {
 		r := &replica{workspace: model.NewWorkspace()}
 		r.index, r.shard = o.leaf(int(leaf))
 		if len(gradients) > 0 {
@@ -207,18 +207,18 @@ func newShare(o *objective, carried []uint32, gradients ...[]float32) *share {
 	for _, r := range s.replicas {
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
-	s.cover = o.cover(carried)
+	s.cover = o.cover(assigned)
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if tables := o.model.Tables(); len(tables) > 0 {
-		s.ahead = newLookahead(o.table.Keys(), tables[0].Dimension)
+		s.prefetch = newPrefetcher(o.table.Keys(), tables[0].Dimension)
 	}
 	return s
 }
 
 // cover returns the largest subtrees that a worker with the assigned indices can sum locally.
-func (o *objective) cover(carried []uint32) []subtree {
+func (o *objective) cover(assigned []uint32) []subtree {
 	var singles, cover []subtree
-	for _, leaf := range carried {
+	for _, leaf := range assigned {
 		index, m := o.leaf(int(leaf))
 		singles = append(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}})
 	}
@@ -236,7 +236,7 @@ func (o *objective) cover(carried []uint32) []subtree {
 	return cover
 }
 
-func (s *share) find(shard, index int) *replica {
+func (s *replicaSet) find(shard, index int) *replica {
 	for _, r := range s.replicas {
 		if r.index == index && r.shard == shard {
 			return r
@@ -250,38 +250,38 @@ func (s *share) find(shard, index int) *replica {
 //
 // Replicas run in parallel, but no sum within a replica is split, and subtrees are added in a fixed order afterward.
 // The result is therefore independent of the number of CPUs.
-func (s *share) compute(t uint64, parameters []float32) ([]paramserver.Contribution, error) {
+func (s *replicaSet) compute(t uint64, parameters []float32) ([]paramserver.Contribution, error) {
 	compute := s.computeReplicas
-	if s.objective.divided() {
+	if s.objective.isSharded() {
 		compute = s.computeShards
 	}
 	if err := compute(t, parameters); err != nil {
 		return nil, err
 	}
-	return s.add(t), nil
+	return s.reduce(t), nil
 }
 
-func (s *share) computeReplicas(t uint64, parameters []float32) error {
+func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
 	o := s.objective
-	processors := min(runtime.GOMAXPROCS(0), len(s.replicas))
-	if o.programs != nil {
-		processors = len(s.replicas) // The programs do the work; these goroutines only wait.
+	goroutines := min(runtime.GOMAXPROCS(0), len(s.replicas))
+	if o.external != nil {
+		goroutines = len(s.replicas) // The programs do the work; these goroutines only wait.
 	} else if o.work() < minParallelWork {
-		processors = 1
+		goroutines = 1
 	}
-	if processors == 1 {
+	if goroutines == 1 {
 		for _, r := range s.replicas {
-			if err := s.replica(r, t, parameters); err != nil {
+			if err := s.computeReplica(r, t, parameters); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	var running errgroup.Group
-	for first := range processors {
+	for first := range goroutines {
 		running.Go(func() error {
-			for i := first; i < len(s.replicas); i += processors {
-				if err := s.replica(s.replicas[i], t, parameters); err != nil {
+			for i := first; i < len(s.replicas); i += goroutines {
+				if err := s.computeReplica(s.replicas[i], t, parameters); err != nil {
 					return err
 				}
 			}
@@ -292,9 +292,9 @@ func (s *share) computeReplicas(t uint64, parameters []float32) error {
 }
 
 // reduce sums the replicas' results for training step t into contributions.
-func (s *share) add(t uint64) []paramserver.Contribution {
+func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 	made, cover := s.contributions[:0], s.cover
-	if t < s.together {
+	if t < s.coverFrom {
 		cover = s.singles
 	}
 	for _, subtree := range cover {
@@ -303,7 +303,7 @@ func (s *share) add(t uint64) []paramserver.Contribution {
 				return nil, false
 			}
 			return s.find(subtree.shard, node.Lo), true
-		}, s.join)
+		}, s.merge)
 		if sum.clock > t {
 			continue
 		}
@@ -311,7 +311,7 @@ func (s *share) add(t uint64) []paramserver.Contribution {
 		c := &made[len(made)-1]
 		c.Shard, c.Subtree, c.Records, c.Loss, c.Gradient = subtree.shard, subtree.Subtree, sum.count, sum.loss, sum.gradient
 		c.Control = sum.control
-		if s.ahead != nil {
+		if s.prefetch != nil {
 			c.Tables = append(c.Tables[:0], sum.rows)
 		}
 	}
@@ -319,7 +319,7 @@ func (s *share) add(t uint64) []paramserver.Contribution {
 }
 
 // computeReplica computes the gradient of one replica in training step t, unless the servers already have it.
-func (s *share) replica(r *replica, t uint64, parameters []float32) error {
+func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) error {
 	if r.clock > t {
 		return nil
 	}
@@ -328,28 +328,28 @@ func (s *share) replica(r *replica, t uint64, parameters []float32) error {
 	}
 	if s.objective.table == nil {
 		// The script loads its own data.
-	} else if s.ahead == nil {
+	} else if s.prefetch == nil {
 		s.objective.draw(r, t)
 	} else {
-		s.ahead.begin(r)
+		s.prefetch.begin(r)
 	}
 	if err := s.objective.compute(r, t, parameters); err != nil {
 		return err
 	}
 	if s.objective.codec == codec.TopK {
-		s.objective.holdBack(r)
+		s.objective.sparsify(r)
 	}
-	if s.ahead != nil {
-		s.ahead.end(r)
+	if s.prefetch != nil {
+		s.prefetch.end(r)
 	}
 	return nil
 }
 
 // merge adds the right half of a subtree to the left half.
-func (s *share) join(left, right *replica) *replica {
+func (s *replicaSet) merge(left, right *replica) *replica {
 	kernel.Add(left.gradient, right.gradient)
-	if s.ahead != nil {
-		left.sums[0].Merge(&left.rows, &right.rows, s.ahead.dimension)
+	if s.prefetch != nil {
+		left.sums[0].Merge(&left.rows, &right.rows, s.prefetch.dimension)
 		left.rows = left.sums[0]
 		left.sums[0], left.sums[1] = left.sums[1], left.sums[0]
 	}
@@ -364,7 +364,7 @@ func (s *share) join(left, right *replica) *replica {
 func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...paramserver.Rows) error) (float64, error) {
 	step := *o
 	step.local = nil
-	s := newShare(&step, []uint32{0})
+	s := newReplicaSet(&step, []uint32{0})
 	r := s.replicas[0]
 	var failure error
 	sum := shard.Fold(shard.Subtree{Lo: 0, Hi: o.plan.Replicas}, func(node shard.Subtree) (float64, bool) {
@@ -376,7 +376,7 @@ func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...param
 			failure = pull(rows...)
 		}
 		if failure == nil {
-			failure = s.replica(r, t, parameters)
+			failure = s.computeReplica(r, t, parameters)
 		}
 		return r.loss, true
 	}, func(left, right float64) float64 { return left + right })

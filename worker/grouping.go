@@ -11,8 +11,8 @@ import (
 // distinctRecords implements the unique setting: it detects records whose key columns equal those of an earlier record.
 type distinctRecords struct {
 	*keyColumns
-	seen map[string]bool
-	room *room
+	seen   map[string]bool
+	budget *memoryBudget
 	// dropped is the number of duplicates.
 	dropped int
 }
@@ -25,20 +25,20 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 		return false, nil
 	}
 	d.seen[key] = true
-	if err := d.remember(key, record, d.room); err != nil {
+	if err := d.remember(key, record, d.budget); err != nil {
 		return false, err
 	}
-	return true, d.room.take("unique", []string{key})
+	return true, d.budget.charge("unique", []string{key})
 }
 
 // groups implements the group setting: it aggregates records with equal keys into one. Groups are in order of first
 // appearance.
 type groups struct {
 	by      *keyColumns
-	totals  []*madeColumn
+	totals  []*computedColumn
 	markers *model.Markers
-	room    *room
-	places  map[string]int // index in all, by key
+	budget  *memoryBudget
+	indices map[string]int // index in all, by key
 	all     []*group
 }
 
@@ -50,28 +50,28 @@ type group struct {
 
 func (g *groups) add(r row) error {
 	key := g.by.key(r.fields)
-	place, known := g.places[key]
+	index, known := g.indices[key]
 	if known {
-		g.by.warnIfMerged(g.all[place].values, r.fields)
+		g.by.warnIfMerged(g.all[index].values, r.fields)
 	} else {
 		next := &group{}
-		for _, column := range g.by.places {
+		for _, column := range g.by.indices {
 			next.values = append(next.values, strings.Clone(r.fields[column]))
 			next.origins = append(next.origins, r.origins[column])
 		}
 		for _, total := range g.totals {
 			next.totals = append(next.totals, total.NewTotals())
 		}
-		place = len(g.all)
-		g.places[key], g.all = place, append(g.all, next)
-		if err := g.room.take("group", append([]string{key, strings.Repeat(" ", 150*len(g.totals))}, next.values...)); err != nil {
+		index = len(g.all)
+		g.indices[key], g.all = index, append(g.all, next)
+		if err := g.budget.charge("group", append([]string{key, strings.Repeat(" ", 150*len(g.totals))}, next.values...)); err != nil {
 			return err
 		}
 	}
 	for i, total := range g.totals {
 		err := total.read(r, g.markers)
 		if err == nil {
-			err = total.locate(r, g.all[place].totals[i].Add(total.fields))
+			err = total.locate(r, g.all[index].totals[i].Add(total.fields))
 		}
 		if err != nil {
 			return dataError(fmt.Errorf("%s: %w", total.Formula, err))
@@ -82,14 +82,14 @@ func (g *groups) add(r row) error {
 
 func (g *groups) each(next func(row) error) error {
 	for _, group := range g.all {
-		wrong := func(_ int, err error) error {
+		wrapErr := func(_ int, err error) error {
 			return fmt.Errorf("group %.80q: %w", strings.Join(group.values, ", "), err)
 		}
-		r := row{group.values, group.origins, wrong}
+		r := row{group.values, group.origins, wrapErr}
 		for i, total := range g.totals {
 			v := group.totals[i].Result()
 			if err := v.Err(); err != nil {
-				return dataError(fmt.Errorf("%s: %w", total.Formula, wrong(0, err)))
+				return dataError(fmt.Errorf("%s: %w", total.Formula, wrapErr(0, err)))
 			}
 			r.fields, r.origins = append(r.fields, total.Format(v)), append(r.origins, total.originOf(v))
 			total.observe(v)

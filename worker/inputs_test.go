@@ -18,15 +18,15 @@ import (
 
 // A file that appeared after the run was submitted is no part of it. One that two inputs mean is there once.
 func TestOnlySubmittedFilesAreRead(t *testing.T) {
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for _, name := range []string{"a.csv", "b.csv"} {
-		if err := os.WriteFile(filepath.Join(folder, name), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	path := filepath.Join(folder, "a.csv")
+	path := filepath.Join(dir, "a.csv")
 	step := Step{Spec: &weirv1.TaskSpec{Files: []*weirv1.InputFile{{Path: path}, {Path: "/other/a.csv"}, {Path: path}}}}
-	for _, name := range []string{folder, folder + "/*.csv", path} {
+	for _, name := range []string{dir, dir + "/*.csv", path} {
 		if found, err := step.resolve(t.Context(), name, dataloader.Preparation{}); err != nil || len(found) != 1 || found[0].Path != path {
 			t.Errorf("%s means %+v, error %v", name, found, err)
 		}
@@ -69,8 +69,8 @@ func TestClassesThatNobodyTeachesAreTold(t *testing.T) {
 		if _, err := Split(t.Context(), step); err != nil {
 			t.Fatal(err)
 		}
-		if told := strings.Contains(strings.Join(step.Notes.texts, "\n"), `has the class "B."`); told != isTold {
-			t.Errorf("%s: %q", order, step.Notes.texts)
+		if told := strings.Contains(strings.Join(step.Notes.messages, "\n"), `has the class "B."`); told != isTold {
+			t.Errorf("%s: %q", order, step.Notes.messages)
 		}
 	}
 }

@@ -19,9 +19,9 @@ type join struct {
 	left      *keyColumns // key columns of the input record
 	added     int         // number of appended columns
 	otherwise string
-	partners  map[string][]string // by key: the key columns, then the added ones
+	rightRows map[string][]string // by key: the key columns, then the added ones
 	empty     []string
-	spellings *spellings // of the other table's keys
+	timeCheck *timeFormatCheck // of the other table's keys
 
 	// matched reports whether any record found a match, and tried whether any was looked up. leftExample and
 	// rightExample are the first complete key of each table.
@@ -43,29 +43,29 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	if err != nil {
 		return err
 	}
-	j := &join{name: filepath.Base(config.Data), otherwise: config.Otherwise, partners: make(map[string][]string)}
+	j := &join{name: filepath.Base(config.Data), otherwise: config.Otherwise, rightRows: make(map[string][]string)}
 	j.left = t.newKeyColumns("join")
 	right := &keyColumns{}
 	var keys []string
 	for pair := range strings.SplitSeq(config.On, ",") {
-		mine, other, isPair := strings.Cut(pair, "=")
+		leftName, rightName, isPair := strings.Cut(pair, "=")
 		if !isPair {
-			other = mine
+			rightName = leftName
 		}
-		mine, other = strings.TrimSpace(mine), strings.TrimSpace(other)
-		mine, isExact := t.keyColumn(mine, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
-		other, isOtherExact := t.keyColumn(other, func(name string) bool { return slices.Contains(names, name) })
-		place, err := t.place(mine)
+		leftName, rightName = strings.TrimSpace(leftName), strings.TrimSpace(rightName)
+		leftName, isExact := t.keyColumn(leftName, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
+		rightName, isOtherExact := t.keyColumn(rightName, func(name string) bool { return slices.Contains(names, name) })
+		index, err := t.columnIndex(leftName)
 		if err != nil {
 			return fmt.Errorf("on: %w", err)
 		}
-		if !slices.Contains(names, other) {
-			return fmt.Errorf("on: %w", noColumn(other, names))
+		if !slices.Contains(names, rightName) {
+			return fmt.Errorf("on: %w", unknownColumnError(rightName, names))
 		}
-		t.needOrigin(place)
-		j.left.addColumn(mine, place, isExact || isOtherExact)
-		right.addColumn(other, len(keys), isExact || isOtherExact)
-		keys = append(keys, other)
+		t.needOrigin(index)
+		j.left.addColumn(leftName, index, isExact || isOtherExact)
+		right.addColumn(rightName, len(keys), isExact || isOtherExact)
+		keys = append(keys, rightName)
 	}
 	added := config.Columns
 	if added == nil {
@@ -77,7 +77,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	}
 	for _, name := range added {
 		if !slices.Contains(names, name) {
-			return fmt.Errorf("columns: %w", noColumn(name, names))
+			return fmt.Errorf("columns: %w", unknownColumnError(name, names))
 		}
 		if dataloader.FieldNamed(t.columns, name) >= 0 {
 			return fmt.Errorf("both tables have a column %s; exclude it by listing only the columns to add, as in 'columns: [%s]'", name, names[len(names)-1])
@@ -90,20 +90,20 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		}
 	}
 	j.added, j.empty = len(added), make([]string, len(added))
-	j.spellings = t.newSpellings("join", func(string) string {
+	j.timeCheck = t.newTimeFormatCheck("join", func(string) string {
 		return "convert the key of both tables with time() in earlier transform steps"
 	}, keys)
 	types := newColumnTypes(ctx, t.step.files().Open, source)
-	origins, places := make([]*formula.Origin, len(keys)), make([]int, len(keys))
+	origins, indices := make([]*formula.Origin, len(keys)), make([]int, len(keys))
 	for i, name := range keys {
-		origins[i], places[i] = types.origin(name), i
+		origins[i], indices[i] = types.origin(name), i
 	}
 	err = source.Read(ctx, t.step.files().Open, slices.Concat(keys, added), func(record []string, at *dataloader.Place) error {
 		if !right.isComplete(record) {
 			return nil
 		}
 		key := right.key(record)
-		if first, twice := j.partners[key]; twice {
+		if first, twice := j.rightRows[key]; twice {
 			if merge := right.describeMerge(first, record); merge != "" && t.edition.Has(edition.ExactKeys) {
 				return at.Wrong(0, fmt.Errorf("a join needs unique keys, but %s", merge))
 			}
@@ -112,11 +112,11 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		if j.rightExample == "" {
 			j.rightExample = right.quote(record)
 		}
-		if err := t.room.take("the table", record); err != nil {
+		if err := t.budget.charge("the table", record); err != nil {
 			return err
 		}
-		j.spellings.add(row{record, origins, at.Wrong}, places)
-		j.partners[key] = slices.Clone(record)
+		j.timeCheck.add(row{record, origins, at.Wrong}, indices)
+		j.rightRows[key] = slices.Clone(record)
 		return nil
 	})
 	t.addTable(ctx, source, fields)
@@ -127,7 +127,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 // extend appends the columns of the matching record, or empty values if there is none.
 func (j *join) extend(record []string) (extended []string, found bool) {
 	j.tried = true
-	partner, found := j.partners[j.left.key(record)] // Keys with a missing value are never in the map.
+	match, found := j.rightRows[j.left.key(record)] // Keys with a missing value are never in the map.
 	if !found {
 		if j.leftExample == "" && j.left.isComplete(record) {
 			j.leftExample = j.left.quote(record)
@@ -135,8 +135,8 @@ func (j *join) extend(record []string) (extended []string, found bool) {
 		return append(record, j.empty...), false
 	}
 	j.matched = true
-	j.left.warnIfMerged(partner, record)
-	return append(record, partner[len(j.left.places):]...), true
+	j.left.warnIfMerged(match, record)
+	return append(record, match[len(j.left.indices):]...), true
 }
 
 func (j *join) matchesNothing() bool { return j.tried && !j.matched }

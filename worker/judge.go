@@ -24,8 +24,8 @@ import (
 //   - It stops the job early by not continuing. The other workers wait for it until the coordinator stops them.
 
 // validator scores versions on the validation set.
-type judge struct {
-	contest
+type validator struct {
+	bestTracker
 	metric  string
 	scorer  scorer
 	initial []float32 // initial embedding rows of the validation set's keys
@@ -37,13 +37,13 @@ type judge struct {
 const scorePrefix = "validation_"
 
 // isScored reports whether a version is scored on the validation set.
-func (t *trainer) isJudged(version uint64) bool {
+func (t *trainer) isScored(version uint64) bool {
 	return t.scoreEvery > 0 && version > 0 && (version%t.scoreEvery == 0 || version == t.versions())
 }
 
 // openValidator loads the validation set, if there is one and it is not loaded yet.
-func (t *trainer) openJudge(ctx context.Context) error {
-	if t.judge != nil || t.scoreEvery == 0 {
+func (t *trainer) openValidator(ctx context.Context) error {
+	if t.validator != nil || t.scoreEvery == 0 {
 		return nil
 	}
 	data := *t.config.Validation
@@ -52,28 +52,28 @@ func (t *trainer) openJudge(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
 	}
-	j := &judge{metric: t.config.Score, release: release, scorer: scorer{model: t.model, table: table}}
-	if j.metric == "" {
-		j.metric = usualScore(t.config.Model, data.Schema)
+	v := &validator{metric: t.config.Score, release: release, scorer: scorer{model: t.model, table: table}}
+	if v.metric == "" {
+		v.metric = usualScore(t.config.Model, data.Schema)
 	}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
-		j.scorer.rows, j.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
-		j.scorer.unknown = make([]bool, len(table.Keys()))
+		v.scorer.rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
+		v.scorer.unknown = make([]bool, len(table.Keys()))
 		for i, key := range table.Keys() {
-			t.model.InitializeRow(j.initial[i*d:(i+1)*d], key, t.plan.Seed)
+			t.model.InitializeRow(v.initial[i*d:(i+1)*d], key, t.plan.Seed)
 		}
 	}
-	t.judge = j
+	t.validator = v
 	return nil
 }
 
 // resume replays the stored scores of the versions before the given one.
-func (j *judge) resume(o *objective, version uint64, patience int, series *series.Series) {
-	j.contest = contest{higher: moreIsBetter(j.metric), patience: patience}
-	for step, score := range series.Values(scorePrefix + j.metric) {
+func (v *validator) resume(o *objective, version uint64, patience int, series *series.Series) {
+	v.bestTracker = bestTracker{higherIsBetter: moreIsBetter(v.metric), patience: patience}
+	for step, score := range series.Values(scorePrefix + v.metric) {
 		if o.versionOf(step) < version {
-			j.enter(o.versionOf(step), score)
+			v.observe(o.versionOf(step), score)
 		}
 	}
 }
@@ -83,20 +83,20 @@ const pullKeys = 1 << 18
 
 // pull reads the embedding rows of the validation set. Rows that still have their initial value are zeroed, as Evaluate
 // does for unknown keys.
-func (j *judge) pull(client *paramserver.Client, version uint64, parameters []float32) error {
-	if j.scorer.rows == nil {
+func (v *validator) pull(client *paramserver.Client, version uint64, parameters []float32) error {
+	if v.scorer.rows == nil {
 		return nil
 	}
-	keys, d := j.scorer.table.Keys(), len(j.scorer.rows)/max(len(j.scorer.table.Keys()), 1)
+	keys, d := v.scorer.table.Keys(), len(v.scorer.rows)/max(len(v.scorer.table.Keys()), 1)
 	for first := 0; first < len(keys); first += pullKeys {
 		end := min(first+pullKeys, len(keys))
-		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: j.scorer.rows[first*d : end*d]}); err != nil {
+		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: v.scorer.rows[first*d : end*d]}); err != nil {
 			return err
 		}
 	}
 	for i := range keys {
-		row := j.scorer.rows[i*d : (i+1)*d]
-		if j.scorer.unknown[i] = slices.Equal(row, j.initial[i*d:(i+1)*d]); j.scorer.unknown[i] {
+		row := v.scorer.rows[i*d : (i+1)*d]
+		if v.scorer.unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d]); v.scorer.unknown[i] {
 			clear(row)
 		}
 	}
@@ -104,43 +104,43 @@ func (j *judge) pull(client *paramserver.Client, version uint64, parameters []fl
 }
 
 // scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
-func (t *trainer) judgeVersion(ctx context.Context, client *paramserver.Client, version uint64) (over bool, err error) {
-	j, began := t.judge, time.Now()
-	if err := j.pull(client, version, t.parameters); err != nil {
+func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, version uint64) (stop bool, err error) {
+	v, began := t.validator, time.Now()
+	if err := v.pull(client, version, t.parameters); err != nil {
 		return false, err
 	}
-	if j.scorer.params = t.parameters; t.crew != nil {
-		j.scorer.network = t.crew.with(t.parameters)
+	if v.scorer.params = t.parameters; t.pool != nil {
+		v.scorer.network = t.pool.network(t.parameters)
 	}
-	evaluation, records := t.model.NewEvaluation(), j.scorer.table.Records()
-	if err := j.scorer.evaluate(ctx, evaluation, records, j.scorer.table.Block); err != nil {
+	evaluation, records := t.model.NewEvaluation(), v.scorer.table.Records()
+	if err := v.scorer.evaluate(ctx, evaluation, records, v.scorer.table.Block); err != nil {
 		return false, err
 	}
-	if record, found := evaluation.Invalid(); found && !j.warned {
+	if record, found := evaluation.Invalid(); found && !v.warned {
 		data := *t.config.Validation
-		data.Schema, j.warned = t.config.Data.Schema, true
+		data.Schema, v.warned = t.config.Data.Schema, true
 		t.step.Notes.Notef("validation scores are unreliable: %v", invalidPrediction(ctx, t.step.files().Of(data), data, record))
 	}
 	metrics := metricsOf(evaluation, records)
-	score, ok := metrics[j.metric].(float64)
+	score, ok := metrics[v.metric].(float64)
 	if !ok {
 		delete(metrics, "records")
-		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes", j.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
+		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes", v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
 	}
 	t.cfg.Faults.At(fault.VersionScored, version)
-	wins := j.enter(version, score)
-	t.progress.judged(j.metric, score, j.score, time.Since(began))
+	isBest := v.observe(version, score)
+	t.progress.recordScore(v.metric, score, v.score, time.Since(began))
 	values := make(map[string]float64)
 	for name, value := range metrics {
 		if value, isNumber := value.(float64); isNumber {
 			values[scorePrefix+name] = value
 		}
 	}
-	if err := t.chronicle.collect(&t.objective, client); err != nil {
+	if err := t.series.collect(&t.objective, client); err != nil {
 		return false, err
 	}
-	t.chronicle.score(&t.objective, version, values)
-	if err := t.chronicle.insist(ctx); err != nil {
+	t.series.addScores(&t.objective, version, values)
+	if err := t.series.writeWithRetry(ctx); err != nil {
 		return false, err
 	}
 	if t.orders.committed() < version {
@@ -148,19 +148,19 @@ func (t *trainer) judgeVersion(ctx context.Context, client *paramserver.Client, 
 		if err != nil {
 			return false, err
 		}
-		if err := t.reportDigest(ctx, t.assignment, version, t.model.Digest(t.parameters, tables...), wins); err != nil {
+		if err := t.reportDigest(ctx, t.assignment, version, t.model.Digest(t.parameters, tables...), isBest); err != nil {
 			return false, err
 		}
 		if _, err := t.orders.awaitCheckpoint(ctx, version); err != nil {
 			return false, err
 		}
 	}
-	return j.isOver(), nil
+	return v.shouldStop(), nil
 }
 
 // bestModel returns the best scored version and its number of embedding rows.
 func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
-	manifest, err := checkpoint.Find(ctx, t.cfg.Store, t.assignment.GetTraining(), t.judge.best)
+	manifest, err := checkpoint.Find(ctx, t.cfg.Store, t.assignment.GetTraining(), t.validator.best)
 	if err != nil {
 		return trained, 0, checkpointError(fmt.Errorf("best checkpoint: %w", err))
 	}

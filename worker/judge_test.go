@@ -89,11 +89,11 @@ func (g *gang) judged(t *testing.T) judged {
 func winner(scores []series.Point, patience int) (best, last uint64) {
 	for i, p := range scores {
 		score := p.Values["validation_log_loss"]
-		place := slices.IndexFunc(scores[:i], func(q series.Point) bool { return q.Step == best })
-		if place < 0 || score < scores[place].Values["validation_log_loss"] {
-			best, place = p.Step, i
+		index := slices.IndexFunc(scores[:i], func(q series.Point) bool { return q.Step == best })
+		if index < 0 || score < scores[index].Values["validation_log_loss"] {
+			best, index = p.Step, i
 		}
-		if last = p.Step; patience > 0 && i-place >= patience {
+		if last = p.Step; patience > 0 && i-index >= patience {
 			break
 		}
 	}

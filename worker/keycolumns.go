@@ -13,9 +13,9 @@ import (
 // keyColumns are the columns by which unique, group or a join compares records. Spellings of a value, such as 1.1 and
 // 1.10, are equal unless the column is exact.
 type keyColumns struct {
-	names  []string
-	places []int  // indices in a record
-	exact  []bool // nil if no column is exact
+	names   []string
+	indices []int  // indices in a record
+	exact   []bool // nil if no column is exact
 
 	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
 	setting string
@@ -37,11 +37,11 @@ func (t *transformation) keyColumns(setting string, keys []string) (*keyColumns,
 	k := t.newKeyColumns(setting)
 	for _, key := range keys {
 		name, isExact := t.keyColumn(key, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
-		place, err := t.place(name)
+		index, err := t.columnIndex(name)
 		if err != nil {
 			return nil, err
 		}
-		k.addColumn(name, place, isExact)
+		k.addColumn(name, index, isExact)
 	}
 	return k, nil
 }
@@ -54,25 +54,25 @@ func (t *transformation) keyColumn(key string, exists func(name string) bool) (n
 	return workflow.ExactKey(key)
 }
 
-func (k *keyColumns) addColumn(name string, place int, isExact bool) {
-	k.names, k.places, k.exact = append(k.names, name), append(k.places, place), append(k.exact, isExact)
+func (k *keyColumns) addColumn(name string, index int, isExact bool) {
+	k.names, k.indices, k.exact = append(k.names, name), append(k.indices, index), append(k.exact, isExact)
 }
 
 // value returns the comparison form of the i-th key column.
 func (k *keyColumns) value(record []string, i int) string {
 	if k.exact != nil && k.exact[i] {
-		return strings.TrimSpace(record[k.places[i]])
+		return strings.TrimSpace(record[k.indices[i]])
 	}
-	return model.PlainValue(record[k.places[i]])
+	return model.PlainValue(record[k.indices[i]])
 }
 
 // key returns a string that is equal for records with equal key values, including missing ones.
 func (k *keyColumns) key(record []string) string {
-	if len(k.places) == 1 {
+	if len(k.indices) == 1 {
 		return k.value(record, 0)
 	}
 	var key strings.Builder
-	for i := range k.places {
+	for i := range k.indices {
 		value := k.value(record, i)
 		fmt.Fprintf(&key, "%d:%s", len(value), value)
 	}
@@ -81,7 +81,7 @@ func (k *keyColumns) key(record []string) string {
 
 // isComplete reports whether no value of a record's key is empty.
 func (k *keyColumns) isComplete(record []string) bool {
-	for i := range k.places {
+	for i := range k.indices {
 		if k.value(record, i) == "" {
 			return false
 		}
@@ -90,24 +90,24 @@ func (k *keyColumns) isComplete(record []string) bool {
 }
 
 // rawValues returns the key columns of a record as spelled in the file.
-func (k *keyColumns) written(record []string) []string {
-	values := make([]string, len(k.places))
-	for i, place := range k.places {
-		values[i] = strings.Clone(record[place])
+func (k *keyColumns) rawValues(record []string) []string {
+	values := make([]string, len(k.indices))
+	for i, index := range k.indices {
+		values[i] = strings.Clone(record[index])
 	}
 	return values
 }
 
 // quote returns the key of a record for a message.
 func (k *keyColumns) quote(record []string) string {
-	return fmt.Sprintf("%.80q", strings.Join(k.written(record), ", "))
+	return fmt.Sprintf("%.80q", strings.Join(k.rawValues(record), ", "))
 }
 
 // describeMerge returns how a record spells its key differently from the first record of that key, or "" if it does
 // not. first starts with the key columns. Surrounding spaces do not count.
 func (k *keyColumns) describeMerge(first, record []string) string {
-	for i, place := range k.places {
-		if a, b := strings.TrimSpace(first[i]), strings.TrimSpace(record[place]); a != b {
+	for i, index := range k.indices {
+		if a, b := strings.TrimSpace(first[i]), strings.TrimSpace(record[index]); a != b {
 			return fmt.Sprintf("%.40q and %.40q count as the same key; if they are different, write exact(%s) instead of %[3]s",
 				a, b, k.names[i])
 		}
@@ -128,11 +128,11 @@ func (k *keyColumns) warnIfMerged(first, record []string) {
 
 // remember saves the spelling of a key's first record for checkMerge, for callers that store only keys. The usual
 // canonical spelling needs no memory.
-func (k *keyColumns) remember(key string, record []string, room *room) error {
-	for i, place := range k.places {
-		if k.notes != nil && k.value(record, i) != strings.TrimSpace(record[place]) {
-			k.spelled[key] = k.written(record)
-			return room.take(k.setting, k.spelled[key])
+func (k *keyColumns) remember(key string, record []string, budget *memoryBudget) error {
+	for i, index := range k.indices {
+		if k.notes != nil && k.value(record, i) != strings.TrimSpace(record[index]) {
+			k.spelled[key] = k.rawValues(record)
+			return budget.charge(k.setting, k.spelled[key])
 		}
 	}
 	return nil
@@ -147,7 +147,7 @@ func (k *keyColumns) checkMerge(key string, record []string) {
 	if !isSpelled {
 		var few [4]string
 		first = few[:0]
-		for i := range k.places {
+		for i := range k.indices {
 			first = append(first, k.value(record, i))
 		}
 	}

@@ -15,14 +15,14 @@ import (
 //
 // The optimizer state is reset in every round, so a worker failure loses nothing: like a training step, a round is a
 // pure function of its version.
-type local struct {
+type localSGD struct {
 	steps     uint64 // per round; the last round may be shorter
 	optimizer optim.Optimizer
 	ends      []int // end offsets of the trained tensors
 }
 
 // newLocalSGD returns nil if the job uses another mode.
-func newLocal(config *workflow.TrainConfig, m *model.Model) (*local, error) {
+func newLocalSGD(config *workflow.TrainConfig, m *model.Model) (*localSGD, error) {
 	if config.Mode != workflow.ModeLocal {
 		return nil, nil
 	}
@@ -33,11 +33,11 @@ func newLocal(config *workflow.TrainConfig, m *model.Model) (*local, error) {
 		return nil, fmt.Errorf("mode 'local' keeps all parameters in every worker, so it does not support models with categorical columns; use another mode")
 	}
 	optimizer, err := optim.New(config.Optimizer)
-	return &local{steps: uint64(config.AverageEvery), optimizer: optimizer, ends: m.TrainedEnds()}, err
+	return &localSGD{steps: uint64(config.AverageEvery), optimizer: optimizer, ends: m.TrainedEnds()}, err
 }
 
 // localState is a replica's private parameters and optimizer state during a round.
-type ownState struct {
+type localState struct {
 	parameters []float32
 	optimizer  [][]float32
 }
@@ -46,7 +46,7 @@ type ownState struct {
 // where n is its number of records. The servers divide the sum by the total number of records and subtract it, which
 // yields the record-weighted mean of all replicas' parameters.
 func (o *objective) round(r *replica, version uint64, parameters []float32) error {
-	l, own := o.local, &r.own
+	l, own := o.local, &r.local
 	own.parameters = append(own.parameters[:0], parameters...)
 	if own.optimizer == nil {
 		own.optimizer = make([][]float32, l.optimizer.Slots())

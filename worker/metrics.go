@@ -15,7 +15,7 @@ import (
 type metrics struct {
 	steps, examples                 prometheus.Counter
 	computeSeconds, exchangeSeconds prometheus.Counter
-	lost, doubled, residuals        prometheus.Counter
+	lost, speculated, residuals     prometheus.Counter
 	time                            [ledger.NumParts]prometheus.Counter
 }
 
@@ -31,7 +31,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 		steps:           counter("weir_worker_steps_total", "Training steps computed by workers, including repeated steps."),
 		examples:        counter("weir_worker_examples_total", "Training examples processed."),
 		lost:            counter("weir_worker_lost_updates_total", "Updates lost when all partitions were restored from a checkpoint, in modes ssp and async."),
-		doubled:         counter("weir_worker_doubled_replicas_total", "Gradients recomputed speculatively because their worker was a straggler."),
+		speculated:      counter("weir_worker_doubled_replicas_total", "Gradients recomputed speculatively because their worker was a straggler."),
 		residuals:       counter("weir_worker_lost_residuals_total", "Replicas that restarted without their topk gradient residuals."),
 		computeSeconds:  counter("weir_worker_compute_seconds_total", "Time that workers spent computing gradients."),
 		exchangeSeconds: counter("weir_worker_exchange_seconds_total", "Time that workers spent waiting for updated parameters."),
@@ -43,7 +43,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 }
 
 // observeStep counts a training step with its compute and exchange times.
-func (m *metrics) step(contributions []paramserver.Contribution, compute, exchange time.Duration) {
+func (m *metrics) observeStep(contributions []paramserver.Contribution, compute, exchange time.Duration) {
 	records := 0
 	for i := range contributions {
 		records += contributions[i].Records

@@ -18,7 +18,7 @@ import (
 // resolveSettings returns the step's settings with model and dataset references expanded. An exported model arrives as
 // a blob prefix, and gets the fields of a trained model, so that operators handle both alike. A table name given for a
 // dataset becomes a dataset with the schema of the step's model.
-func complete(ctx context.Context, step Step) (config string, err error) {
+func resolveSettings(ctx context.Context, step Step) (config string, err error) {
 	operator := workflow.OperatorNamed(step.Spec.GetOperator())
 	var settings map[string]json.RawMessage
 	if operator == nil || json.Unmarshal([]byte(step.Spec.GetConfig()), &settings) != nil {
@@ -35,18 +35,18 @@ func complete(ctx context.Context, step Step) (config string, err error) {
 		if setting.Type.Kind != workflow.Model || value == nil {
 			continue
 		}
-		if _, isFile := fileIn(step.Spec.GetConfig(), setting.Name); isFile {
+		if _, isFile := fileSetting(step.Spec.GetConfig(), setting.Name); isFile {
 			if operator.Exports {
 				continue
 			}
-			return "", notTrained(setting.Name, "a file", operator.Name)
+			return "", importedModelError(setting.Name, "a file", operator.Name)
 		}
 		if v, aliased := workflow.AliasedVersion(step.Spec.GetConfig()); aliased && v.Runtime != "" && operator.Exports {
 			continue
 		}
 		var exported model.Exported
 		if json.Unmarshal(value, &exported) == nil && exported.Runtime != "" {
-			return "", notTrained(setting.Name, exported.Name, operator.Name)
+			return "", importedModelError(setting.Name, exported.Name, operator.Name)
 		}
 		var trained model.Trained
 		if err := json.Unmarshal(value, &trained); err != nil || trained.Digest == "" {
@@ -87,7 +87,7 @@ func complete(ctx context.Context, step Step) (config string, err error) {
 }
 
 // importedModelError rejects an imported model in an operator that depends on Weir's own input encoding.
-func notTrained(setting, name, operator string) error {
+func importedModelError(setting, name, operator string) error {
 	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; export and serve it, "+
 		"then use 'weir predict', or pass its file to a command step", setting, name, operator))
 }
@@ -131,21 +131,21 @@ const frameworkBytes = 500 << 20
 
 // startProgram starts the program of a model that has no ONNX graph, and installs it as b.Network until stop is called.
 // It does nothing for other models.
-func answer(ctx context.Context, step Step, b *model.Bundle) (end func(), err error) {
+func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(), err error) {
 	p := b.Spec.Program
 	if p == nil || b.Network != nil {
 		return func() {}, nil
 	}
 	why := fmt.Sprintf("predictions must run %s, because the model has no ONNX graph: %s", p.Title(), p.Layout.WhyNoNetwork())
-	if most := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && most > 0 && most < frameworkBytes {
+	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < frameworkBytes {
 		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", why))
 	}
-	answering, err := program.Answer(ctx, b, nil)
+	running, err := program.Answer(ctx, b, nil)
 	if err != nil {
 		return nil, programError(err)
 	}
-	b.Network = answering
-	return func() { _ = answering.Close() }, nil // No prediction is pending.
+	b.Network = running
+	return func() { _ = running.Close() }, nil // No prediction is pending.
 }
 
 // storedError marks a missing file as permanent, because exported files are immutable.

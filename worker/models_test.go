@@ -24,7 +24,7 @@ func TestOperatorsRefuseModelsFromElsewhere(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = complete(t.Context(), Step{Spec: &weirv1.TaskSpec{Operator: operator, Config: string(config)}, Store: store})
+		_, err = resolveSettings(t.Context(), Step{Spec: &weirv1.TaskSpec{Operator: operator, Config: string(config)}, Store: store})
 		want := setting + ": forest is an imported model, but " + operator + " accepts only models trained by Weir"
 		if !IsPermanent(err) || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%s: %v", operator, err)

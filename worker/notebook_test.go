@@ -67,7 +67,7 @@ print(loss.item())
 func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	t.Setenv("WEIR_PYTHON", interpreter)
-	folder := t.TempDir()
+	dir := t.TempDir()
 	var text strings.Builder
 	text.WriteString("items,city,x,class\n")
 	for i := range 60 {
@@ -77,7 +77,7 @@ func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 	code := new(bytes.Buffer)
 	archive := tar.NewWriter(code)
 	for name, content := range map[string]string{"net.py": bagOfItems, "notebook.py": notebook, "data.csv": text.String(), "test.csv": text.String()} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := archive.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(content))}); err != nil {
@@ -95,7 +95,7 @@ func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		data, _, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
 			Edition: edition.Newest, Label: "class", Categories: []string{"each(items)", "city"}, Normalize: "none",
-			Files: []dataloader.File{{Path: filepath.Join(folder, "data.csv")}}, Test: []dataloader.File{{Path: filepath.Join(folder, "test.csv")}},
+			Files: []dataloader.File{{Path: filepath.Join(dir, "data.csv")}}, Test: []dataloader.File{{Path: filepath.Join(dir, "test.csv")}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -114,7 +114,7 @@ func TestPythonEmbeddingsLearnAsInANotebook(t *testing.T) {
 	})
 
 	command := exec.CommandContext(t.Context(), interpreter, "notebook.py")
-	command.Dir = folder
+	command.Dir = dir
 	packages, err := filepath.Abs("../python")
 	if err != nil {
 		t.Fatal(err)

@@ -12,9 +12,9 @@ const notesOutput = "notes"
 
 // Notes collects the distinct warnings of a step. It is safe for concurrent use, and a nil *Notes discards them.
 type Notes struct {
-	logger *slog.Logger
-	mu     sync.Mutex // guards messages
-	texts  []string
+	logger   *slog.Logger
+	mu       sync.Mutex // guards messages
+	messages []string
 }
 
 // Notef adds and logs a warning, which should state the problem and the fix.
@@ -25,10 +25,10 @@ func (n *Notes) Notef(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if slices.Contains(n.texts, text) {
+	if slices.Contains(n.messages, text) {
 		return
 	}
-	n.texts = append(n.texts, text)
+	n.messages = append(n.messages, text)
 	n.logger.Warn(text)
 }
 
@@ -36,7 +36,7 @@ func (n *Notes) Notef(format string, args ...any) {
 func (n *Notes) addTo(outputs map[string]any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.texts) > 0 && outputs != nil {
-		outputs[notesOutput] = n.texts
+	if len(n.messages) > 0 && outputs != nil {
+		outputs[notesOutput] = n.messages
 	}
 }

@@ -84,7 +84,7 @@ func TestPredictionThatIsNotFiniteNamesItsRecord(t *testing.T) {
 			t.Errorf("the record is written as %q", strings.Split(string(content), "\n")[extreme])
 		}
 	}
-	if len(notes.texts) != 1 || !strings.Contains(notes.texts[0], "the first is data.csv, record 1400") {
-		t.Errorf("notes: %q", notes.texts)
+	if len(notes.messages) != 1 || !strings.Contains(notes.messages[0], "the first is data.csv, record 1400") {
+		t.Errorf("notes: %q", notes.messages)
 	}
 }

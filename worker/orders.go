@@ -14,35 +14,35 @@ import (
 
 // orderState holds the latest order of each kind from the coordinator, so that the training loop never has to drain the
 // stream.
-type orders struct {
+type orderState struct {
 	preempted atomic.Bool // the job must yield; see yield.go
 
-	mu         sync.Mutex // guards the fields below
-	spec       *weirv1.TaskSpec
-	assignment *weirv1.Assignment
-	checkpoint *weirv1.Checkpoint
-	learned    time.Time     // when checkpoint was received
-	changed    chan struct{} // closed and replaced at every change
+	mu           sync.Mutex // guards the fields below
+	spec         *weirv1.TaskSpec
+	assignment   *weirv1.Assignment
+	checkpoint   *weirv1.Checkpoint
+	checkpointAt time.Time     // when checkpoint was received
+	changed      chan struct{} // closed and replaced at every change
 }
 
-func newOrders() *orders { return &orders{changed: make(chan struct{})} }
+func newOrderState() *orderState { return &orderState{changed: make(chan struct{})} }
 
 // receive applies incoming orders until ctx is done. A stop order calls cancel.
-func (o *orders) follow(ctx context.Context, incoming <-chan *weirv1.TaskOrder, cancel context.CancelCauseFunc) {
+func (o *orderState) receive(ctx context.Context, incoming <-chan *weirv1.TaskOrder, cancel context.CancelCauseFunc) {
 	for {
 		select {
 		case order := <-incoming:
 			if order.GetStop() != nil {
 				cancel(errStopped)
 			}
-			o.take(order)
+			o.apply(order)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (o *orders) take(order *weirv1.TaskOrder) {
+func (o *orderState) apply(order *weirv1.TaskOrder) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch order := order.GetOrder().(type) {
@@ -54,7 +54,7 @@ func (o *orders) take(order *weirv1.TaskOrder) {
 		}
 		o.assignment = order.Assignment
 	case *weirv1.TaskOrder_Checkpoint:
-		o.checkpoint, o.learned = order.Checkpoint, time.Now()
+		o.checkpoint, o.checkpointAt = order.Checkpoint, time.Now()
 	case *weirv1.TaskOrder_Yield:
 		o.preempted.Store(true)
 	default:
@@ -66,16 +66,16 @@ func (o *orders) take(order *weirv1.TaskOrder) {
 
 // applyFromServer applies an assignment received from a parameter server. Servers omit the gang's secret, which never
 // changes.
-func (o *orders) learn(a *weirv1.Assignment) {
+func (o *orderState) applyFromServer(a *weirv1.Assignment) {
 	a = proto.CloneOf(a)
 	o.mu.Lock()
 	a.Secret = o.assignment.GetSecret()
 	o.mu.Unlock()
-	o.take(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
+	o.apply(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
 }
 
 // await blocks until find, which is called with o.mu held, returns a non-nil value.
-func await[T any](ctx context.Context, o *orders, find func(o *orders) *T) (*T, error) {
+func await[T any](ctx context.Context, o *orderState, find func(o *orderState) *T) (*T, error) {
 	for {
 		o.mu.Lock()
 		found, changed := find(o), o.changed
@@ -92,26 +92,26 @@ func await[T any](ctx context.Context, o *orders, find func(o *orders) *T) (*T, 
 }
 
 // knownSpec returns the task's spec, or nil before it arrives.
-func (o *orders) knownSpec() *weirv1.TaskSpec {
+func (o *orderState) knownSpec() *weirv1.TaskSpec {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.spec
 }
 
-func (o *orders) awaitSpec(ctx context.Context) (*weirv1.TaskSpec, error) {
-	return await(ctx, o, func(o *orders) *weirv1.TaskSpec { return o.spec })
+func (o *orderState) awaitSpec(ctx context.Context) (*weirv1.TaskSpec, error) {
+	return await(ctx, o, func(o *orderState) *weirv1.TaskSpec { return o.spec })
 }
 
 // latest returns the newest assignment, or nil before the first.
-func (o *orders) latest() *weirv1.Assignment {
+func (o *orderState) latest() *weirv1.Assignment {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.assignment
 }
 
 // awaitAssignment waits for an assignment that is newer than old.
-func (o *orders) awaitAssignment(ctx context.Context, old *weirv1.Assignment) (*weirv1.Assignment, error) {
-	return await(ctx, o, func(o *orders) *weirv1.Assignment {
+func (o *orderState) awaitAssignment(ctx context.Context, old *weirv1.Assignment) (*weirv1.Assignment, error) {
+	return await(ctx, o, func(o *orderState) *weirv1.Assignment {
 		if training.Newer(o.assignment, old) {
 			return o.assignment
 		}
@@ -120,8 +120,8 @@ func (o *orders) awaitAssignment(ctx context.Context, old *weirv1.Assignment) (*
 }
 
 // awaitCheckpoint waits for a committed checkpoint of the given version or a later one.
-func (o *orders) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.Checkpoint, error) {
-	return await(ctx, o, func(o *orders) *weirv1.Checkpoint {
+func (o *orderState) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.Checkpoint, error) {
+	return await(ctx, o, func(o *orderState) *weirv1.Checkpoint {
 		if o.checkpoint != nil && o.checkpoint.GetVersion() >= version {
 			return o.checkpoint
 		}
@@ -130,14 +130,14 @@ func (o *orders) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.C
 }
 
 // committed returns the version of the newest committed checkpoint, or 0 if there is none.
-func (o *orders) committed() uint64 {
+func (o *orderState) committed() uint64 {
 	version, _ := o.committedAt()
 	return version
 }
 
 // committedAt is like committed, but also returns when this worker was notified.
-func (o *orders) committedAt() (version uint64, at time.Time) {
+func (o *orderState) committedAt() (version uint64, at time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.checkpoint.GetVersion(), o.learned
+	return o.checkpoint.GetVersion(), o.checkpointAt
 }

@@ -17,34 +17,34 @@ import (
 // tableOutput writes a step's output table to the blob store. After each section it saves a resume state, so that a
 // replacement process continues from there and each record is written exactly once.
 type tableOutput struct {
-	name    string
-	encoder *dataloader.Encoder
-	writer  *cas.Writer
-	store   blob.Store
-	key     string // of the resume state; empty if the table is not resumable
-	purpose string // identifies the table's inputs, so that stale resume states are ignored
+	name        string
+	encoder     *dataloader.Encoder
+	writer      *cas.Writer
+	store       blob.Store
+	key         string // of the resume state; empty if the table is not resumable
+	fingerprint string // identifies the table's inputs, so that stale resume states are ignored
 }
 
 // resumeState records how much of a table has been written.
-type outputNote struct {
-	Purpose string          `json:"purpose"`
-	Encoder json.RawMessage `json:"encoder"`
-	Writer  json.RawMessage `json:"writer"`
+type resumeState struct {
+	Fingerprint string          `json:"purpose"`
+	Encoder     json.RawMessage `json:"encoder"`
+	Writer      json.RawMessage `json:"writer"`
 }
 
 // maxResumeBytes limits a resume state, which holds one chunk in base64 and the row group metadata.
-const maxNoteBytes = 256 << 20
+const maxResumeBytes = 256 << 20
 
 // newTableOutput starts a table, or resumes one with the same fingerprint that an earlier process of the step started.
 // fingerprint must cover everything that determines the content; if it is empty, the table is not resumable.
-func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, purpose string) (*tableOutput, error) {
-	o := &tableOutput{name: name, store: step.Store, purpose: purpose, writer: cas.In(step.Store).Writer(ctx)}
+func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, fingerprint string) (*tableOutput, error) {
+	o := &tableOutput{name: name, store: step.Store, fingerprint: fingerprint, writer: cas.In(step.Store).Writer(ctx)}
 	var err error
 	if o.encoder, err = dataloader.NewEncoder(name, fields, markers); err != nil {
 		return nil, Permanent(err)
 	}
 	// Task IDs start with the run and the step. Keys under this prefix are deleted with the run.
-	if id := strings.Split(step.Spec.GetTaskId(), "/"); purpose != "" && len(id) > 2 {
+	if id := strings.Split(step.Spec.GetTaskId(), "/"); fingerprint != "" && len(id) > 2 {
 		o.key = path.Join("checkpoints", id[0], id[1], "output.json")
 		switch err := o.resume(ctx, fields, markers); {
 		case err == nil:
@@ -57,18 +57,18 @@ func newTableOutput(ctx context.Context, step Step, name string, fields []datalo
 }
 
 func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, markers model.Markers) error {
-	content, err := o.store.Get(ctx, o.key, maxNoteBytes)
+	content, err := o.store.Get(ctx, o.key, maxResumeBytes)
 	if err != nil {
 		return err
 	}
-	var note outputNote
-	if err := json.Unmarshal(content, &note); err != nil {
+	var state resumeState
+	if err := json.Unmarshal(content, &state); err != nil {
 		return err
 	}
-	if note.Purpose != o.purpose {
+	if state.Fingerprint != o.fingerprint {
 		return errors.New("the settings or the data have changed")
 	}
-	writer, err := cas.In(o.store).Resume(ctx, note.Writer)
+	writer, err := cas.In(o.store).Resume(ctx, state.Writer)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, mar
 	if err != nil {
 		return err
 	}
-	if err := encoder.Restore(note.Encoder); err != nil {
+	if err := encoder.Restore(state.Encoder); err != nil {
 		return err
 	}
 	o.writer, o.encoder = writer, encoder
@@ -94,15 +94,15 @@ func (o *tableOutput) add(ctx context.Context, record []string) error {
 	if err := o.flush(); err != nil || o.key == "" {
 		return err
 	}
-	note := outputNote{Purpose: o.purpose}
+	state := resumeState{Fingerprint: o.fingerprint}
 	var err error
-	if note.Encoder, err = o.encoder.State(); err != nil {
+	if state.Encoder, err = o.encoder.State(); err != nil {
 		return err
 	}
-	if note.Writer, err = o.writer.State(); err != nil {
+	if state.Writer, err = o.writer.State(); err != nil {
 		return err
 	}
-	content, err := json.Marshal(note)
+	content, err := json.Marshal(state)
 	if err != nil {
 		return err
 	}

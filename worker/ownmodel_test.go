@@ -51,8 +51,8 @@ func ownModel() {
 			panic(err)
 		}
 	}
-	type place struct{ Offset, Bytes int64 }
-	read := func(p place) []float32 {
+	type index struct{ Offset, Bytes int64 }
+	read := func(p index) []float32 {
 		values := make([]float32, p.Bytes/4)
 		_, err := memory.ReadAt(raw.Bytes(values), p.Offset)
 		must(err)
@@ -70,9 +70,9 @@ func ownModel() {
 			Verb                       string
 			Arguments                  ownArguments
 			Seed                       uint64
-			Parameters, Result, Target place
-			Inputs                     []place
-			InputGradients             []place `json:"input_gradients"`
+			Parameters, Result, Target index
+			Inputs                     []index
+			InputGradients             []index `json:"input_gradients"`
 		}
 		must(json.Unmarshal(requests.Bytes(), &r))
 		answer := map[string]any{}

@@ -33,26 +33,26 @@ func Predict(ctx context.Context, step Step) (map[string]any, error) {
 	if err != nil {
 		return nil, dataError(fmt.Errorf("predict: %w", err))
 	}
-	predictor, end, err := newPredictor(ctx, step, config.Model)
+	predictor, stop, err := newPredictor(ctx, step, config.Model)
 	if err != nil {
 		return nil, fmt.Errorf("predict: %w", err)
 	}
-	defer end()
+	defer stop()
 	source, err := step.newSource(files, config.Header, config.Model.Schema.MissingValues)
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("predict: %w", err))
 	}
-	p := &prediction{Predictor: predictor, source: source, open: step.files().Open, kept: config.Columns}
+	p := &predictPipeline{Predictor: predictor, source: source, open: step.files().Open, kept: config.Columns}
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
 	fields, err := p.plan(ctx, config.To)
 	if err != nil {
 		return nil, dataError(fmt.Errorf("predict: %w", err))
 	}
-	purpose, err := purposeOf(config, fields, files)
+	fingerprint, err := fingerprintOf(config, fields, files)
 	if err != nil {
 		return nil, err
 	}
-	output, err := newTableOutput(ctx, step, config.To, fields, source.Markers(), purpose)
+	output, err := newTableOutput(ctx, step, config.To, fields, source.Markers(), fingerprint)
 	if err != nil {
 		return nil, fmt.Errorf("predict: %w", err)
 	}
@@ -78,24 +78,24 @@ func Predict(ctx context.Context, step Step) (map[string]any, error) {
 }
 
 // newPredictor loads a model for predictions on raw records. The caller must call stop.
-func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *model.Predictor, end func(), err error) {
+func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *model.Predictor, stop func(), err error) {
 	bundle, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, nil, err
 	}
-	if end, err = answer(ctx, step, bundle); err != nil {
+	if stop, err = startProgram(ctx, step, bundle); err != nil {
 		return nil, nil, err
 	}
 	predictor, err := model.NewPredictor(bundle, m)
 	if err != nil {
-		end()
+		stop()
 		return nil, nil, Permanent(err)
 	}
-	return predictor, end, nil
+	return predictor, stop, nil
 }
 
 // fingerprintOf hashes everything that determines the content of the output table.
-func purposeOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
+func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
 	content, err := json.Marshal([]any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files})
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:]), err
@@ -103,7 +103,7 @@ func purposeOf(config workflow.PredictConfig, fields []dataloader.Field, files [
 
 // predictPipeline scores a table: one goroutine reads records, several run the model, and one writes the results in
 // order.
-type prediction struct {
+type predictPipeline struct {
 	*model.Predictor
 	source dataloader.Source
 	open   dataloader.Opener
@@ -119,7 +119,7 @@ type prediction struct {
 }
 
 // plan returns the columns of the output table, and sets p.kept and p.read.
-func (p *prediction) plan(ctx context.Context, to string) (fields []dataloader.Field, err error) {
+func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloader.Field, err error) {
 	names, err := p.source.Names(ctx, p.open)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (p *prediction) plan(ctx context.Context, to string) (fields []dataloader.F
 		p.read = append(p.read, f.Name)
 	}
 	p.read = append(p.read, p.Columns...)
-	for _, added := range p.added() {
+	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
 			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.kept[0])
 		}
@@ -151,7 +151,7 @@ func (p *prediction) plan(ctx context.Context, to string) (fields []dataloader.F
 }
 
 // predictionFields returns the columns that hold the prediction.
-func (p *prediction) added() []dataloader.Field {
+func (p *predictPipeline) predictionFields() []dataloader.Field {
 	number := func(name string) dataloader.Field {
 		return dataloader.Field{Name: name, Storage: dataloader.StoreSingle, Quantity: true}
 	}
@@ -170,7 +170,7 @@ func (p *prediction) added() []dataloader.Field {
 }
 
 // appendPrediction appends the values of the predictionFields for one record to dst.
-func (p *prediction) answer(dst []string, values []float32) []string {
+func (p *predictPipeline) appendPrediction(dst []string, values []float32) []string {
 	text := func(x float32) string { return strconv.FormatFloat(float64(x), 'f', -1, 32) }
 	if !p.Bundle.Schema.IsNumber() {
 		class := model.Class(values)
@@ -186,34 +186,34 @@ func (p *prediction) answer(dst []string, values []float32) []string {
 }
 
 // recordBatch is a batch of records that passes through the pipeline.
-type portion struct {
-	kept    []string // copied fields, in row-major order
-	places  []dataloader.RecordPlace
-	records model.Records
-	answers []float32
-	ready   chan struct{} // closed when predictions is filled
-	values  int
-	unknown int
+type recordBatch struct {
+	kept        []string // copied fields, in row-major order
+	locations   []dataloader.RecordPlace
+	records     model.Records
+	predictions []float32
+	ready       chan struct{} // closed when predictions is filled
+	values      int
+	unknown     int
 }
 
 // batchRecords is the number of records per recordBatch.
-const portionRecords = 1024
+const batchRecords = 1024
 
-func (p *prediction) newPortion() *portion {
-	return &portion{ready: make(chan struct{}), records: model.Records{Columns: make([][]string, len(p.Columns))}}
+func (p *predictPipeline) newBatch() *recordBatch {
+	return &recordBatch{ready: make(chan struct{}), records: model.Records{Columns: make([][]string, len(p.Columns))}}
 }
 
 // run writes all records that the output does not have yet.
-func (p *prediction) run(ctx context.Context, output *tableOutput) error {
+func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 	group, ctx := errgroup.WithContext(ctx)
-	askers := runtime.GOMAXPROCS(0)
+	goroutines := runtime.GOMAXPROCS(0)
 	// The buffers keep every goroutine busy while bounding memory. order preserves the input order for the writer.
-	work, order := make(chan *portion, askers), make(chan *portion, 2*askers)
+	work, order := make(chan *recordBatch, goroutines), make(chan *recordBatch, 2*goroutines)
 	group.Go(func() error {
 		defer close(work)
 		defer close(order)
-		return dataError(p.readRecords(ctx, output.encoder.Records, func(next *portion) error {
-			for _, queue := range []chan *portion{order, work} {
+		return dataError(p.readRecords(ctx, output.encoder.Records, func(next *recordBatch) error {
+			for _, queue := range []chan *recordBatch{order, work} {
 				select {
 				case queue <- next:
 				case <-ctx.Done():
@@ -223,10 +223,10 @@ func (p *prediction) run(ctx context.Context, output *tableOutput) error {
 			return nil
 		}))
 	})
-	for range askers {
+	for range goroutines {
 		group.Go(func() error {
 			for next := range work {
-				if err := p.ask(ctx, next); err != nil {
+				if err := p.predictBatch(ctx, next); err != nil {
 					return err
 				}
 				close(next.ready)
@@ -246,10 +246,10 @@ func (p *prediction) run(ctx context.Context, output *tableOutput) error {
 			p.values, p.unknown = p.values+next.values, p.unknown+next.unknown
 			for i := range next.records.Count {
 				record = append(record[:0], next.kept[i*len(p.kept):(i+1)*len(p.kept)]...)
-				values := next.answers[i*outputs : (i+1)*outputs]
-				if record = p.answer(record, values); !kernel.Finite(values) {
+				values := next.predictions[i*outputs : (i+1)*outputs]
+				if record = p.appendPrediction(record, values); !kernel.Finite(values) {
 					if p.invalid++; p.invalid == 1 {
-						p.firstInvalid = next.places[i]
+						p.firstInvalid = next.locations[i]
 					}
 					if p.omitsInvalid {
 						clear(record[len(p.kept):])
@@ -266,8 +266,8 @@ func (p *prediction) run(ctx context.Context, output *tableOutput) error {
 }
 
 // readRecords skips the first skip records and sends the rest in batches.
-func (p *prediction) readRecords(ctx context.Context, skip int, send func(*portion) error) error {
-	next, numbers, texts := p.newPortion(), len(p.kept), len(p.kept)+len(p.Numeric)
+func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
+	next, numbers, texts := p.newBatch(), len(p.kept), len(p.kept)+len(p.Numeric)
 	err := p.source.Read(ctx, p.open, p.read, func(fields []string, at *dataloader.Place) error {
 		if skip > 0 {
 			skip--
@@ -284,12 +284,12 @@ func (p *prediction) readRecords(ctx context.Context, skip int, send func(*porti
 		for i, text := range fields[texts:] {
 			next.records.Columns[i] = append(next.records.Columns[i], at.Plain(texts+i, text))
 		}
-		next.places = append(next.places, at.Later())
-		if next.records.Count++; next.records.Count < portionRecords {
+		next.locations = append(next.locations, at.Later())
+		if next.records.Count++; next.records.Count < batchRecords {
 			return nil
 		}
 		full := next
-		next = p.newPortion()
+		next = p.newBatch()
 		return send(full)
 	})
 	if err != nil || next.records.Count == 0 {
@@ -299,19 +299,19 @@ func (p *prediction) readRecords(ctx context.Context, skip int, send func(*porti
 }
 
 // predictBatch runs the model on a batch.
-func (p *prediction) ask(ctx context.Context, next *portion) error {
-	next.answers = make([]float32, next.records.Count*p.Model.NumOutputs())
+func (p *predictPipeline) predictBatch(ctx context.Context, next *recordBatch) error {
+	next.predictions = make([]float32, next.records.Count*p.Model.NumOutputs())
 	err := p.CheckNumbers(next.records.Features)
 	if err == nil {
-		err = p.Predict(ctx, next.records, next.answers, func(counts []uint32, places []int) {
+		err = p.Predict(ctx, next.records, next.predictions, func(counts []uint32, indices []int) {
 			for _, n := range counts {
 				next.values += int(n)
 			}
-			next.unknown += len(places)
+			next.unknown += len(indices)
 		})
 	}
-	if wrong := (*model.RecordError)(nil); errors.As(err, &wrong) {
-		return Permanent(fmt.Errorf("%s: %w", next.places[wrong.Record], err))
+	if wrapErr := (*model.RecordError)(nil); errors.As(err, &wrapErr) {
+		return Permanent(fmt.Errorf("%s: %w", next.locations[wrapErr.Record], err))
 	}
 	return err
 }

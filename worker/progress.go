@@ -12,47 +12,47 @@ import (
 )
 
 // progressInterval is the minimum time between progress reports while the job's tasks stay the same.
-const tellEvery = 100 * time.Millisecond
+const progressInterval = 100 * time.Millisecond
 
 // progressReporter reports a job's progress to the coordinator. Only the lead worker sends reports.
-type progress struct {
+type progressReporter struct {
 	session    Session
 	objective  *objective
-	book       *book
+	goodput    *goodputRecorder
 	faults     *fault.Plan
 	assignment *weirv1.Assignment
 
-	told    time.Time // zero if the next report is due immediately
-	since   time.Time // start of the throughput window
-	records int
-	loss    float64 // mean loss of the last training step that was not skipped
+	lastReport time.Time // zero if the next report is due immediately
+	since      time.Time // start of the throughput window
+	records    int
+	loss       float64 // mean loss of the last training step that was not skipped
 
-	earlier map[uint32]uint64 // gradients counted in earlier lineages, by worker index
-	counts  map[uint32]uint64 // the same for the current lineage
+	pastCounts map[uint32]uint64 // gradients counted in earlier lineages, by worker index
+	counts     map[uint32]uint64 // the same for the current lineage
 
 	// The latest validation result; metric is empty before the first.
 	metric      string
 	score, best float64
 }
 
-func newProgress(session Session, o *objective, b *book) *progress {
-	return &progress{session: session, objective: o, book: b, earlier: make(map[uint32]uint64)}
+func newProgressReporter(session Session, o *objective, b *goodputRecorder) *progressReporter {
+	return &progressReporter{session: session, objective: o, goodput: b, pastCounts: make(map[uint32]uint64)}
 }
 
 // observeAssignment is called for every assignment. The servers restart their counts in a new lineage, so the old
 // counts are accumulated here.
-func (p *progress) begin(a *weirv1.Assignment) {
+func (p *progressReporter) observeAssignment(a *weirv1.Assignment) {
 	if a.GetLineage() != p.assignment.GetLineage() {
 		for worker, leaves := range p.counts {
-			p.earlier[worker] += leaves
+			p.pastCounts[worker] += leaves
 		}
 		p.counts = nil
 	}
 	if p.assignment == nil || !slices.Equal(taskIDs(a), taskIDs(p.assignment)) {
-		p.told = time.Time{} // Without prompt progress, the coordinator would treat further failures as a crash loop.
+		p.lastReport = time.Time{} // Without prompt progress, the coordinator would treat further failures as a crash loop.
 	}
 	p.assignment = a
-	p.book.follow(a, time.Now())
+	p.goodput.observeAssignment(a, time.Now())
 }
 
 // taskIDs returns the IDs of all tasks of an assignment.
@@ -65,23 +65,23 @@ func taskIDs(a *weirv1.Assignment) (ids []string) {
 
 // resetWindow restarts the throughput window when the worker's replicas change, since it may not have been the lead for
 // a long time.
-func (p *progress) resume() { p.since, p.records = time.Now(), 0 }
+func (p *progressReporter) resetWindow() { p.since, p.records = time.Now(), 0 }
 
 // recordScore records the validation score of a version and the time spent on it.
-func (p *progress) judged(metric string, score, best float64, took time.Duration) {
+func (p *progressReporter) recordScore(metric string, score, best float64, took time.Duration) {
 	p.metric, p.score, p.best = metric, score, best
-	p.book.work(took)
+	p.goodput.recordWork(took)
 }
 
 // recordVersion records a new version, and reports it if the last report is old enough or the version is the final one.
-func (p *progress) step(client *paramserver.Client, version uint64, s paramserver.Summary) error {
-	p.book.publish(version, time.Now())
+func (p *progressReporter) recordVersion(client *paramserver.Client, version uint64, s paramserver.Summary) error {
+	p.goodput.recordVersion(version, time.Now())
 	p.records += p.objective.records(version - 1)
 	if s.Records > 0 {
 		p.loss = s.Loss / float64(s.Records)
 	}
 	elapsed := time.Since(p.since)
-	if time.Since(p.told) < tellEvery && version < p.objective.versions() {
+	if time.Since(p.lastReport) < progressInterval && version < p.objective.versions() {
 		return nil
 	}
 	counts, err := client.Counts()
@@ -89,7 +89,7 @@ func (p *progress) step(client *paramserver.Client, version uint64, s paramserve
 		return err
 	}
 	p.counts = counts
-	total := maps.Clone(p.earlier)
+	total := maps.Clone(p.pastCounts)
 	for worker, leaves := range counts {
 		total[worker] += leaves
 	}
@@ -105,10 +105,10 @@ func (p *progress) step(client *paramserver.Client, version uint64, s paramserve
 		ScoreName:         p.metric,
 		Score:             p.score,
 		BestScore:         p.best,
-		Ledger:            p.book.report(),
+		Ledger:            p.goodput.report(),
 	}}})
 	p.faults.At(fault.ProgressTold, version)
-	p.told = time.Now()
-	p.since, p.records = p.told, 0
+	p.lastReport = time.Now()
+	p.since, p.records = p.lastReport, 0
 	return nil
 }

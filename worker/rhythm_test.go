@@ -20,8 +20,8 @@ func TestPauseBetweenCheckpoints(t *testing.T) {
 		"one dies every five seconds": {elapsed: 10 * time.Minute, cost: 50 * time.Millisecond, deaths: 120, least: 700 * time.Millisecond, most: 710 * time.Millisecond},
 		"clocks differ":               {elapsed: -time.Second, deaths: 1},
 	} {
-		r := rhythm{began: began, cost: test.cost, deaths: test.deaths}
-		if pause := r.pause(began.Add(test.elapsed)); pause < test.least || pause > test.most {
+		r := checkpointTimer{began: began, cost: test.cost, failures: test.deaths}
+		if pause := r.interval(began.Add(test.elapsed)); pause < test.least || pause > test.most {
 			t.Errorf("%s: %v, want %v to %v", name, pause, test.least, test.most)
 		}
 	}
@@ -29,28 +29,28 @@ func TestPauseBetweenCheckpoints(t *testing.T) {
 
 func TestRhythmFollowsWhatHappens(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	r := rhythm{began: now}
-	r.follow(&weirv1.Assignment{
+	r := checkpointTimer{began: now}
+	r.observeAssignment(&weirv1.Assignment{
 		Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/1"}, {TaskId: "run/train/2/worker/1/3"}},
 		Servers: []*weirv1.Member{{TaskId: "run/train/2/ps/0/2"}},
 	})
-	if r.deaths != 3 {
-		t.Errorf("%d deaths, want 3", r.deaths)
+	if r.failures != 3 {
+		t.Errorf("%d deaths, want 3", r.failures)
 	}
 	now = now.Add(6 * time.Second) // one death every two seconds
 	if !r.due(now) {
-		t.Errorf("no checkpoint after 6 s, the pause is %v", r.pause(now))
+		t.Errorf("no checkpoint after 6 s, the pause is %v", r.interval(now))
 	}
-	r.frozen(now)
-	r.committed(now.Add(time.Second))
+	r.recordRequest(now)
+	r.recordCommit(now.Add(time.Second))
 	if now = now.Add(time.Second); r.cost != time.Second || r.due(now) || !r.due(now.Add(2*time.Second)) {
-		t.Errorf("after a checkpoint that took 1 s the pause is %v", r.pause(now))
+		t.Errorf("after a checkpoint that took 1 s the pause is %v", r.interval(now))
 	}
-	r.follow(&weirv1.Assignment{Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/9"}}, Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}})
-	if now = now.Add(50 * time.Second); r.affords(100, now) || r.due(now) || !r.affords(100, now.Add(50*time.Second)) {
-		t.Errorf("where a death loses nothing a checkpoint of 1 s is due after %v, and affordable: %v", r.pause(now), r.affords(100, now))
+	r.observeAssignment(&weirv1.Assignment{Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/9"}}, Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}})
+	if now = now.Add(50 * time.Second); r.allowsPeriodic(100, now) || r.due(now) || !r.allowsPeriodic(100, now.Add(50*time.Second)) {
+		t.Errorf("where a death loses nothing a checkpoint of 1 s is due after %v, and affordable: %v", r.interval(now), r.allowsPeriodic(100, now))
 	}
-	if !r.affords(50, now) {
+	if !r.allowsPeriodic(50, now) {
 		t.Error("a distance that somebody has chosen does not count")
 	}
 }

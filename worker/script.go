@@ -23,16 +23,16 @@ type script struct {
 	replica int
 	process *plugin.Process
 	memory  *shm.Memory
-	asked   question // latest request, which awaits a response
+	request scriptRequest // latest request, which awaits a response
 	joined  bool
 	// If hasGradient is set, the shared memory holds the gradient of this training step.
-	step    uint64
-	brought bool
-	done    bool // The script has left its training loop.
+	step        uint64
+	hasGradient bool
+	done        bool // The script has left its training loop.
 }
 
 // scriptRequest is one JSON line sent by a script.
-type question struct {
+type scriptRequest struct {
 	Verb string `json:"verb"`
 	// For "join": the model and optimizer, and the location of values and gradients in the shared memory.
 	Tensors   []model.TensorShape `json:"tensors"`
@@ -53,14 +53,14 @@ type question struct {
 // scriptMemory is the size of the memory that a script shares with its worker. Pages are allocated only when written.
 const scriptMemory = 64 << 30
 
-func (s *scripts) start(replica int) (*script, error) {
+func (s *scriptPool) start(replica int) (*script, error) {
 	memory, err := shm.New(scriptMemory)
 	if err != nil {
 		return nil, fmt.Errorf("allocate shared memory for the script: %w", err)
 	}
 	environment := append(slices.Clone(s.environment), "WEIR_RANK="+strconv.Itoa(replica))
 	if replica == 0 {
-		environment = append(environment, "WEIR_OUTPUTS="+s.outputs(), "WEIR_NOTES="+s.notesFile())
+		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
 	}
 	command := slices.Clone(s.config.Command)
 	if command[0] == "python3" { // Use the same interpreter as for user classes and functions.
@@ -68,7 +68,7 @@ func (s *scripts) start(replica int) (*script, error) {
 	}
 	p := &script{replica: replica, memory: memory}
 	if p.process, err = plugin.Start(plugin.Config{
-		Command: command, Folder: s.folder, Environment: environment, Output: os.Stderr, Memory: memory.File(),
+		Command: command, Folder: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),
 	}); err != nil {
 		return nil, errors.Join(Permanent(fmt.Errorf("start %s: %w", strings.Join(s.config.Command, " "), err)), memory.Close())
 	}
@@ -76,35 +76,35 @@ func (s *scripts) start(replica int) (*script, error) {
 }
 
 // sendVersion responds to a script with the parameters of a version.
-func (s *scripts) answer(p *script, version uint64, parameters []float32) error {
+func (s *scriptPool) sendVersion(p *script, version uint64, parameters []float32) error {
 	copy(p.values(), parameters)
-	p.brought = false
+	p.hasGradient = false
 	response := map[string]uint64{"version": version}
 	if s.stop > 0 {
 		response["stop"] = s.stop
 	}
 	if err := p.process.Send(response); err != nil {
-		return s.fault(p, err)
+		return s.scriptError(p, err)
 	}
 	return nil
 }
 
 // exitSuccess is the exit description of a process that succeeded.
-const endedWell = "exit status 0"
+const exitSuccess = "exit status 0"
 
 // receive waits for the next request of a script.
-func (s *scripts) listen(p *script) error {
+func (s *scriptPool) receive(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
-	p.asked.Verb, p.asked.Records, p.asked.Loss, p.asked.Control = "", 0, nil, nil
-	if err := p.process.Receive(&p.asked, 0); err != nil {
-		return s.fault(p, err)
+	p.request.Verb, p.request.Records, p.request.Loss, p.request.Control = "", 0, nil, nil
+	if err := p.process.Receive(&p.request, 0); err != nil {
+		return s.scriptError(p, err)
 	}
 	return nil
 }
 
 // scriptError explains why communication with a script failed. A protocol violation or a voluntary exit is permanent,
 // because a restarted script would repeat it; death by a signal is not.
-func (s *scripts) fault(p *script, err error) error {
+func (s *scriptPool) scriptError(p *script, err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}
@@ -117,10 +117,10 @@ func (s *scripts) fault(p *script, err error) error {
 		return context.Cause(s.ctx)
 	}
 	switch how := p.process.How(); {
-	case how == endedWell && !p.joined:
+	case how == exitSuccess && !p.joined:
 		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)", p.title()))
-	case how == endedWell:
-		return Permanent(fmt.Errorf("%s exited before its last step (%d); all replicas must run the same number of steps", p.title(), p.asked.Steps))
+	case how == exitSuccess:
+		return Permanent(fmt.Errorf("%s exited before its last step (%d); all replicas must run the same number of steps", p.title(), p.request.Steps))
 	case strings.HasPrefix(how, "exit status"):
 		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), how, p.process.Said()))
 	}
@@ -129,24 +129,24 @@ func (s *scripts) fault(p *script, err error) error {
 
 func (p *script) title() string { return fmt.Sprintf("the script of replica %d", p.replica) }
 
-func (p *script) part(place plugin.Place) []float32 {
-	if place.Offset < 0 || place.Bytes < 0 || place.Offset > scriptMemory-place.Bytes || place.Offset%4 != 0 {
+func (p *script) region(index plugin.Place) []float32 {
+	if index.Offset < 0 || index.Bytes < 0 || index.Offset > scriptMemory-index.Bytes || index.Offset%4 != 0 {
 		return nil // The caller reports the wrong length.
 	}
-	return raw.Floats(p.memory.Bytes()[place.Offset:][:place.Bytes])
+	return raw.Floats(p.memory.Bytes()[index.Offset:][:index.Bytes])
 }
 
-func (p *script) values() []float32   { return p.part(p.asked.Values) }
-func (p *script) gradient() []float32 { return p.part(p.asked.Gradient) }
+func (p *script) values() []float32   { return p.region(p.request.Values) }
+func (p *script) gradient() []float32 { return p.region(p.request.Gradient) }
 
 // layout returns what the script declared when it joined.
 func (p *script) layout() model.Layout {
-	return model.Layout{Tensors: p.asked.Tensors, Averages: p.asked.Averages, Reserved: p.asked.Reserved}
+	return model.Layout{Tensors: p.request.Tensors, Averages: p.request.Averages, Reserved: p.request.Reserved}
 }
 
 // takeControl validates the control of a step and copies its writes out of the script's memory.
-func (s *scripts) takeControl(p *script) error {
-	c := p.asked.Control
+func (s *scriptPool) takeControl(p *script) error {
+	c := p.request.Control
 	if c != nil && !s.edition.Has(edition.TensorControl) {
 		return fmt.Errorf("per-tensor optimizer control requires Weir edition %d, but the run uses edition %d", edition.TensorControl, s.edition)
 	}
@@ -172,6 +172,6 @@ func (s *scripts) takeControl(p *script) error {
 	return nil
 }
 
-func (p *script) end() {
+func (p *script) stop() {
 	_ = errors.Join(p.process.End(), p.memory.Close()) // The script's state is no longer needed.
 }

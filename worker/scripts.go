@@ -29,14 +29,14 @@ import (
 // A script sends requests and the worker responds (see docs/guides/plugins.md): it joins, then repeatedly submits the
 // gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
 // version.
-type scripts struct {
+type scriptPool struct {
 	ctx         context.Context // of the task
 	store       blob.Store
 	config      workflow.ReplicateConfig
-	folder      string
+	dir         string
 	environment []string
 	source      *shm.Memory // holds the Python package
-	leave       func()      // deletes dir
+	cleanup     func()      // deletes dir
 	user        *uid.User
 	edition     edition.Edition
 	notes       *Notes
@@ -55,24 +55,24 @@ type scripts struct {
 const maxOutputs = 1 << 20
 
 // replicate implements the "replicate" operator. It is like train, but the user's script owns the training loop.
-func replicate(ctx context.Context, cfg Config, step Step, session Session, o *orders) (map[string]any, error) {
+func replicate(ctx context.Context, cfg Config, step Step, session Session, o *orderState) (map[string]any, error) {
 	t := newTrainer(cfg, step, session, o)
 	a, err := o.awaitAssignment(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	s, err := openScripts(ctx, cfg, step)
+	s, err := openScriptPool(ctx, cfg, step)
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
-	if t.config, err = s.describe(ctx, cfg, step, int(t.carries(a)[0])); err != nil {
+	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0])); err != nil {
 		return nil, err
 	}
-	if t.earlier, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
+	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
 		return nil, Permanent(err)
 	}
-	t.objective = objective{pace: paceOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), programs: s, release: func() {}}
+	t.objective = objective{consistency: consistencyOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), external: s, release: func() {}}
 	if fraction := step.Spec.GetFraction(); fraction > 0 {
 		t.end = t.config.VersionsOf(fraction)
 		s.stop = t.end
@@ -84,11 +84,11 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 		return nil, Permanent(err)
 	}
 	t.scripts, s.trained, s.rates = s, len(t.model.TrainedEnds()), newLoggedRates(&t.config)
-	return t.begin(ctx)
+	return t.start(ctx)
 }
 
-func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
-	s := &scripts{ctx: ctx, store: cfg.Store, running: make(map[int]*script), edition: edition.Edition(step.Spec.GetEdition()), notes: step.Notes}
+func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, error) {
+	s := &scriptPool{ctx: ctx, store: cfg.Store, running: make(map[int]*script), edition: edition.Edition(step.Spec.GetEdition()), notes: step.Notes}
 	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &s.config); err != nil {
 		return nil, Permanent(err)
 	}
@@ -96,17 +96,17 @@ func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
 		return nil, Permanent(errors.New("the command is empty"))
 	}
 	var err error
-	if s.folder, s.leave, err = layCode(ctx, cfg, step); err != nil {
+	if s.dir, s.cleanup, err = unpackCode(ctx, cfg, step); err != nil {
 		return nil, err
 	}
 	s.user = uid.Current().In(sandbox.Current())
-	handed := filepath.Dir(s.outputs())
-	if err := errors.Join(os.Mkdir(handed, 0o700), s.user.Own(handed)); err != nil {
-		s.leave()
+	outputDir := filepath.Dir(s.outputsFile())
+	if err := errors.Join(os.Mkdir(outputDir, 0o700), s.user.Own(outputDir)); err != nil {
+		s.cleanup()
 		return nil, err
 	}
 	if s.source, err = plugin.PythonPackage(); err != nil {
-		s.leave()
+		s.cleanup()
 		return nil, err
 	}
 	run, rest, _ := strings.Cut(step.Spec.GetTaskId(), "/")
@@ -122,7 +122,7 @@ func openScripts(ctx context.Context, cfg Config, step Step) (*scripts, error) {
 
 // describe returns the job's settings. They derive from the stored description, which the first script to join on any
 // worker provides.
-func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica int) (config workflow.TrainConfig, err error) {
+func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replica int) (config workflow.TrainConfig, err error) {
 	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
 		return config, Permanent(err)
@@ -130,10 +130,10 @@ func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica i
 	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		var p *script
-		if p, err = s.of(replica); err != nil {
+		if p, err = s.scriptFor(replica); err != nil {
 			return config, err
 		}
-		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.asked.Optimizer, Steps: p.asked.Steps}); err != nil {
+		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.request.Optimizer, Steps: p.request.Steps}); err != nil {
 			return config, err
 		}
 		d.Layout = p.layout()
@@ -165,22 +165,22 @@ func (s *scripts) describe(ctx context.Context, cfg Config, step Step, replica i
 }
 
 // retain stops the scripts of all replicas except the assigned ones.
-func (s *scripts) keep(carried []uint32) {
+func (s *scriptPool) retain(assigned []uint32) {
 	if s == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for replica, p := range s.running {
-		if !slices.Contains(carried, uint32(replica)) {
-			p.end()
+		if !slices.Contains(assigned, uint32(replica)) {
+			p.stop()
 			delete(s.running, replica)
 		}
 	}
 }
 
 // scriptFor returns the joined script of a replica, and starts it if necessary.
-func (s *scripts) of(replica int) (*script, error) {
+func (s *scriptPool) scriptFor(replica int) (*script, error) {
 	s.mu.Lock()
 	p := s.running[replica]
 	var err error
@@ -193,11 +193,11 @@ func (s *scripts) of(replica int) (*script, error) {
 	if err != nil || p.joined {
 		return p, err
 	}
-	if err := s.listen(p); err != nil {
+	if err := s.receive(p); err != nil {
 		return nil, err
 	}
-	if p.asked.Verb != "join" {
-		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.asked.Verb))
+	if p.request.Verb != "join" {
+		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.request.Verb))
 	}
 	p.joined = true
 	s.mu.Lock()
@@ -206,15 +206,17 @@ func (s *scripts) of(replica int) (*script, error) {
 }
 
 // outputsFile returns the file to which the script of replica 0 writes its outputs.
-func (s *scripts) outputs() string {
-	return filepath.Join(filepath.Dir(s.folder), "outputs", "outputs.json")
+func (s *scriptPool) outputsFile() string {
+	return filepath.Join(filepath.Dir(s.dir), "outputs", "outputs.json")
 }
 
 // notesFile is the file in which the script of replica 0 leaves warnings, as a JSON list of strings.
-func (s *scripts) notesFile() string { return filepath.Join(filepath.Dir(s.outputs()), "notes.json") }
+func (s *scriptPool) notesFile() string {
+	return filepath.Join(filepath.Dir(s.outputsFile()), "notes.json")
+}
 
 // check returns an error if a script's declarations differ from the job's. s.mu must be held.
-func (s *scripts) check(p *script) error {
+func (s *scriptPool) check(p *script) error {
 	if s.layout == nil || !p.joined {
 		return nil
 	}
@@ -226,15 +228,15 @@ func (s *scripts) check(p *script) error {
 		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; create the same schedulers and call opt.keep with the same objects in every replica",
 			p.title(), own.Reserved, s.layout.Reserved))
 	}
-	for _, place := range []plugin.Place{p.asked.Values, p.asked.Gradient} {
-		if size := int64(4 * (sizeOf(s.layout) + own.Reserved)); place.Bytes != size || place.Offset < 0 || place.Offset%4 != 0 || place.Offset > scriptMemory-size {
-			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters", p.title(), place.Bytes, place.Offset, size))
+	for _, index := range []plugin.Place{p.request.Values, p.request.Gradient} {
+		if size := int64(4 * (sizeOf(s.layout) + own.Reserved)); index.Bytes != size || index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
+			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters", p.title(), index.Bytes, index.Offset, size))
 		}
 	}
-	if p.asked.Steps != s.loop.Steps {
-		return Permanent(fmt.Errorf("%s runs %d steps, but the other replicas run %d", p.title(), p.asked.Steps, s.loop.Steps))
+	if p.request.Steps != s.loop.Steps {
+		return Permanent(fmt.Errorf("%s runs %d steps, but the other replicas run %d", p.title(), p.request.Steps, s.loop.Steps))
 	}
-	if p.asked.Optimizer != s.loop.Optimizer {
+	if p.request.Optimizer != s.loop.Optimizer {
 		return Permanent(fmt.Errorf("%s uses a different optimizer or different optimizer settings than the other replicas", p.title()))
 	}
 	return nil
@@ -251,9 +253,9 @@ func sizeOf(l *model.Layout) (size int) {
 const maxScriptDeaths = 3
 
 // gradient implements gradientSource. It restarts a script that was killed.
-func (s *scripts) gradient(r *replica, t uint64, parameters []float32) (err error) {
+func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
 	for range maxScriptDeaths {
-		if err = s.bring(r, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
+		if err = s.fetchGradient(r, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
 			return err
 		}
 		s.drop(r.index)
@@ -262,75 +264,75 @@ func (s *scripts) gradient(r *replica, t uint64, parameters []float32) (err erro
 }
 
 // drop stops the script of a replica.
-func (s *scripts) drop(replica int) {
+func (s *scriptPool) drop(replica int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.running[replica]; p != nil {
-		p.end()
+		p.stop()
 		delete(s.running, replica)
 	}
 }
 
-func (s *scripts) bring(r *replica, t uint64, parameters []float32) error {
-	p, err := s.of(r.index)
+func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) error {
+	p, err := s.scriptFor(r.index)
 	if err == nil && p.done { // The job rolled back to a checkpoint after its last step.
 		s.drop(r.index)
-		p, err = s.of(r.index)
+		p, err = s.scriptFor(r.index)
 	}
 	if err != nil {
 		return err
 	}
-	if !p.brought || p.step != t { // Otherwise the script has submitted this gradient and awaits the next version.
-		if err := s.answer(p, t, parameters); err != nil {
+	if !p.hasGradient || p.step != t { // Otherwise the script has submitted this gradient and awaits the next version.
+		if err := s.sendVersion(p, t, parameters); err != nil {
 			return err
 		}
-		if err := s.listen(p); err != nil {
+		if err := s.receive(p); err != nil {
 			return err
 		}
-		if p.asked.Verb != "step" || p.asked.Records < 0 {
-			return Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.asked.Verb, t))
+		if p.request.Verb != "step" || p.request.Records < 0 {
+			return Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t))
 		}
 		if err := s.takeControl(p); err != nil {
 			return Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
 		}
-		p.step, p.brought = t, true
+		p.step, p.hasGradient = t, true
 	}
 	copy(r.gradient, p.gradient())
-	r.loss, r.count, r.control = 0, p.asked.Records, p.asked.Control
+	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control
 	if r.index == 0 {
 		s.rates.record(t+1, r.control)
 	}
-	if p.asked.Loss != nil {
-		r.loss = *p.asked.Loss
+	if p.request.Loss != nil {
+		r.loss = *p.request.Loss
 	}
 	return nil
 }
 
 // finish sends the final version to the scripts of the given replicas and waits for them to exit. It returns the
 // outputs of replica 0, if that is among them.
-func (s *scripts) conclude(replicas []*replica, version uint64, parameters []float32) (map[string]any, error) {
+func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []float32) (map[string]any, error) {
 	if s == nil {
 		return nil, nil
 	}
 	for _, r := range replicas {
-		p, err := s.of(r.index)
+		p, err := s.scriptFor(r.index)
 		if err != nil {
 			return nil, err
 		}
 		if p.done {
 			continue
 		}
-		if err := s.answer(p, version, parameters); err != nil {
+		if err := s.sendVersion(p, version, parameters); err != nil {
 			return nil, err
 		}
 		p.done = true
 	}
 	for _, r := range replicas {
-		p, err := s.of(r.index)
+		p, err := s.scriptFor(r.index)
 		if err != nil {
 			return nil, err
 		}
-		if s.stop > 0 && s.listen(p) == nil { // It would wait forever for a response.
+		if s.stop > 0 && s.receive(p) == nil { // It would wait forever for a response.
 			return nil, Permanent(fmt.Errorf("%s continued after step %d, where successive halving pauses it; "+
 				"end the loop at the 'stop' field of the responses (see docs/guides/plugins.md)", p.title(), s.stop))
 		}
@@ -339,20 +341,20 @@ func (s *scripts) conclude(replicas []*replica, version uint64, parameters []flo
 		case <-s.ctx.Done():
 			return nil, context.Cause(s.ctx)
 		}
-		if p.process.How() != endedWell {
-			return nil, s.fault(p, errors.New("the script failed"))
+		if p.process.How() != exitSuccess {
+			return nil, s.scriptError(p, errors.New("the script failed"))
 		}
 	}
 	if replicas[0].index != 0 {
 		return nil, nil
 	}
-	return s.handOn()
+	return s.readOutputs()
 }
 
 // readOutputs returns the values and files that the script of replica 0 produced.
-func (s *scripts) handOn() (map[string]any, error) {
+func (s *scriptPool) readOutputs() (map[string]any, error) {
 	outputs := make(map[string]any)
-	content, err := s.user.ReadFile(s.outputs(), maxOutputs)
+	content, err := s.user.ReadFile(s.outputsFile(), maxOutputs)
 	if err == nil {
 		if err := json.Unmarshal(content, &outputs); err != nil {
 			return nil, Permanent(fmt.Errorf("the script did not write a JSON object to $WEIR_OUTPUTS: %w", err))
@@ -360,11 +362,11 @@ func (s *scripts) handOn() (map[string]any, error) {
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	return outputs, errors.Join(s.readNotes(), s.handOnFiles(outputs))
+	return outputs, errors.Join(s.readNotes(), s.storeFiles(outputs))
 }
 
 // readNotes adds the warnings of replica 0 to the notes of the step.
-func (s *scripts) readNotes() error {
+func (s *scriptPool) readNotes() error {
 	content, err := s.user.ReadFile(s.notesFile(), maxOutputs)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -381,10 +383,10 @@ func (s *scripts) readNotes() error {
 	return nil
 }
 
-func (s *scripts) handOnFiles(outputs map[string]any) error {
+func (s *scriptPool) storeFiles(outputs map[string]any) error {
 	for name, path := range s.config.Files {
 		if !filepath.IsAbs(path) {
-			path = filepath.Join(s.folder, path)
+			path = filepath.Join(s.dir, path)
 		}
 		file, err := cas.In(s.store).ReadingAs(s.user.Do).PutFile(s.ctx, path)
 		if errors.Is(err, os.ErrNotExist) {
@@ -398,14 +400,14 @@ func (s *scripts) handOnFiles(outputs map[string]any) error {
 }
 
 // mergeOutputs adds the script's outputs to those of the job, and removes the outputs that do not apply to scripts.
-func (s *scripts) add(own, outputs map[string]any) {
+func (s *scriptPool) mergeOutputs(own, outputs map[string]any) {
 	if s == nil {
 		return
 	}
 	delete(outputs, "lost")
 	delete(outputs, "rows")
 	s.mu.Lock()
-	if p := s.running[0]; p != nil && p.asked.Loss == nil && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
+	if p := s.running[0]; p != nil && p.request.Loss == nil && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
 	s.mu.Unlock()
@@ -416,12 +418,12 @@ func (s *scripts) add(own, outputs map[string]any) {
 	}
 }
 
-func (s *scripts) close() {
+func (s *scriptPool) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.running {
-		p.end()
+		p.stop()
 	}
 	_ = s.source.Close() // Nothing reads it any more.
-	s.leave()
+	s.cleanup()
 }

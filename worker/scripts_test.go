@@ -33,9 +33,9 @@ func ownLoop(fails string) {
 	}
 	_, err := memory.WriteAt(raw.Bytes(values), first)
 	must(err)
-	place := func(offset int) map[string]int { return map[string]int{"offset": offset, "bytes": 4 * len(values)} }
+	index := func(offset int) map[string]int { return map[string]int{"offset": offset, "bytes": 4 * len(values)} }
 	must(lines.Encode(map[string]any{
-		"verb": "join", "steps": steps, "optimizer": optim.Spec{Name: "adam", Rate: 0.1}, "values": place(first), "gradient": place(second),
+		"verb": "join", "steps": steps, "optimizer": optim.Spec{Name: "adam", Rate: 0.1}, "values": index(first), "gradient": index(second),
 		"tensors": []any{map[string]any{"name": "bias", "shape": []int{3}}, map[string]any{"name": "weight", "shape": []int{5, 3}}},
 	}))
 	rank := float64(os.Getenv("WEIR_RANK")[0])

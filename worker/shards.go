@@ -15,7 +15,7 @@ import (
 // its own shards, even when it computes the final digest.
 
 // isSharded reports whether the model has several shards.
-func (o *objective) divided() bool { return o.division.NumShards() > 1 }
+func (o *objective) isSharded() bool { return o.division.NumShards() > 1 }
 
 // leaf splits an index of an assignment into replica and shard.
 func (o *objective) leaf(index int) (replica, shard int) {
@@ -23,7 +23,7 @@ func (o *objective) leaf(index int) (replica, shard int) {
 }
 
 // assignedIndices returns the indices that an assignment gives to this worker, in ascending order.
-func (t *trainer) carries(a *weirv1.Assignment) []uint32 {
+func (t *trainer) assignedIndices(a *weirv1.Assignment) []uint32 {
 	for _, member := range a.GetWorkers() {
 		if member.GetTaskId() == t.cfg.TaskID {
 			return member.GetIndices()
@@ -41,43 +41,43 @@ func (o *objective) shards(indices []uint32) (first, last int) {
 
 // allocate builds the replica set, with parameters, gradients and embedding rows in the client's shared memory. For a
 // user's program, which maps that memory, the input features are placed there too.
-func (t *trainer) hold(client *paramserver.Client, carried []uint32) *share {
-	firstShard, lastShard := t.shards(carried)
+func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *replicaSet {
+	firstShard, lastShard := t.shards(assigned)
 	first, _ := t.division.Range(firstShard)
 	_, end := t.division.Range(lastShard)
 	lengths := []int{end - first}
-	for _, leaf := range carried {
+	for _, leaf := range assigned {
 		lengths = append(lengths, t.gradientLen(int(leaf)))
 	}
-	if t.crew != nil {
-		for range carried {
+	if t.pool != nil {
+		for range assigned {
 			lengths = append(lengths, t.plan.Batch*t.model.NumFeatures())
 		}
 	}
 	others := len(lengths)
-	vectors := client.Vectors(append(lengths, t.rowLengths(carried)...)...)
+	vectors := client.Vectors(append(lengths, t.rowLengths(assigned)...)...)
 	t.parameters = vectors[0]
-	s := newShare(&t.objective, carried, vectors[1:1+len(carried)]...)
-	for i, room := range vectors[1+len(carried) : others] {
-		s.replicas[i].now.batch.Features = room[:0]
+	s := newReplicaSet(&t.objective, assigned, vectors[1:1+len(assigned)]...)
+	for i, buffer := range vectors[1+len(assigned) : others] {
+		s.replicas[i].now.batch.Features = buffer[:0]
 	}
-	s.keepRowsIn(vectors[others:])
+	s.useRowBuffers(vectors[others:])
 	return s
 }
 
 // isLead reports whether this is the lead worker, which runs shard 0 of replica 0 and reports for the job.
-func (s *share) speaks() bool { return s.replicas[0].index == 0 && s.replicas[0].shard == 0 }
+func (s *replicaSet) isLead() bool { return s.replicas[0].index == 0 && s.replicas[0].shard == 0 }
 
 // shardParameters returns the part of this worker's parameters that belongs to a replica's shard.
-func (s *share) of(r *replica, parameters []float32) []float32 {
+func (s *replicaSet) shardParameters(r *replica, parameters []float32) []float32 {
 	start, _ := s.objective.division.Range(s.replicas[0].shard)
 	first, end := s.objective.division.Range(r.shard)
 	return parameters[first-start : end-start]
 }
 
 // joinExchange connects every shard to its model group until leave is called.
-func (t *trainer) sit(ctx context.Context, s *share) (leave func()) {
-	if !t.divided() {
+func (t *trainer) joinExchange(ctx context.Context, s *replicaSet) (leave func()) {
+	if !t.isSharded() {
 		return func() {}
 	}
 	ctx, s.interrupt = context.WithCancelCause(ctx)
@@ -94,7 +94,7 @@ func (t *trainer) sit(ctx context.Context, s *share) (leave func()) {
 
 // runConcurrently calls work for the given shards concurrently. The first error cancels all exchanges, because the
 // other shards would otherwise wait forever.
-func (s *share) atOnce(replicas []*replica, work func(r *replica) error) error {
+func (s *replicaSet) runConcurrently(replicas []*replica, work func(r *replica) error) error {
 	var running sync.WaitGroup
 	var once sync.Once
 	var first error
@@ -113,10 +113,10 @@ func (s *share) atOnce(replicas []*replica, work func(r *replica) error) error {
 }
 
 // computeShards computes the gradients of all of this worker's shards in training step t.
-func (s *share) computeShards(t uint64, parameters []float32) error {
-	return s.atOnce(s.replicas, func(r *replica) error {
+func (s *replicaSet) computeShards(t uint64, parameters []float32) error {
+	return s.runConcurrently(s.replicas, func(r *replica) error {
 		r.seat.Begin(t, r.index, 0)
-		return s.objective.computeShard(s.objective.division, r, t, s.of(r, parameters))
+		return s.objective.computeShard(s.objective.division, r, t, s.shardParameters(r, parameters))
 	})
 }
 
@@ -130,7 +130,7 @@ func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parame
 }
 
 // leadShards returns the shards of replica 0 that this worker runs.
-func (s *share) shardsOfFirst() (shards []*replica) {
+func (s *replicaSet) leadShards() (shards []*replica) {
 	for _, r := range s.replicas {
 		if r.index == 0 {
 			shards = append(shards, r)
@@ -141,8 +141,8 @@ func (s *share) shardsOfFirst() (shards []*replica) {
 
 // agreeOnCheckpoint returns whether to freeze the version that training step t produces. Every partition takes that
 // decision from replica 0 (H1), whose shards may run on several workers, so shard 0 decides and broadcasts it.
-func (s *share) agree(t uint64, wanted bool) (bool, error) {
-	for _, r := range s.shardsOfFirst() { // in ascending order
+func (s *replicaSet) agreeOnCheckpoint(t uint64, wanted bool) (bool, error) {
+	for _, r := range s.leadShards() { // in ascending order
 		r.seat.Begin(t, 0, 1)
 		var err error
 		if wanted, err = r.seat.Settle(wanted); err != nil {
@@ -154,12 +154,12 @@ func (s *share) agree(t uint64, wanted bool) (bool, error) {
 
 // shardedLoss is objective.loss for a sharded model: the shards of replica 0 compute every replica in turn. version is
 // the final version, which parameters holds.
-func (s *share) lossTogether(version, t uint64, parameters []float32) (float64, error) {
+func (s *replicaSet) shardedLoss(version, t uint64, parameters []float32) (float64, error) {
 	o := s.objective
 	division := o.division.InOnePiece()
-	shards := s.shardsOfFirst()
+	shards := s.leadShards()
 	sums := make([]float64, o.division.NumShards())
-	err := s.atOnce(shards, func(r *replica) (err error) {
+	err := s.runConcurrently(shards, func(r *replica) (err error) {
 		defer func() { r.index = 0 }()
 		sums[r.shard] = shard.Fold(shard.Subtree{Lo: 0, Hi: o.plan.Replicas}, func(node shard.Subtree) (float64, bool) {
 			if node.Hi-node.Lo > 1 || err != nil {
@@ -167,7 +167,7 @@ func (s *share) lossTogether(version, t uint64, parameters []float32) (float64, 
 			}
 			r.index = node.Lo
 			r.seat.Begin(version, r.index, int(version-t))
-			err = o.computeShard(division, r, t, s.of(r, parameters))
+			err = o.computeShard(division, r, t, s.shardParameters(r, parameters))
 			return r.loss, true
 		}, func(left, right float64) float64 { return left + right })
 		return err
@@ -176,6 +176,6 @@ func (s *share) lossTogether(version, t uint64, parameters []float32) (float64, 
 }
 
 // digestSharded returns the digest of the whole model at a version, which it streams from the servers (G6).
-func (t *trainer) digestDivided(client *paramserver.Client, version uint64) (string, error) {
+func (t *trainer) digestSharded(client *paramserver.Client, version uint64) (string, error) {
 	return t.division.Digest(func(dst []float32, first int) error { return client.Read(version, dst, first) })
 }

@@ -18,11 +18,11 @@ import (
 // bit-for-bit identical model, which makes it the baseline for measuring communication overhead.
 type Single struct {
 	objective
-	optimizer  optim.Optimizer
-	ofRows     optim.Optimizer
-	parameters []float32
-	state      [][]float32 // of the optimizer
-	rows       *wholeTable // nil for a model without an embedding table
+	optimizer    optim.Optimizer
+	rowOptimizer optim.Optimizer
+	parameters   []float32
+	state        [][]float32 // of the optimizer
+	rows         *denseTable // nil for a model without an embedding table
 }
 
 // OpenSingle loads the data of a train step and initializes its model.
@@ -44,7 +44,7 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if a.optimizer, err = optim.New(config.Optimizer); err != nil {
 		return nil, err
 	}
-	if a.ofRows, err = config.Table.New(config.Optimizer); err != nil {
+	if a.rowOptimizer, err = config.Table.New(config.Optimizer); err != nil {
 		return nil, err
 	}
 	if t := config.Table; t.AdmitAfter > 1 || t.ExpireAfter > 0 || t.Precision != "" && t.Precision != "fp32" {
@@ -56,7 +56,7 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 		a.state[i] = make([]float32, len(a.parameters))
 	}
 	if tables := a.model.Tables(); len(tables) > 0 {
-		a.rows = a.newWholeTable(tables[0].Dimension)
+		a.rows = a.newDenseTable(tables[0].Dimension)
 	}
 	return a, nil
 }
@@ -70,13 +70,13 @@ func (a *Single) Train(ctx context.Context) (digest string, err error) {
 	for i := range replicas {
 		replicas[i] = uint32(i)
 	}
-	s := newShare(&a.objective, replicas)
+	s := newReplicaSet(&a.objective, replicas)
 	for t := uint64(0); t < a.plan.Steps(); t++ {
 		if err := ctx.Err(); err != nil {
 			return "", err
 		}
 		if a.rows != nil {
-			a.rows.read(s.ahead, s.prepare(t)[0].Values)
+			a.rows.read(s.prefetch, s.prepare(t)[0].Values)
 		}
 		contributions, err := s.compute(t, a.parameters)
 		if err != nil {
@@ -100,7 +100,7 @@ func (a *Single) Train(ctx context.Context) (digest string, err error) {
 
 // denseTable holds an embedding row for every key of the dataset, in key order. A row is its values followed by the
 // optimizer state.
-type wholeTable struct {
+type denseTable struct {
 	keys             []uint64
 	optimizer        optim.Optimizer
 	dimension, width int
@@ -111,11 +111,11 @@ type wholeTable struct {
 	slices [][]float32 // those rows, gathered: first the values, then each slot of the optimizer state
 }
 
-func (a *Single) newWholeTable(dimension int) *wholeTable {
-	keys, slots := a.table.Keys(), a.ofRows.Slots()
-	width := dimension + slots*a.ofRows.StateOf(dimension)
-	w := &wholeTable{
-		keys: keys, optimizer: a.ofRows, dimension: dimension, width: width, values: make([]float32, len(keys)*width),
+func (a *Single) newDenseTable(dimension int) *denseTable {
+	keys, slots := a.table.Keys(), a.rowOptimizer.Slots()
+	width := dimension + slots*a.rowOptimizer.StateOf(dimension)
+	w := &denseTable{
+		keys: keys, optimizer: a.rowOptimizer, dimension: dimension, width: width, values: make([]float32, len(keys)*width),
 		slices: make([][]float32, 1+slots),
 	}
 	for i, key := range keys {
@@ -125,8 +125,8 @@ func (a *Single) newWholeTable(dimension int) *wholeTable {
 }
 
 // read gathers the rows of the next training step. It writes their values to values, where the replicas read them.
-func (w *wholeTable) read(ahead *lookahead, values []float32) {
-	w.ids = ahead.all
+func (w *denseTable) read(prefetch *prefetcher, values []float32) {
+	w.ids = prefetch.all
 	w.slices[0] = values
 	d, state := w.dimension, w.optimizer.StateOf(w.dimension)
 	for i := range w.slices[1:] {
@@ -148,7 +148,7 @@ func (w *wholeTable) read(ahead *lookahead, values []float32) {
 }
 
 // update applies the mean gradient, which is in the same order, to the gathered rows and writes them back.
-func (w *wholeTable) update(version uint64, gradient *shard.RowGradients) {
+func (w *denseTable) update(version uint64, gradient *shard.RowGradients) {
 	d, state := w.dimension, w.optimizer.StateOf(w.dimension)
 	step := w.optimizer.Step(0, version)
 	step.UpdateRows(d, w.slices[0], w.slices[1:], gradient.Values)
@@ -167,7 +167,7 @@ func (w *wholeTable) update(version uint64, gradient *shard.RowGradients) {
 	}
 }
 
-func (w *wholeTable) digest() (sum sparse.Digest) {
+func (w *denseTable) digest() (sum sparse.Digest) {
 	var hasher sparse.Hasher
 	for i, key := range w.keys {
 		hasher.Add(&sum, key, w.values[i*w.width:i*w.width+w.dimension])

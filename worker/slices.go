@@ -14,7 +14,7 @@ import (
 const maxSliceValues = 20
 
 // dataSlice is the set of records in which a category has one value.
-type part struct {
+type dataSlice struct {
 	value   string // the lexically first of its spellings
 	records []int  // ascending
 }
@@ -23,7 +23,7 @@ type part struct {
 func (s *scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categories []model.Category) ([]map[string]any, error) {
 	var scores []map[string]any
 	for _, category := range categories {
-		parts, err := divide(ctx, s.open, data, category)
+		parts, err := sliceBy(ctx, s.open, data, category)
 		if err != nil {
 			return nil, err
 		}
@@ -44,9 +44,9 @@ func (s *scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 
 // sliceBy groups the records of a dataset by the values of a category. It returns at most maxSliceValues slices,
 // largest first.
-func divide(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]part, error) {
-	var parts []part
-	places := make(map[string]int)
+func sliceBy(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]dataSlice, error) {
+	var parts []dataSlice
+	indices := make(map[string]int)
 	record := 0
 	var names []model.ValueName
 	err := dataloader.ReadTexts(ctx, open, data, model.Columns([]model.Category{category}), func(fields []string) (err error) {
@@ -55,13 +55,13 @@ func divide(ctx context.Context, open dataloader.Opener, data dataloader.Dataset
 		}
 		slices.SortFunc(names, func(a, b model.ValueName) int { return cmp.Compare(a.Value, b.Value) })
 		for i, name := range names {
-			place, known := places[name.Value]
+			index, known := indices[name.Value]
 			if !known {
-				place = len(parts)
-				places[strings.Clone(name.Value)] = place
-				parts = append(parts, part{value: strings.Clone(name.Text)})
+				index = len(parts)
+				indices[strings.Clone(name.Value)] = index
+				parts = append(parts, dataSlice{value: strings.Clone(name.Text)})
 			}
-			p := &parts[place]
+			p := &parts[index]
 			if name.Text < p.value {
 				p.value = strings.Clone(name.Text)
 			}
@@ -72,7 +72,7 @@ func divide(ctx context.Context, open dataloader.Opener, data dataloader.Dataset
 		record++
 		return nil
 	})
-	slices.SortFunc(parts, func(a, b part) int {
+	slices.SortFunc(parts, func(a, b dataSlice) int {
 		return cmp.Or(cmp.Compare(len(b.records), len(a.records)), cmp.Compare(a.value, b.value))
 	})
 	return parts[:min(len(parts), maxSliceValues)], err

@@ -13,25 +13,25 @@ import (
 
 // sortKey is a column to sort by.
 type sortKey struct {
-	name   string
-	place  int
-	turn   int  // -1 for descending, 1 for ascending
-	isText bool // The values are compared as strings.
+	name      string
+	index     int
+	direction int  // -1 for descending, 1 for ascending
+	isText    bool // The values are compared as strings.
 }
 
 func (t *transformation) sortKeys() (keys []sortKey, err error) {
 	for _, name := range t.config.Sort {
-		key := sortKey{name: name, turn: 1}
+		key := sortKey{name: name, direction: 1}
 		if dataloader.FieldNamed(t.columns, name) < 0 && strings.HasPrefix(name, "-") {
-			key.name, key.turn = name[1:], -1
+			key.name, key.direction = name[1:], -1
 		}
-		if key.place, err = t.place(key.name); err != nil {
+		if key.index, err = t.columnIndex(key.name); err != nil {
 			return nil, err
 		}
 		if t.groups == nil {
-			t.needOrigin(key.place)
-		} else if key.place < len(t.groups.by.places) {
-			t.needOrigin(t.groups.by.places[key.place])
+			t.needOrigin(key.index)
+		} else if key.index < len(t.groups.by.indices) {
+			t.needOrigin(t.groups.by.indices[key.index])
 		}
 		keys = append(keys, key)
 	}
@@ -41,7 +41,7 @@ func (t *transformation) sortKeys() (keys []sortKey, err error) {
 // sortedRecords implements the sort setting by buffering all records in memory.
 type sortedRecords struct {
 	keys    []sortKey
-	room    *room
+	budget  *memoryBudget
 	markers *model.Markers
 	notes   *Notes
 	typed   bool // see edition.TypedFormulas
@@ -57,7 +57,7 @@ type sortable struct {
 func (s *sortedRecords) add(r row) error {
 	item := sortable{slices.Clone(r.fields), make([]formula.Value, len(s.keys))}
 	for k, key := range s.keys {
-		text := r.fields[key.place]
+		text := r.fields[key.index]
 		if s.markers.Missing(strings.TrimSpace(text), false) {
 			continue
 		}
@@ -65,7 +65,7 @@ func (s *sortedRecords) add(r row) error {
 		if !s.typed {
 			continue
 		}
-		origin := r.origins[key.place]
+		origin := r.origins[key.index]
 		s.keys[k].isText = key.isText || origin.IsText()
 		// The order of day and month is inferred from the whole column, since few of its records may reach the sort.
 		if isTimes, err := holdsTimes(text, origin); err != nil {
@@ -74,11 +74,11 @@ func (s *sortedRecords) add(r row) error {
 			item.values[k] = formula.Field(text, origin).ISOTime()
 		}
 		if err := item.values[k].Err(); err != nil {
-			return dataError(fmt.Errorf("sort: %w", r.wrong(key.place, err)))
+			return dataError(fmt.Errorf("sort: %w", r.wrapErr(key.index, err)))
 		}
 	}
 	s.items = append(s.items, item)
-	return s.room.take("sort", r.fields)
+	return s.budget.charge("sort", r.fields)
 }
 
 // holdsTimes reports whether a field belongs to a column of times. For a number, it avoids the pass that detects types.
@@ -100,8 +100,8 @@ func (s *sortedRecords) convert(k int) error {
 	if s.typed {
 		toNumber = func(text string) (formula.Value, error) { return dataloader.ExactQuantity(text, s.markers) }
 	}
-	odd := slices.IndexFunc(s.items, func(item sortable) bool { _, err := toNumber(item.values[k].Text); return err != nil })
-	if odd < 0 {
+	firstInvalid := slices.IndexFunc(s.items, func(item sortable) bool { _, err := toNumber(item.values[k].Text); return err != nil })
+	if firstInvalid < 0 {
 		for _, item := range s.items {
 			if v := &item.values[k]; v.Is {
 				*v, _ = toNumber(v.Text) // The search above found no error.
@@ -120,7 +120,7 @@ func (s *sortedRecords) convert(k int) error {
 	column := detector.Type()
 	if column.Numbers {
 		s.notes.Notef("sort: column %s is sorted as strings, so 10 precedes 9, because %.40q is not a number; "+
-			"correct it, or filter it out with 'where'", key.name, s.items[odd].values[k].Text)
+			"correct it, or filter it out with 'where'", key.name, s.items[firstInvalid].values[k].Text)
 	}
 	if key.isText = !column.Times; key.isText {
 		return nil
@@ -172,9 +172,9 @@ func (s *sortedRecords) compare(a, b sortable, k int, key sortKey) int {
 	case !x.Is && s.typed:
 		return 0
 	case key.isText:
-		return strings.Compare(a.record[key.place], b.record[key.place]) * key.turn
+		return strings.Compare(a.record[key.index], b.record[key.index]) * key.direction
 	case !s.typed:
-		return cmp.Compare(x.Number, y.Number) * key.turn
+		return cmp.Compare(x.Number, y.Number) * key.direction
 	}
-	return formula.Compare(x, y) * key.turn
+	return formula.Compare(x, y) * key.direction
 }

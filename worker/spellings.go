@@ -15,7 +15,7 @@ import (
 
 // timeFormatCheck warns once about two keys that are the same time in different formats. Formulas treat them as equal,
 // but unique, group and join do not. A nil value does nothing.
-type spellings struct {
+type timeFormatCheck struct {
 	setting string
 	columns []string
 	advice  func(column string) string
@@ -26,30 +26,30 @@ type spellings struct {
 }
 
 // newTimeFormatCheck returns nil in editions whose formulas also compare spellings.
-func (t *transformation) newSpellings(setting string, advice func(column string) string, columns []string) *spellings {
+func (t *transformation) newTimeFormatCheck(setting string, advice func(column string) string, columns []string) *timeFormatCheck {
 	if !t.edition.Has(edition.TypedFormulas) || len(columns) == 0 {
 		return nil
 	}
-	return &spellings{setting, columns, advice, t.step.Notes, [2]map[uint64]uint64{{}, {}}}
+	return &timeFormatCheck{setting, columns, advice, t.step.Notes, [2]map[uint64]uint64{{}, {}}}
 }
 
 // withTimeFormatChecks wraps next with checks of the keys of unique and group.
-func (t *transformation) watchKeys(next func(row) error) func(row) error {
-	watch := func(setting string, columns []string, places []int) {
-		s, rest := t.newSpellings(setting, convertKey, columns), next
-		for _, place := range places {
-			t.needOrigin(place)
+func (t *transformation) withTimeFormatChecks(next func(row) error) func(row) error {
+	watch := func(setting string, columns []string, indices []int) {
+		s, rest := t.newTimeFormatCheck(setting, timeKeyAdvice, columns), next
+		for _, index := range indices {
+			t.needOrigin(index)
 		}
 		next = func(r row) error {
-			s.add(r, places)
+			s.add(r, indices)
 			return rest(r)
 		}
 	}
 	if t.groups != nil {
-		watch("group", t.groups.by.names, t.groups.by.places)
+		watch("group", t.groups.by.names, t.groups.by.indices)
 	}
 	if t.unique != nil {
-		watch("unique", t.unique.names, t.unique.places)
+		watch("unique", t.unique.names, t.unique.indices)
 	}
 	return next
 }
@@ -57,7 +57,7 @@ func (t *transformation) watchKeys(next func(row) error) func(row) error {
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 
 // timeKeyAdvice returns the suggested fix for a key column of unique or group.
-func convertKey(column string) string {
+func timeKeyAdvice(column string) string {
 	value := column
 	if !identifier.MatchString(column) {
 		value = "column(" + strconv.Quote(column) + ")"
@@ -66,24 +66,24 @@ func convertKey(column string) string {
 }
 
 // add checks a key and remembers it.
-func (s *spellings) add(r row, places []int) {
-	if values, spelling, ok := s.check(r, places); ok {
+func (s *timeFormatCheck) add(r row, indices []int) {
+	if values, spelling, ok := s.check(r, indices); ok {
 		s.seen[0][values[0]], s.seen[1][values[1]] = spelling, spelling
 	}
 }
 
 // check warns if a key was already added in another format. ok is true if the key should be remembered under the
 // returned hashes.
-func (s *spellings) check(r row, places []int) (values [2]uint64, spelling uint64, ok bool) {
+func (s *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spelling uint64, ok bool) {
 	if s == nil || s.seen[0] == nil {
 		return values, 0, false
 	}
 	var few [4][2]string
 	keys, blamed := few[:0], -1 // The first time that is not in ISO form is blamed, or else the first time.
 	isBlamedISO := false
-	for i, place := range places {
-		plain := model.PlainValue(r.fields[place])
-		key, isTime := formula.Field(plain, r.origins[place]).TimeKeys()
+	for i, index := range indices {
+		plain := model.PlainValue(r.fields[index])
+		key, isTime := formula.Field(plain, r.origins[index]).TimeKeys()
 		if !isTime {
 			key = [2]string{plain, plain}
 		} else if blamed < 0 || isBlamedISO && key[0] != plain {
@@ -94,7 +94,7 @@ func (s *spellings) check(r row, places []int) (values [2]uint64, spelling uint6
 	if blamed < 0 {
 		return values, 0, false
 	}
-	spelling = xxhash.Sum64String((&keyColumns{places: places}).key(r.fields))
+	spelling = xxhash.Sum64String((&keyColumns{indices: indices}).key(r.fields))
 	for order := range values {
 		var text []byte
 		for _, key := range keys {
@@ -102,9 +102,9 @@ func (s *spellings) check(r row, places []int) (values [2]uint64, spelling uint6
 		}
 		values[order] = xxhash.Sum64(text)
 		if earlier, known := s.seen[order][values[order]]; known && earlier != spelling {
-			s.notes.Notef("%s: %v", s.setting, r.wrong(places[blamed], fmt.Errorf(
+			s.notes.Notef("%s: %v", s.setting, r.wrapErr(indices[blamed], fmt.Errorf(
 				"the time %.40q also occurs in another format, which counts as a different key; %s",
-				r.fields[places[blamed]], s.advice(s.columns[blamed]))))
+				r.fields[indices[blamed]], s.advice(s.columns[blamed]))))
 			s.seen = [2]map[uint64]uint64{}
 			return values, 0, false
 		}

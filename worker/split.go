@@ -29,9 +29,9 @@ func Split(ctx context.Context, step Step) (map[string]any, error) {
 	if err != nil {
 		return nil, dataError(fmt.Errorf("split: %w", err))
 	}
-	var given []dataloader.File
+	var testFiles []dataloader.File
 	if config.Test != "" {
-		if given, err = step.resolve(ctx, config.Test, preparation); err != nil {
+		if testFiles, err = step.resolve(ctx, config.Test, preparation); err != nil {
 			return nil, dataError(fmt.Errorf("split: test: %w", err))
 		}
 	}
@@ -53,7 +53,7 @@ func Split(ctx context.Context, step Step) (map[string]any, error) {
 	parts, err := dataloader.Divide(ctx, step.files().Open, dataloader.Description{
 		Edition:          edition.Edition(step.Spec.GetEdition()),
 		Files:            files,
-		Test:             given,
+		Test:             testFiles,
 		Header:           config.Header,
 		Label:            config.Label,
 		Predict:          config.Predict,
@@ -80,8 +80,8 @@ func Split(ctx context.Context, step Step) (map[string]any, error) {
 			}
 			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s", column, values, example[0], example[1], advice)
 		},
-		Coarse: func(column string, apart float64) {
-			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests", column, apart)
+		Coarse: func(column string, resolution float64) {
+			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests", column, resolution)
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {
@@ -114,9 +114,9 @@ func Split(ctx context.Context, step Step) (map[string]any, error) {
 	if constant {
 		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
 			config.Label, train.Records)
-	} else if untaught := slices.Index(train.Schema.ClassRecords, 0); untaught >= 0 {
+	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
 		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; check whether the records are sorted by class, or the class is spelled differently in the test set",
-			train.Records, train.Schema.Classes[untaught])
+			train.Records, train.Schema.Classes[absent])
 	}
 	step.Logger.Info("data split", "files", len(files), "train", train.Records, "test", test.Records, "bad", bad,
 		"features", len(train.Schema.Features), "classes", len(train.Schema.Classes))

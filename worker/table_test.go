@@ -31,16 +31,16 @@ func TestDataLargerThanMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := filepath.Join(t.TempDir(), "tables")
+	dir := filepath.Join(t.TempDir(), "tables")
 	step := Step{Logger: slog.New(slog.DiscardHandler), Spec: &weirv1.TaskSpec{Resources: &weirv1.Resources{MemoryBytes: 1 << 20}}}
 	for _, c := range []struct {
 		name, message string
 		cache         *cache.Folder
 	}{
 		{"no cache", "need 5MiB of memory, but the task's limit is 1MiB", nil},
-		{"no room", "only because of an error in the dataset cache: a dataset of 4 MiB does not fit", &cache.Folder{Path: folder, MaxBytes: 1 << 20, Logger: step.Logger}},
-		{"a cache", "", &cache.Folder{Path: folder, Logger: step.Logger}},
-		{"a cache that has it", "", &cache.Folder{Path: folder, Logger: step.Logger}},
+		{"no room", "only because of an error in the dataset cache: a dataset of 4 MiB does not fit", &cache.Folder{Path: dir, MaxBytes: 1 << 20, Logger: step.Logger}},
+		{"a cache", "", &cache.Folder{Path: dir, Logger: step.Logger}},
+		{"a cache that has it", "", &cache.Folder{Path: dir, Logger: step.Logger}},
 	} {
 		step.Cache = c.cache
 		table, release, err := openTable(t.Context(), step, data)

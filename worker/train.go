@@ -25,48 +25,48 @@ type trainer struct {
 	step       Step
 	config     workflow.TrainConfig
 	session    Session
-	orders     *orders
-	earlier    *warmstart.Model // the model to warm start from, if any
-	crew       *crew            // nil unless the model is a user's program
-	scripts    *scripts         // nil unless the operator is replicate
-	progress   *progress
-	chronicle  *chronicle     // nil in editions without metric series
-	judge      *judge         // nil unless this worker scores versions
+	orders     *orderState
+	warmStart  *warmstart.Model // the model to warm start from, if any
+	pool       *processPool     // nil unless the model is a user's program
+	scripts    *scriptPool      // nil unless the operator is replicate
+	progress   *progressReporter
+	series     *metricWriter  // nil in editions without metric series
+	validator  *validator     // nil unless this worker scores versions
 	scoreEvery uint64         // validation interval in versions; 0 means none
 	reports    sync.WaitGroup // background digest reports and metric writes
 
-	clients    clients
-	stay       *stay
-	assignment *weirv1.Assignment  // under which the current training step began
-	parameters []float32           // last pulled version; only this worker's shards if the model is sharded
-	reached    paramserver.Summary // of that version
-	last       uint64              // final version of the job, once known
-	frozen     uint64              // version of the last checkpoint that this worker requested in this lineage
-	abandoned  atomic.Uint64       // version of the last abandoned checkpoint
-	rhythm     rhythm
-	copied     atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
+	clients      clientSet
+	membership   *membership
+	assignment   *weirv1.Assignment  // under which the current training step began
+	parameters   []float32           // last pulled version; only this worker's shards if the model is sharded
+	summary      paramserver.Summary // of that version
+	last         uint64              // final version of the job, once known
+	frozen       uint64              // version of the last checkpoint that this worker requested in this lineage
+	abandoned    atomic.Uint64       // version of the last abandoned checkpoint
+	timer        checkpointTimer
+	digestBuffer atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
 
 	// State of the ssp and async modes; see async.go.
-	carried []*replica // replicas under the previous assignment
-	lineage uint32     // lineage of that assignment
-	lost    int        // updates of this worker's replicas that were lost in rollbacks
+	prevReplicas []*replica // replicas under the previous assignment
+	prevLineage  uint32     // lineage of that assignment
+	lost         int        // updates of this worker's replicas that were lost in rollbacks
 }
 
 // train implements the "train" operator. It computes the assigned replicas until the last version is in a committed
 // checkpoint. Only the lead worker returns outputs; the others wait until they are stopped, because they may have to
 // replace it.
-func train(ctx context.Context, cfg Config, step Step, session Session, o *orders) (map[string]any, error) {
+func train(ctx context.Context, cfg Config, step Step, session Session, o *orderState) (map[string]any, error) {
 	t := newTrainer(cfg, step, session, o)
 	var err error
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
-	if t.earlier, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrUnfit) {
+	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrUnfit) {
 		return nil, Permanent(err)
 	} else if err != nil {
 		return nil, checkpointError(err)
 	}
-	for _, note := range t.earlier.Notes {
+	for _, note := range t.warmStart.Notes {
 		step.Notes.Notef("%s", note)
 	}
 	if schema := &t.config.Data.Schema; len(schema.Classes) == 1 {
@@ -76,49 +76,49 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if p := t.config.Model.Program; step.Spec.GetResources().GetGpus() > 0 && (p == nil || p.Class != "") {
 		step.Notes.Notef("%s", workflow.UnusedGPUs)
 	}
-	if t.crew, err = openCrew(ctx, cfg, step, session, &t.config); err != nil {
+	if t.pool, err = openProcessPool(ctx, cfg, step, session, &t.config); err != nil {
 		return nil, err
 	}
-	defer t.crew.close()
+	defer t.pool.close()
 	if t.objective, err = openObjective(ctx, step, &t.config); err != nil {
 		return nil, err
 	}
 	defer t.release()
-	t.earlierSteps = t.earlier.History.Steps
+	t.earlierSteps = t.warmStart.History.Steps
 	t.cfg.Faults.At(fault.RecordsOpened, fault.Whenever)
-	if t.crew != nil {
-		t.crew.objective, t.crew.updates, t.programs = &t.objective, t.earlier.History.Updates, t.crew
+	if t.pool != nil {
+		t.pool.objective, t.pool.updates, t.external = &t.objective, t.warmStart.History.Updates, t.pool
 	}
-	return t.begin(ctx)
+	return t.start(ctx)
 }
 
-func newTrainer(cfg Config, step Step, session Session, o *orders) *trainer {
+func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer {
 	t := &trainer{cfg: cfg, step: step, session: session, orders: o}
-	t.rhythm.began = time.Now()
+	t.timer.began = time.Now()
 	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.
-		t.rhythm.began = started.AsTime()
+		t.timer.began = started.AsTime()
 	}
 	return t
 }
 
 // start runs the job once t.config and t.objective are set.
-func (t *trainer) begin(ctx context.Context) (map[string]any, error) {
+func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	step := t.step
 	if end, ends := t.config.Optimizer.Schedule.End(); ends && end < t.plan.Steps() {
 		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job", end, t.plan.Steps())
 	}
-	if rise, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); rise > steps {
-		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d", float64(steps)/float64(rise), rise, steps)
+	if warmUp, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); warmUp > steps {
+		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d", float64(steps)/float64(warmUp), warmUp, steps)
 	}
 	if t.scripts == nil && t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
 		step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; increase 'batch', or use layer_norm")
 	}
-	book := newBook(t)
-	t.progress, t.chronicle, t.scoreEvery = newProgress(t.session, &t.objective, book), newChronicle(t, book), t.config.ScoreEvery()
+	goodput := newGoodputRecorder(t)
+	t.progress, t.series, t.scoreEvery = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput), t.config.ScoreEvery()
 	t.progress.faults = t.cfg.Faults
 	defer func() {
-		if t.judge != nil {
-			t.judge.release()
+		if t.validator != nil {
+			t.validator.release()
 		}
 	}()
 
@@ -131,43 +131,43 @@ func (t *trainer) begin(ctx context.Context) (map[string]any, error) {
 
 // join connects to the servers and trains the assigned replicas. The buffers are shared with the servers until it
 // returns.
-func (t *trainer) join(ctx, taskCtx context.Context, carried []uint32, backup *backupWorker) (map[string]any, error) {
+func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *speculator) (map[string]any, error) {
 	client, err := t.connect(ctx, t.assignment)
 	if err != nil {
 		return nil, err
 	}
 	defer t.clients.close(client)
-	share := t.hold(client, carried)
-	if err := t.crew.join(ctx, client, len(carried)); err != nil {
+	set := t.allocate(client, assigned)
+	if err := t.pool.attach(ctx, client, len(assigned)); err != nil {
 		return nil, err
 	}
-	return t.complete(ctx, taskCtx, client, share, backup)
+	return t.complete(ctx, taskCtx, client, set, spec)
 }
 
 // complete trains to the last version. The lead worker then returns the outputs; the others wait until ctx is done.
-func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) (map[string]any, error) {
-	defer t.sit(ctx, s)()
-	if err := t.advance(ctx, taskCtx, client, s, backup); err != nil {
+func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, spec *speculator) (map[string]any, error) {
+	defer t.joinExchange(ctx, s)()
+	if err := t.advance(ctx, taskCtx, client, s, spec); err != nil {
 		return nil, err
 	}
-	if s.speaks() {
+	if s.isLead() {
 		outputs, err := t.finish(ctx, client, s)
 		if err != nil {
 			return nil, err
 		}
-		own, err := t.scripts.conclude(s.replicas, t.last, t.parameters)
-		t.scripts.add(own, outputs)
+		own, err := t.scripts.finish(s.replicas, t.last, t.parameters)
+		t.scripts.mergeOutputs(own, outputs)
 		return outputs, err
 	}
 	if t.scripts != nil {
 		if _, err := t.orders.awaitCheckpoint(ctx, t.last); err != nil {
 			return nil, err
 		}
-		if _, err := t.scripts.conclude(s.replicas, t.last, t.parameters); err != nil {
+		if _, err := t.scripts.finish(s.replicas, t.last, t.parameters); err != nil {
 			return nil, err
 		}
 	}
-	if len(s.shardsOfFirst()) > 0 {
+	if len(s.leadShards()) > 0 {
 		if _, err := t.finalLoss(client, s); err != nil { // The lead worker needs these shards to compute it.
 			return nil, err
 		}
@@ -181,46 +181,46 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	for _, table := range t.model.Tables() {
 		dimensions = append(dimensions, table.Dimension)
 	}
-	first, last := t.shards(t.carries(a))
+	first, last := t.shards(t.assignedIndices(a))
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: t.model.NumParameters(), Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
 		Ends: t.division.Ends(), First: first, Last: last,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks,
-		Accuse: func(taskID, reason string) { t.accuse(t.orders.latest(), taskID, reason) }, Learned: t.orders.learn,
+		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,
 	}
 }
 
 // advance is the training loop. It pulls the newest version that all partitions have, and trains from there to the last
 // one. The reports that it starts use taskCtx, because they may outlive the assignment.
-func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *share, backup *backupWorker) error {
+func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, spec *speculator) error {
 	version, err := t.resume(client, s)
 	if err != nil {
 		return err
 	}
 	t.cfg.Faults.At(fault.VersionRead, version)
-	if s.speaks() {
-		if err := t.describe(ctx); err != nil {
+	if s.isLead() {
+		if err := t.storeModelSpec(ctx); err != nil {
 			return err
 		}
-		if err := t.remember(ctx, version); err != nil {
+		if err := t.loadMetrics(ctx, version); err != nil {
 			return err
 		}
 	}
 	t.cfg.Faults.At(fault.Published, version)
-	first, moves, joined := s.speaks(), client.Moves(), version
+	isLeadWorker, moves, joined := s.isLead(), client.Moves(), version
 	began := time.Now()
 	for t.last = t.versions(); version < t.last; version++ {
-		if err := t.stay.step(); err != nil {
+		if err := t.membership.beginStep(); err != nil {
 			return err
 		}
-		if t.crew != nil && client.Moves() != moves {
+		if t.pool != nil && client.Moves() != moves {
 			moves = client.Moves()
-			if err := t.crew.join(ctx, client, len(s.replicas)); err != nil {
+			if err := t.pool.attach(ctx, client, len(s.replicas)); err != nil {
 				return err
 			}
 		}
-		if first && t.isJudged(version) {
-			if over, err := t.judgeVersion(ctx, client, version); err != nil || over {
+		if isLeadWorker && t.isScored(version) {
+			if over, err := t.scoreVersion(ctx, client, version); err != nil || over {
 				t.last = version
 				return err
 			}
@@ -241,7 +241,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if err != nil {
 			return err
 		}
-		freeze := wanted && len(s.shardsOfFirst()) > 0
+		freeze := wanted && len(s.leadShards()) > 0
 		if freeze {
 			t.cfg.Faults.At(fault.CheckpointWished, version+1)
 		}
@@ -250,18 +250,18 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
 		}
 		own := computed.Sub(began)
-		if t.isJudged(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
-			own = anyTime
+		if t.isScored(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
+			own = noSpeculation
 		}
-		backup.begin(version, wanted, own)
+		spec.beginWait(version, wanted, own)
 		summary, err := client.Step(version, contributions, freeze, t.parameters, s.prepare(version+1)...)
 		if err != nil {
 			return err
 		}
-		t.reached = summary
+		t.summary = summary
 		exchanged := time.Now()
-		speaks := backup.end(version+1) || first
-		t.cfg.metrics.step(contributions, computed.Sub(began), exchanged.Sub(computed))
+		isLead := spec.endWait(version+1) || isLeadWorker
+		t.cfg.metrics.observeStep(contributions, computed.Sub(began), exchanged.Sub(computed))
 		began = exchanged
 		t.cfg.Faults.At(fault.StepEnded, version+1)
 		t.cfg.Faults.At(fault.Published, version+1)
@@ -270,34 +270,34 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		}
 		if summary.Frozen || t.async && freeze {
 			t.frozen = version + 1
-			t.rhythm.frozen(computed)
-			if speaks && !t.isJudged(version+1) {
-				if err := t.digestCheckpoint(taskCtx, client, version+1, first); err != nil {
+			t.timer.recordRequest(computed)
+			if isLead && !t.isScored(version+1) {
+				if err := t.digestCheckpoint(taskCtx, client, version+1, isLeadWorker); err != nil {
 					return err
 				}
 			}
 		}
-		if first {
-			if err := t.progress.step(client, version+1, summary); err != nil {
+		if isLeadWorker {
+			if err := t.progress.recordVersion(client, version+1, summary); err != nil {
 				return err
 			}
-			if t.chronicle.isDue(exchanged) {
-				if err := t.chronicle.collect(&t.objective, client); err != nil {
+			if t.series.isDue(exchanged) {
+				if err := t.series.collect(&t.objective, client); err != nil {
 					return err
 				}
-				t.reports.Go(func() { _ = t.chronicle.write(taskCtx) }) // A failed write is repeated with the next one.
+				t.reports.Go(func() { _ = t.series.write(taskCtx) }) // A failed write is repeated with the next one.
 			}
 		}
 	}
 	t.cfg.Faults.Conclude()
-	if err := t.stay.rest(); err != nil {
+	if err := t.membership.endSteps(); err != nil {
 		return err
 	}
-	if first && t.isJudged(version) {
-		_, err := t.judgeVersion(ctx, client, version)
+	if isLeadWorker && t.isScored(version) {
+		_, err := t.scoreVersion(ctx, client, version)
 		return err
 	}
-	if t.async && first {
+	if t.async && isLeadWorker {
 		_, err = client.Last(version, t.parameters, s.prepare(version)...)
 	}
 	return err
@@ -305,7 +305,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 
 // storeModelSpec stores the description that readers need to use this lineage's checkpoints, before the first one
 // exists.
-func (t *trainer) describe(ctx context.Context) error {
+func (t *trainer) storeModelSpec(ctx context.Context) error {
 	run := t.step.Spec.GetRunNumber()
 	if run == 0 {
 		return nil // Without a run number, the coordinator could not garbage collect it.
@@ -317,45 +317,45 @@ func (t *trainer) describe(ctx context.Context) error {
 	}
 	return reader.Describe(ctx, t.cfg.Store, run, t.assignment.GetLineage(), model.Bundle{
 		Name: t.step.Spec.GetWorkflow(), Training: t.assignment.GetTraining(), Spec: t.config.Model, Schema: t.config.Data.Schema,
-		Parallel: t.config.ModelParallel, History: t.earlier.History,
+		Parallel: t.config.ModelParallel, History: t.warmStart.History,
 	})
 }
 
 // loadMetrics restores the lead worker's metric series and validation scores up to the given version.
-func (t *trainer) remember(ctx context.Context, version uint64) error {
-	if t.chronicle == nil {
+func (t *trainer) loadMetrics(ctx context.Context, version uint64) error {
+	if t.series == nil {
 		return nil
 	}
-	series, err := t.chronicle.begin(ctx, &t.objective, t.assignment)
+	series, err := t.series.load(ctx, &t.objective, t.assignment)
 	if err != nil {
 		return err
 	}
-	if err := t.openJudge(ctx); err != nil || t.judge == nil {
+	if err := t.openValidator(ctx); err != nil || t.validator == nil {
 		return err
 	}
-	t.judge.resume(&t.objective, version, t.config.Patience, series)
+	t.validator.resume(&t.objective, version, t.config.Patience, series)
 	return nil
 }
 
 // wantsCheckpoint reports whether to freeze a version. The last version and scored versions are always frozen. Others
 // are frozen at the configured or the adaptive interval, provided that no checkpoint is in progress (H1).
-func (t *trainer) wantsCheckpoint(s *share, version uint64, now time.Time) (bool, error) {
+func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) (bool, error) {
 	if version == t.versions() {
 		return !t.async, nil // In async modes, paramserver.Client.Last requests it.
 	}
-	if t.isJudged(version) {
+	if t.isScored(version) {
 		return true, nil // It may be the best one.
 	}
 	every := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
-	wanted := (version%every == 0 && t.rhythm.affords(t.config.CheckpointEvery, now) || t.rhythm.due(now)) && t.mayFreeze()
+	wanted := (version%every == 0 && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.due(now)) && t.mayFreeze()
 	wanted = wanted || t.orders.preempted.Load() && !t.async
-	if !t.divided() {
+	if !t.isSharded() {
 		return wanted, nil
 	}
 	if version%every != 0 && version%t.agreeEvery() != 0 {
 		return false, nil // All workers with shards of replica 0 must reach agreeOnCheckpoint at the same versions.
 	}
-	return s.agree(version-1, wanted)
+	return s.agreeOnCheckpoint(version-1, wanted)
 }
 
 // agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.
@@ -373,7 +373,7 @@ func (t *trainer) agreeEvery() uint64 {
 func (t *trainer) mayFreeze() bool {
 	committed, at := t.orders.committedAt()
 	if t.frozen != 0 && t.frozen == committed {
-		t.rhythm.committed(at)
+		t.timer.recordCommit(at)
 	}
 	return t.frozen <= max(committed, t.abandoned.Load())
 }

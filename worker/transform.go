@@ -42,12 +42,12 @@ var errWidened = errors.New("a new column needs a wider type")
 // transform writes the table once. widened holds the types of new columns that a float64 cannot hold; transform returns
 // errWidened after it changes the map.
 func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
-	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), room: &room{left: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
-	t.room.bounded = t.room.left > 0
+	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), budget: &memoryBudget{left: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
+	t.budget.bounded = t.budget.left > 0
 	if err := t.plan(ctx); err != nil {
 		return nil, dataError(fmt.Errorf("transform: %w", err))
 	}
-	output, err := newTableOutput(ctx, step, config.To, t.result(), t.markers, "")
+	output, err := newTableOutput(ctx, step, config.To, t.outputFields(), t.markers, "")
 	if err != nil {
 		return nil, fmt.Errorf("transform: %w", err)
 	}
@@ -81,7 +81,7 @@ type transformation struct {
 	config  workflow.TransformConfig
 	step    Step
 	markers model.Markers
-	room    *room
+	budget  *memoryBudget
 	edition edition.Edition
 	widened map[string]dataloader.Storage // see transform
 
@@ -89,41 +89,41 @@ type transformation struct {
 	tables  []tableColumn
 	origins []*formula.Origin
 
-	source  dataloader.Source
-	sourced []string // column names of the source
-	columns []dataloader.Field
-	joins   []*join
-	made    []*madeColumn
-	where   *boundFormula
-	unique  *distinctRecords
-	groups  *groups // nil unless records are grouped
-	chosen  []int   // indices of the output columns, among the grouped columns if there are groups
-	names   []string
+	source      dataloader.Source
+	sourceNames []string // column names of the source
+	columns     []dataloader.Field
+	joins       []*join
+	computed    []*computedColumn
+	where       *boundFormula
+	unique      *distinctRecords
+	groups      *groups // nil unless records are grouped
+	selected    []int   // indices of the output columns, among the grouped columns if there are groups
+	names       []string
 
 	read int
 }
 
 // computedColumn is a column that a formula fills.
-type madeColumn struct {
+type computedColumn struct {
 	*boundFormula
 	name  string
-	place int
-	// computed is the origin of values that are not copied from a field.
-	computed *formula.Origin
+	index int
+	// origin is the origin of values that are not copied from a field.
+	origin *formula.Origin
 	// beyondFloat and beyondInteger report that some value does not fit a float64, or an int64.
 	beyondFloat, beyondInteger bool
 }
 
 // originOf returns the origin that later formulas see for a value of the column.
-func (m *madeColumn) originOf(v formula.Value) *formula.Origin {
+func (m *computedColumn) originOf(v formula.Value) *formula.Origin {
 	if origin := v.Origin(); origin != nil {
 		return origin
 	}
-	return m.computed
+	return m.origin
 }
 
 // observe records which types can hold a value of the column.
-func (m *madeColumn) observe(v formula.Value) {
+func (m *computedColumn) observe(v formula.Value) {
 	if !v.Is || m.Kind() != formula.Number {
 		return
 	}
@@ -135,7 +135,7 @@ func (m *madeColumn) observe(v formula.Value) {
 }
 
 // widen returns errWidened if a value so far does not fit the type that its column has in a Parquet file.
-func (t *transformation) widen(columns []*madeColumn) error {
+func (t *transformation) widen(columns []*computedColumn) error {
 	for _, m := range columns {
 		storage := dataloader.StoreInteger
 		if m.beyondInteger {
@@ -164,20 +164,20 @@ func (t *transformation) addTable(ctx context.Context, source dataloader.Source,
 }
 
 // needOrigin gives a table column an origin, which includes it in type detection.
-func (t *transformation) needOrigin(place int) {
-	if place < len(t.tables) {
-		t.origins[place] = t.tables[place].types.origin(t.tables[place].name)
+func (t *transformation) needOrigin(index int) {
+	if index < len(t.tables) {
+		t.origins[index] = t.tables[index].types.origin(t.tables[index].name)
 	}
 }
 
 // memoryBudget is the memory that a step may still use for buffered records.
-type room struct {
+type memoryBudget struct {
 	left    int64
 	bounded bool
 }
 
 // charge deducts the estimated size of a record, and returns an error if the budget is exhausted.
-func (r *room) take(what string, record []string) error {
+func (r *memoryBudget) charge(what string, record []string) error {
 	bytes := int64(64)
 	for _, text := range record {
 		bytes += int64(len(text)) + 16
@@ -189,7 +189,7 @@ func (r *room) take(what string, record []string) error {
 }
 
 // columnIndex returns the index of the named column.
-func (t *transformation) place(name string) (int, error) {
+func (t *transformation) columnIndex(name string) (int, error) {
 	if i := dataloader.FieldNamed(t.columns, name); i >= 0 {
 		return i, nil
 	}
@@ -197,10 +197,10 @@ func (t *transformation) place(name string) (int, error) {
 	for i, f := range t.columns {
 		names[i] = f.Name
 	}
-	return 0, noColumn(name, names)
+	return 0, unknownColumnError(name, names)
 }
 
-func noColumn(name string, names []string) error {
+func unknownColumnError(name string, names []string) error {
 	if near := workflow.Closest(name, names); near != "" {
 		return fmt.Errorf("unknown column %q (did you mean %q?)", name, near)
 	}
@@ -212,27 +212,27 @@ func noColumn(name string, names []string) error {
 	return fmt.Errorf("unknown column %q; available: %s%s", name, strings.Join(names, ", "), more)
 }
 
-func (t *transformation) places(names []string) ([]int, error) {
-	places := make([]int, len(names))
+func (t *transformation) columnIndices(names []string) ([]int, error) {
+	indices := make([]int, len(names))
 	for i, name := range names {
 		var err error
-		if places[i], err = t.place(name); err != nil {
+		if indices[i], err = t.columnIndex(name); err != nil {
 			return nil, err
 		}
 	}
-	return places, nil
+	return indices, nil
 }
 
 // bind resolves the columns of a formula.
 func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
 	bound := &boundFormula{Formula: f, fields: make([]formula.Value, len(f.Columns())), notes: t.step.Notes}
 	for _, column := range f.Columns() {
-		place, err := t.place(column.Name)
+		index, err := t.columnIndex(column.Name)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", f, err)
 		}
-		if bound.places = append(bound.places, place); column.Kind == formula.Text {
-			t.needOrigin(place)
+		if bound.indices = append(bound.indices, index); column.Kind == formula.Text {
+			t.needOrigin(index)
 		}
 	}
 	return bound, nil
@@ -252,7 +252,7 @@ func (t *transformation) plan(ctx context.Context) error {
 		return err
 	}
 	for _, f := range t.columns {
-		t.sourced = append(t.sourced, f.Name)
+		t.sourceNames = append(t.sourceNames, f.Name)
 	}
 	t.addTable(ctx, t.source, t.columns)
 	for _, config := range t.config.Join {
@@ -280,22 +280,22 @@ func (t *transformation) plan(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("unique: %w", err)
 		}
-		t.unique = &distinctRecords{keyColumns: keys, seen: make(map[string]bool), room: t.room}
+		t.unique = &distinctRecords{keyColumns: keys, seen: make(map[string]bool), budget: t.budget}
 	}
 	if t.groups != nil {
 		if t.groups.by, err = t.keyColumns("group", t.config.Group); err != nil {
 			return fmt.Errorf("group: %w", err)
 		}
-		grouped := make([]dataloader.Field, 0, len(t.groups.by.places)+len(t.groups.totals))
-		for _, place := range t.groups.by.places {
-			grouped = append(grouped, t.columns[place])
+		grouped := make([]dataloader.Field, 0, len(t.groups.by.indices)+len(t.groups.totals))
+		for _, index := range t.groups.by.indices {
+			grouped = append(grouped, t.columns[index])
 		}
 		for _, total := range t.groups.totals {
 			grouped = append(grouped, t.fieldOfFormula(total.name, total.Formula))
 		}
 		t.columns = grouped
 	}
-	return t.choose()
+	return t.selectColumns()
 }
 
 // fieldsOf returns the named columns of a source, or all of them if names is nil. It detects their types only if the
@@ -339,7 +339,7 @@ func (t *transformation) planColumns() error {
 		waiting[name] = f
 	}
 	if len(t.config.Group) > 0 {
-		t.groups = &groups{room: t.room, markers: &t.markers, places: make(map[string]int)}
+		t.groups = &groups{budget: t.budget, markers: &t.markers, indices: make(map[string]int)}
 	}
 	for len(waiting) > 0 {
 		ready := ""
@@ -359,43 +359,43 @@ func (t *transformation) planColumns() error {
 			return err
 		}
 		computed := knownOrigin(&t.markers, formula.Type{Numbers: f.Kind() == formula.Number})
-		made := &madeColumn{boundFormula: bound, name: ready, computed: computed}
+		column := &computedColumn{boundFormula: bound, name: ready, origin: computed}
 		if f.OfMany() {
 			if t.groups == nil {
 				return fmt.Errorf("%s is an aggregate and requires the 'group' setting", f.Names()[0])
 			}
-			t.groups.totals = append(t.groups.totals, made)
+			t.groups.totals = append(t.groups.totals, column)
 			continue
 		}
-		place := dataloader.FieldNamed(t.columns, ready)
-		if place < 0 {
-			place = len(t.columns)
+		index := dataloader.FieldNamed(t.columns, ready)
+		if index < 0 {
+			index = len(t.columns)
 			t.columns = append(t.columns, dataloader.Field{})
 		}
-		t.columns[place] = t.fieldOfFormula(ready, f)
-		made.place, t.made = place, append(t.made, made)
+		t.columns[index] = t.fieldOfFormula(ready, f)
+		column.index, t.computed = index, append(t.computed, column)
 	}
 	return nil
 }
 
 // selectColumns resolves the output columns and their names.
-func (t *transformation) choose() (err error) {
+func (t *transformation) selectColumns() (err error) {
 	if t.config.Columns != nil {
-		if t.chosen, err = t.places(t.config.Columns); err != nil {
+		if t.selected, err = t.columnIndices(t.config.Columns); err != nil {
 			return fmt.Errorf("columns: %w", err)
 		}
 	} else {
 		for i := range t.columns {
-			t.chosen = append(t.chosen, i)
+			t.selected = append(t.selected, i)
 		}
 	}
 	for _, old := range slices.Sorted(maps.Keys(t.config.Rename)) {
-		if _, err := t.place(old); err != nil {
+		if _, err := t.columnIndex(old); err != nil {
 			return fmt.Errorf("rename: %w", err)
 		}
 	}
-	for _, place := range t.chosen {
-		name := t.columns[place].Name
+	for _, index := range t.selected {
+		name := t.columns[index].Name
 		if renamed := t.config.Rename[name]; renamed != "" {
 			name = renamed
 		}
@@ -405,10 +405,10 @@ func (t *transformation) choose() (err error) {
 }
 
 // outputFields returns the columns of the output table.
-func (t *transformation) result() []dataloader.Field {
-	fields := make([]dataloader.Field, len(t.chosen))
-	for i, place := range t.chosen {
-		fields[i] = t.columns[place]
+func (t *transformation) outputFields() []dataloader.Field {
+	fields := make([]dataloader.Field, len(t.selected))
+	for i, index := range t.selected {
+		fields[i] = t.columns[index]
 		fields[i].Name = t.names[i]
 	}
 	return fields
@@ -416,19 +416,19 @@ func (t *transformation) result() []dataloader.Field {
 
 // run reads the source and writes the transformed records.
 func (t *transformation) run(ctx context.Context, output *tableOutput) error {
-	selected := make([]string, len(t.chosen))
-	var typedColumns []*madeColumn                                          // columns whose type the file declares
+	selected := make([]string, len(t.selected))
+	var typedColumns []*computedColumn                                      // columns whose type the file declares
 	if format, _ := dataloader.FormatOf(t.config.To); format == "parquet" { // newTableOutput has checked the name.
-		if typedColumns = t.made; t.groups != nil {
-			typedColumns = slices.Concat(t.made, t.groups.totals)
+		if typedColumns = t.computed; t.groups != nil {
+			typedColumns = slices.Concat(t.computed, t.groups.totals)
 		}
 	}
 	write := func(record []string) error {
 		if err := t.widen(typedColumns); err != nil {
 			return err
 		}
-		for i, place := range t.chosen {
-			selected[i] = record[place]
+		for i, index := range t.selected {
+			selected[i] = record[index]
 		}
 		return output.add(ctx, selected)
 	}
@@ -438,7 +438,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 		if err != nil {
 			return Permanent(fmt.Errorf("sort: %w", err))
 		}
-		sorted = &sortedRecords{keys: keys, room: t.room, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
+		sorted = &sortedRecords{keys: keys, budget: t.budget, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
 	}
 	last := func(r row) error { return write(r.fields) }
 	if sorted != nil {
@@ -457,7 +457,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 			return all(r)
 		}
 	}
-	if err := t.readSource(ctx, t.watchKeys(next)); err != nil {
+	if err := t.readSource(ctx, t.withTimeFormatChecks(next)); err != nil {
 		return err
 	}
 	if t.groups != nil {
@@ -486,14 +486,14 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 	for _, column := range t.tables {
 		names = append(names, column.name)
 	}
-	for _, made := range t.made {
-		if made.place == len(names) {
-			names = append(names, made.name)
+	for _, column := range t.computed {
+		if column.index == len(names) {
+			names = append(names, column.name)
 		}
 	}
 	origins := make([]*formula.Origin, len(names))
-	var handed error // from next, as opposed to an error in the data
-	err := t.source.Read(ctx, t.step.files().Open, t.sourced, func(fields []string, at *dataloader.Place) error {
+	var nextErr error // from next, as opposed to an error in the data
+	err := t.source.Read(ctx, t.step.files().Open, t.sourceNames, func(fields []string, at *dataloader.Place) error {
 		t.read++
 		if share := t.config.Sample; share > 0 {
 			draw := float64(random.Uint64(random.Key{Seed: t.step.Spec.GetSeed(), Purpose: random.Sample}, uint64(t.read-1))>>11) / (1 << 53)
@@ -501,11 +501,11 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 				return nil
 			}
 		}
-		wrong := func(place int, err error) error {
-			if place < len(t.sourced) {
-				return at.Wrong(place, err)
+		wrapErr := func(index int, err error) error {
+			if index < len(t.sourceNames) {
+				return at.Wrong(index, err)
 			}
-			return fmt.Errorf("%s: column %s: %w", at.Later(), names[place], err)
+			return fmt.Errorf("%s: column %s: %w", at.Later(), names[index], err)
 		}
 		record = append(record[:0], fields...)
 		for _, j := range t.joins {
@@ -513,36 +513,36 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 			if record, found = j.extend(record); found {
 				continue
 			}
-			j.spellings.check(row{record, t.origins, wrong}, j.left.places)
+			j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices)
 			if j.otherwise == "keep" {
 				continue
 			}
 			if j.otherwise == "drop" {
 				return nil
 			}
-			return wrong(j.left.places[0], fmt.Errorf("%q has no match in %s", record[j.left.places[0]], j.name))
+			return wrapErr(j.left.indices[0], fmt.Errorf("%q has no match in %s", record[j.left.indices[0]], j.name))
 		}
 		record = slices.Grow(record, len(names)-len(record))[:len(names)]
 		copy(origins, t.origins)
-		r := row{record, origins, wrong}
-		for _, made := range t.made {
-			v, err := made.evaluate(r, &t.markers)
+		r := row{record, origins, wrapErr}
+		for _, column := range t.computed {
+			v, err := column.evaluate(r, &t.markers)
 			if err != nil {
 				return err
 			}
-			record[made.place], origins[made.place] = made.Format(v), made.originOf(v)
-			made.observe(v)
+			record[column.index], origins[column.index] = column.Format(v), column.originOf(v)
+			column.observe(v)
 		}
 		if t.where != nil {
 			if v, err := t.where.evaluate(r, &t.markers); !v.True() {
 				return err
 			}
 		}
-		handed = next(r)
-		return handed
+		nextErr = next(r)
+		return nextErr
 	})
-	if handed != nil && errors.Is(err, handed) {
-		return handed
+	if nextErr != nil && errors.Is(err, nextErr) {
+		return nextErr
 	}
 	return dataError(err)
 }

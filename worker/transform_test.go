@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	orders = `id,customer,amount,at,note
+	orderState = `id,customer,amount,at,note
 007,a,1.10,2024-03-31T01:30:00+02:00,"say ""hi"", twice"
 12,b,20,2024-02-01,
 3,a,3.5,2024-02-02," x"
@@ -34,9 +34,9 @@ func TestTransform(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	folder := t.TempDir()
-	data, other := filepath.Join(folder, "orders.csv"), filepath.Join(folder, "customers.csv")
-	for path, text := range map[string]string{data: orders, other: customers} {
+	dir := t.TempDir()
+	data, other := filepath.Join(dir, "orders.csv"), filepath.Join(dir, "customers.csv")
+	for path, text := range map[string]string{data: orderState, other: customers} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestTransform(t *testing.T) {
 		config workflow.TransformConfig
 		want   string // the table, or what is wrong
 	}{
-		"nothing": {workflow.TransformConfig{}, orders},
+		"nothing": {workflow.TransformConfig{}, orderState},
 		"new columns use each other": {
 			workflow.TransformConfig{New: map[string]string{"a_net": "gross / 1.1", "gross": "amount * 2", "month": "month(at)"}, Columns: []string{"id", "gross", "a_net", "month"}},
 			"id,gross,a_net,month\n007,2.2,2,3\n12,40,36.36363636363636,2\n3,7,6.363636363636363,2\n4,,,1\n",

@@ -77,10 +77,10 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	defer follower.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	o := newOrders()
-	follower.Go(func() { o.follow(ctx, session.Orders(), cancel) })
+	o := newOrderState()
+	follower.Go(func() { o.receive(ctx, session.Orders(), cancel) })
 
-	report, workErr := work(ctx, cfg, session, o)
+	report, workErr := runTask(ctx, cfg, session, o)
 	if ctx.Err() == nil {
 		if err := session.Deliver(ctx, report); err != nil {
 			workErr = errors.Join(workErr, err)
@@ -95,7 +95,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 }
 
 // runTask runs the task and returns its final report. The error is non-nil if the task failed.
-func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.TaskReport, error) {
+func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*weirv1.TaskReport, error) {
 	spec, err := o.awaitSpec(ctx)
 	if err != nil {
 		return nil, err // ctx is done, so no report is delivered.
@@ -106,7 +106,7 @@ func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.
 		tables := *cfg.Cache
 		tables.Team, cfg.Cache = team, &tables
 	}
-	outputs, err := operate(ctx, cfg, store, spec, session, o)
+	outputs, err := runStep(ctx, cfg, store, spec, session, o)
 	encoded := make(map[string]string, len(outputs))
 	for name, value := range outputs {
 		content, encodeErr := json.Marshal(value)
@@ -128,7 +128,7 @@ func work(ctx context.Context, cfg Config, session Session, o *orders) (*weirv1.
 }
 
 // runStep checks that this binary can run the step, prepares its inputs and runs its operator.
-func operate(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.TaskSpec, session Session, o *orders) (_ map[string]any, err error) {
+func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.TaskSpec, session Session, o *orderState) (_ map[string]any, err error) {
 	if n := spec.GetNumerics(); n != "" && n != kernel.Numerics {
 		return nil, Permanent(fmt.Errorf("floating-point behavior mismatch: the run uses numerics class %s, but this binary uses %s, so the result would differ", n, kernel.Numerics))
 	}
@@ -145,13 +145,13 @@ func operate(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 		Buckets: scope.Buckets(spec.GetScope(), cfg.Storage), Private: scope.NewPrivate(cfg.Storage, cfg.Private...),
 	})
 	notes := &Notes{logger: cfg.Logger}
-	outputs, err := operator(ctx, cfg, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Notes: notes, Files: files}, session, o)
+	outputs, err := runOperator(ctx, cfg, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Notes: notes, Files: files}, session, o)
 	notes.addTo(outputs)
 	return outputs, err
 }
 
-func operator(ctx context.Context, cfg Config, step Step, session Session, o *orders) (map[string]any, error) {
-	config, err := complete(ctx, step)
+func runOperator(ctx context.Context, cfg Config, step Step, session Session, o *orderState) (map[string]any, error) {
+	config, err := resolveSettings(ctx, step)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", step.Spec.GetOperator(), err)
 	}

@@ -15,19 +15,19 @@ import (
 // the coordinator stops all tasks.
 
 // marksPollInterval is the polling interval while slower replicas catch up.
-const marksPause = 10 * time.Millisecond
+const marksPollInterval = 10 * time.Millisecond
 
 // yield is called between two training steps of a preempted job. It returns nil if the worker must run another step,
 // and otherwise blocks until the worker is stopped or reassigned. frozen reports that this worker has started a
 // checkpoint of the version.
-func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *share, version uint64, frozen bool) error {
+func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64, frozen bool) error {
 	if t.async {
 		return t.yieldAsync(ctx, taskCtx, client, s, version)
 	}
-	if !s.speaks() || t.orders.committed() < version && (!frozen || t.abandoned.Load() == version) {
+	if !s.isLead() || t.orders.committed() < version && (!frozen || t.abandoned.Load() == version) {
 		return nil
 	}
-	if err := t.standStill(ctx, func(o *orders) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+	if err := t.awaitOrReassign(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
 		return err
 	}
 	return t.reportYielded(ctx, version)
@@ -35,7 +35,7 @@ func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client
 
 // yieldAsync is yield for the ssp and async modes. All replicas continue until they catch up with the fastest, so that
 // the checkpoint includes every update that a server has accepted.
-func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.Client, s *share, version uint64) error {
+func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
 	var frozenUnder *weirv1.Assignment // A new primary needs the request again.
 	for {
 		marks, err := client.Marks(t.lost)
@@ -43,7 +43,7 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 			return err
 		}
 		switch latest := t.orders.latest(); {
-		case !s.speaks() || slices.Min(marks.Lowest) < version:
+		case !s.isLead() || slices.Min(marks.Lowest) < version:
 		case t.orders.committed() >= version:
 			return t.reportYielded(ctx, version)
 		case latest != frozenUnder:
@@ -56,7 +56,7 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 			frozenUnder = latest
 		}
 		select {
-		case <-time.After(marksPause):
+		case <-time.After(marksPollInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -65,20 +65,20 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 
 // reportYielded reports that the job has stopped at a committed checkpoint, and waits for the stop order.
 func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
-	if err := t.chronicle.write(ctx); err != nil {
+	if err := t.series.write(ctx); err != nil {
 		t.cfg.Logger.Warn("cannot store the time breakdown for the last training steps", "error", err)
 	}
 	t.cfg.Logger.Info("stopping training for preemption", "version", version)
 	if err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Yielded{Yielded: version}}); err != nil {
 		return err
 	}
-	return t.standStill(ctx, func(*orders) bool { return false })
+	return t.awaitOrReassign(ctx, func(*orderState) bool { return false })
 }
 
 // awaitOrReassign waits until done returns true. It returns errReassigned if a new assignment arrives first, since that
 // may have invalidated the checkpoint.
-func (t *trainer) standStill(ctx context.Context, done func(*orders) bool) error {
-	outcome, err := await(ctx, t.orders, func(o *orders) *error {
+func (t *trainer) awaitOrReassign(ctx context.Context, done func(*orderState) bool) error {
+	outcome, err := await(ctx, t.orders, func(o *orderState) *error {
 		switch {
 		case done(o):
 			return new(error)
