@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
+	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -99,7 +100,7 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		}
 		o.end = config.VersionsOf(fraction)
 	}
-	if o.table, o.release, err = openTable(ctx, step, config.Data); err != nil {
+	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
 		return o, err
 	}
 	if group, ranks := o.model.RankedWithin(); ranks && config.Data.Schema.Edition.Has(edition.RankedTogether) {

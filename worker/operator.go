@@ -2,42 +2,59 @@ package worker
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/dataloader/cache"
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// Step is the input of an operator.
-type Step struct {
-	// Spec holds the operator's settings as JSON (package workflow has a type for each), the seed and the input files.
-	Spec  *weirv1.TaskSpec
-	Store blob.Store
-	// Files opens the files that Spec names. If it is nil, one is created from Store and Spec.
-	Files  *source.Files
-	Logger *slog.Logger
-	// Cache holds decoded datasets. If it is nil, each process keeps its own copy in memory.
-	Cache *cache.Folder
-	// Notes collects warnings for the user. If it is nil, they are discarded.
-	Notes *Notes
-}
-
-// Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a
-// retry would repeat with Permanent.
-type Operator func(ctx context.Context, step Step) (outputs map[string]any, err error)
+type (
+	// Step is the input of an operator: its spec, the blob store and its files.
+	Step = operator.Step
+	// Operator runs a step in this process and returns its outputs, which must marshal to JSON.
+	Operator = operator.Operator
+	// Notes collects the warnings of a step.
+	Notes = operator.Notes
+)
 
 // Permanent marks err as an error that a retry would repeat, such as invalid data or an impossible shape.
-func Permanent(err error) error { return permanentError{err} }
+func Permanent(err error) error { return operator.Permanent(err) }
 
 // IsPermanent reports whether any error in err's chain was marked by Permanent.
-func IsPermanent(err error) bool {
-	var p permanentError
-	return errors.As(err, &p)
+func IsPermanent(err error) bool { return operator.IsPermanent(err) }
+
+// OpenFile opens a data file outside of any step. Operators open their files through Step.Files.
+func OpenFile(ctx context.Context, path string) (dataloader.Input, error) {
+	return source.Open(ctx, path)
 }
 
-type permanentError struct{ error }
+// Split runs the "split" operator, which validates a table and splits it into training, test and validation sets.
+func Split(ctx context.Context, step Step) (map[string]any, error) { return operator.Split(ctx, step) }
 
-func (e permanentError) Unwrap() error { return e.error }
+// Transform runs the "transform" operator, which derives a table from other tables.
+func Transform(ctx context.Context, step Step) (map[string]any, error) {
+	return operator.Transform(ctx, step)
+}
+
+// Check runs the "check" operator, which validates a table against expectations.
+func Check(ctx context.Context, step Step) (map[string]any, error) { return operator.Check(ctx, step) }
+
+// Evaluate runs the "evaluate" operator, which scores a trained model on a dataset.
+func Evaluate(ctx context.Context, step Step) (map[string]any, error) {
+	return operator.Evaluate(ctx, step)
+}
+
+// Compare runs the "compare" operator, which reports whether one model is better than another.
+func Compare(ctx context.Context, step Step) (map[string]any, error) {
+	return operator.Compare(ctx, step)
+}
+
+// Predict runs the "predict" operator, which appends a model's predictions to a table.
+func Predict(ctx context.Context, step Step) (map[string]any, error) {
+	return operator.Predict(ctx, step)
+}
+
+// Export runs the "export" operator, which writes a trained model to the blob store.
+func Export(ctx context.Context, step Step) (map[string]any, error) {
+	return operator.Export(ctx, step)
+}

@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker"
@@ -260,19 +259,24 @@ func TestProgramsGoOnFromAnEarlierModel(t *testing.T) {
 
 // A model that only its program can compute is scored, applied and exported like any other.
 func TestAProgramAnswersForItsModel(t *testing.T) {
-	store, err := blob.Open(t.Context(), "mem://")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	split, err := worker.Split(t.Context(), newStep(t, store, workflow.SplitConfig{Data: digits, Label: "label", Holdout: 0.2}))
+	const digits = "../examples/digits/digits.csv.gz"
+	store := memoryStore(t)
+	split, err := worker.Split(t.Context(), stepOf(t, store, workflow.SplitConfig{Data: digits, Label: "label", Holdout: 0.2}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	train, test := split["train"].(dataloader.Dataset), split["test"].(dataloader.Dataset)
-	config := workflow.TrainConfig{Model: model.Spec{Layers: []model.Layer{{Type: "dense", Units: 16}}}, Data: train}
-	m, params := fit(t, config.Model, train, 1, 0.05, 0.9)
-	layers := model.Trained{Checkpoint: commitModel(t, store, m, params), Digest: m.Digest(params), Spec: config.Model, Schema: train.Schema}
+	config := trainConfig(t)
+	config.Model, config.Data, config.Epochs = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 16}}}, train, 1
+	_, output := trainAfter(t, trainingName, config, store, undisturbed)
+	var layers model.Trained
+	if err := json.Unmarshal([]byte(output), &layers); err != nil {
+		t.Fatal(err)
+	}
+	m, err := model.New(layers.Spec, layers.Schema)
+	if err != nil {
+		t.Fatal(err)
+	}
 	asProgram(t, &config, nil)
 	config.Model.Program.Layout = &model.Layout{NoNetwork: "it is made up"}
 	for _, tensor := range m.Tensors() {
@@ -281,18 +285,18 @@ func TestAProgramAnswersForItsModel(t *testing.T) {
 	own := layers
 	own.Spec = config.Model
 
-	exported, err := worker.Export(t.Context(), newStep(t, store, workflow.ExportConfig{Model: own, Name: "own"}))
+	exported, err := worker.Export(t.Context(), stepOf(t, store, workflow.ExportConfig{Model: own, Name: "own"}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	stored := own
 	stored.Prefix = exported["model"].(model.Exported).Prefix
-	want, err := worker.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: test, Model: layers}))
+	want, err := worker.Evaluate(t.Context(), stepOf(t, store, workflow.EvaluateConfig{Data: test, Model: layers}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, trained := range map[string]model.Trained{"a checkpoint": own, "an exported version": stored} {
-		got, err := worker.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: test, Model: trained}))
+		got, err := worker.Evaluate(t.Context(), stepOf(t, store, workflow.EvaluateConfig{Data: test, Model: trained}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,7 +306,7 @@ func TestAProgramAnswersForItsModel(t *testing.T) {
 	}
 	tables := make(map[string]any)
 	for name, trained := range map[string]model.Trained{"layers": layers, "program": own} {
-		outputs, err := worker.Predict(t.Context(), newStep(t, store, workflow.PredictConfig{Data: digits, Model: trained, To: "p.csv", Columns: []string{"label"}}))
+		outputs, err := worker.Predict(t.Context(), stepOf(t, store, workflow.PredictConfig{Data: digits, Model: trained, To: "p.csv", Columns: []string{"label"}}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -72,8 +73,8 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if err != nil {
 		return pool, err
 	}
-	if pool.config.Sample, err = dataloader.Head(ctx, step.files().Of(config.Data), config.Data, program.SampleRecords); err != nil {
-		return pool, dataError(err)
+	if pool.config.Sample, err = dataloader.Head(ctx, step.Files.Of(config.Data), config.Data, program.SampleRecords); err != nil {
+		return pool, operator.DataError(err)
 	}
 	first, own, err := pool.start(ctx)
 	if err != nil {
@@ -138,14 +139,14 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 // start starts another process and checks its layout. The caller adds it to the pool.
 func (pool *processPool) start(ctx context.Context) (p *program.Program, own *program.Description, err error) {
 	if p, err = program.Start(ctx, pool.config); err != nil {
-		return nil, nil, programError(err)
+		return nil, nil, operator.ProgramError(err)
 	}
 	if own, err = p.Describe(ctx); err == nil && pool.layout != nil {
 		err = pool.checkLayout(&own.Layout)
 	}
 	if err != nil {
 		_ = p.Close() // err is more informative.
-		return nil, nil, programError(err)
+		return nil, nil, operator.ProgramError(err)
 	}
 	return p, own, nil
 }
@@ -160,7 +161,7 @@ func storeDescription(ctx context.Context, store blob.Store, key string, p *prog
 	d.Layout = own.Layout
 	graph, reason, err := p.Graph(ctx, own)
 	if err != nil {
-		return d, programError(err)
+		return d, operator.ProgramError(err)
 	}
 	if d.Layout.NoNetwork = reason; reason == "" {
 		ref, err := cas.In(store).Put(ctx, graph)
@@ -236,7 +237,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	defer func() { pool.idle <- p }()
 	var absent []int
 	if r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient); err != nil {
-		return programError(err)
+		return operator.ProgramError(err)
 	}
 	if drawn.Rows == 0 { // The last step of an epoch may have no records for this replica.
 		for tensor := range m.TrainedEnds() {
@@ -295,7 +296,7 @@ type poolNetwork struct {
 func (n poolNetwork) Outputs(in model.Arrays, out []float32) error {
 	p := <-n.pool.idle
 	defer func() { n.pool.idle <- p }()
-	return programError(p.Outputs(n.parameters, in, out))
+	return operator.ProgramError(p.Outputs(n.parameters, in, out))
 }
 
 // close stops all processes.
@@ -307,13 +308,4 @@ func (pool *processPool) close() {
 		_ = p.Close() // The exit status of a process that was asked to stop is irrelevant.
 	}
 	pool.cleanup()
-}
-
-// programError marks an error in the user's program as permanent, because a retry would repeat it.
-func programError(err error) error {
-	var fault *program.Fault
-	if errors.As(err, &fault) {
-		return Permanent(err)
-	}
-	return err
 }

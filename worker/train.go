@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -64,7 +65,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrUnfit) {
 		return nil, Permanent(err)
 	} else if err != nil {
-		return nil, checkpointError(err)
+		return nil, operator.CheckpointError(err)
 	}
 	for _, note := range t.warmStart.Notes {
 		step.Notes.Notef("%s", note)

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
 // A job with validation data scores versions at a fixed interval, and outputs the best one. The choice depends only on
@@ -27,7 +28,7 @@ import (
 type validator struct {
 	bestTracker
 	metric  string
-	scorer  scorer
+	scorer  operator.Scorer
 	initial []float32 // initial embedding rows of the validation set's keys
 	release func()
 	warned  bool // about a prediction that is not finite
@@ -48,18 +49,18 @@ func (t *trainer) openValidator(ctx context.Context) error {
 	}
 	data := *t.config.Validation
 	data.Schema = t.config.Data.Schema // The records must be encoded as in training.
-	table, release, err := openTable(ctx, t.step, data)
+	table, release, err := operator.OpenTable(ctx, t.step, data)
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
 	}
-	v := &validator{metric: t.config.Score, release: release, scorer: scorer{model: t.model, table: table}}
+	v := &validator{metric: t.config.Score, release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
 	if v.metric == "" {
 		v.metric = usualScore(t.config.Model, data.Schema)
 	}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
-		v.scorer.rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
-		v.scorer.unknown = make([]bool, len(table.Keys()))
+		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
+		v.scorer.Unknown = make([]bool, len(table.Keys()))
 		for i, key := range table.Keys() {
 			t.model.InitializeRow(v.initial[i*d:(i+1)*d], key, t.plan.Seed)
 		}
@@ -84,19 +85,19 @@ const pullKeys = 1 << 18
 // pull reads the embedding rows of the validation set. Rows that still have their initial value are zeroed, as Evaluate
 // does for unknown keys.
 func (v *validator) pull(client *paramserver.Client, version uint64, parameters []float32) error {
-	if v.scorer.rows == nil {
+	if v.scorer.Rows == nil {
 		return nil
 	}
-	keys, d := v.scorer.table.Keys(), len(v.scorer.rows)/max(len(v.scorer.table.Keys()), 1)
+	keys, d := v.scorer.Table.Keys(), len(v.scorer.Rows)/max(len(v.scorer.Table.Keys()), 1)
 	for first := 0; first < len(keys); first += pullKeys {
 		end := min(first+pullKeys, len(keys))
-		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: v.scorer.rows[first*d : end*d]}); err != nil {
+		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: v.scorer.Rows[first*d : end*d]}); err != nil {
 			return err
 		}
 	}
 	for i := range keys {
-		row := v.scorer.rows[i*d : (i+1)*d]
-		if v.scorer.unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d]); v.scorer.unknown[i] {
+		row := v.scorer.Rows[i*d : (i+1)*d]
+		if v.scorer.Unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d]); v.scorer.Unknown[i] {
 			clear(row)
 		}
 	}
@@ -109,22 +110,21 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	if err := v.pull(client, version, t.parameters); err != nil {
 		return false, err
 	}
-	if v.scorer.params = t.parameters; t.pool != nil {
-		v.scorer.network = t.pool.network(t.parameters)
+	if v.scorer.Params = t.parameters; t.pool != nil {
+		v.scorer.Network = t.pool.network(t.parameters)
 	}
-	evaluation, records := t.model.NewEvaluation(), v.scorer.table.Records()
-	if err := v.scorer.evaluate(ctx, evaluation, records, v.scorer.table.Block); err != nil {
+	evaluation := t.model.NewEvaluation()
+	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
 		return false, err
 	}
 	if record, found := evaluation.Invalid(); found && !v.warned {
 		data := *t.config.Validation
 		data.Schema, v.warned = t.config.Data.Schema, true
-		t.step.Notes.Notef("validation scores are unreliable: %v", invalidPrediction(ctx, t.step.files().Of(data), data, record))
+		t.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, t.step.Files.Of(data), data, record))
 	}
-	metrics := metricsOf(evaluation, records)
-	score, ok := metrics[v.metric].(float64)
+	metrics := evaluation.Metrics()
+	score, ok := metrics[v.metric]
 	if !ok {
-		delete(metrics, "records")
 		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes", v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
 	}
 	t.cfg.Faults.At(fault.VersionScored, version)
@@ -132,9 +132,7 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	t.progress.recordScore(v.metric, score, v.score, time.Since(began))
 	values := make(map[string]float64)
 	for name, value := range metrics {
-		if value, isNumber := value.(float64); isNumber {
-			values[scorePrefix+name] = value
-		}
+		values[scorePrefix+name] = value
 	}
 	if err := t.series.collect(&t.objective, client); err != nil {
 		return false, err
@@ -162,7 +160,7 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
 	manifest, err := checkpoint.Find(ctx, t.cfg.Store, t.assignment.GetTraining(), t.validator.best)
 	if err != nil {
-		return trained, 0, checkpointError(fmt.Errorf("best checkpoint: %w", err))
+		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}
 	for _, part := range manifest.Parts {
 		for _, table := range part.Tables[:min(len(part.Tables), 1)] {

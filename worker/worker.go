@@ -1,9 +1,12 @@
-// Package worker runs a step's operator in a separate process. Start with Run.
+// Package worker runs a step's operator in a separate process. Start with [Run].
 //
-// All operators but train are functions from settings to outputs (type Operator). Train is a gang of workers: each carries
-// some of the training's replicas, or of their shards if the model is divided, computes their gradients and exchanges them for
-// the next version with the parameter servers. A worker holds no state worth saving; whoever carries a replica computes the
-// same bits.
+// It owns the task's session with the coordinator (worker.go, orders.go) and the training loop (train.go) of the
+// operators train and replicate. All other operators are functions from settings to outputs. They are implemented in
+// internal/operator, and exposed here as values of type [Operator].
+//
+// A training job is a gang of workers. Each computes the gradients of some replicas, or of their shards under model
+// parallelism, and exchanges them with the parameter servers for the next version. A worker holds no state that needs
+// a checkpoint: any worker that is assigned a replica computes a bit-for-bit identical gradient.
 package worker
 
 import (
@@ -14,9 +17,9 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/cache"
@@ -26,8 +29,10 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
 // Config configures a worker.
@@ -144,38 +149,23 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	files := source.New(store, spec.GetFiles()).Within(source.Access{
 		Buckets: scope.Buckets(spec.GetScope(), cfg.Storage), Private: scope.NewPrivate(cfg.Storage, cfg.Private...),
 	})
-	notes := &Notes{logger: cfg.Logger}
-	outputs, err := runOperator(ctx, cfg, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Notes: notes, Files: files}, session, o)
-	notes.addTo(outputs)
-	return outputs, err
+	op := operator.Lookup(spec.GetOperator())
+	if run := trainingOperators[spec.GetOperator()]; run != nil {
+		op = func(ctx context.Context, step Step) (map[string]any, error) { return run(ctx, cfg, step, session, o) }
+	} else if op == nil {
+		return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", spec.GetOperator()))
+	}
+	return operator.Run(ctx, op, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files})
 }
 
-func runOperator(ctx context.Context, cfg Config, step Step, session Session, o *orderState) (map[string]any, error) {
-	config, err := resolveSettings(ctx, step)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", step.Spec.GetOperator(), err)
-	}
-	step.Spec = proto.CloneOf(step.Spec)
-	step.Spec.Config = config
-	switch step.Spec.GetOperator() {
-	case "split":
-		return Split(ctx, step)
-	case "train":
-		return train(ctx, cfg, step, session, o)
-	case "replicate":
-		return replicate(ctx, cfg, step, session, o)
-	case "evaluate":
-		return Evaluate(ctx, step)
-	case "export":
-		return Export(ctx, step)
-	case "compare":
-		return Compare(ctx, step)
-	case "predict":
-		return Predict(ctx, step)
-	case "check":
-		return Check(ctx, step)
-	case "transform":
-		return Transform(ctx, step)
-	}
-	return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", step.Spec.GetOperator()))
+// trainingOperators are the operators that need the session, because they follow assignments and report progress.
+var trainingOperators = map[string]func(context.Context, Config, Step, Session, *orderState) (map[string]any, error){
+	"train":     train,
+	"replicate": replicate,
+}
+
+// dependsOnNode reports whether an error may be specific to this node: a program could not be started, or a disk is
+// full or read-only. The leader then reschedules the task on another node without counting a failure.
+func dependsOnNode(err error) bool {
+	return errors.As(err, new(*plugin.StartError)) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS)
 }

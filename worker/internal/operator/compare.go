@@ -1,0 +1,130 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Compare implements the "compare" operator, which scores two models on the same records and reports whether the first
+// is better.
+var Compare = define("compare", runCompare)
+
+func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (map[string]any, error) {
+	candidate, err := scoreForComparison(ctx, step, &config, config.Model)
+	if err != nil {
+		return nil, fmt.Errorf("model: %w", err)
+	}
+	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels), "score": candidate.evaluation.Metrics()[config.Metric]}
+	if config.Against == nil {
+		outputs["better"] = true
+		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
+		return outputs, nil
+	}
+	if err := checkSameTask(config.Model.Schema, config.Against.Schema); err != nil {
+		return nil, Permanent(err)
+	}
+	baseline, err := scoreForComparison(ctx, step, &config, *config.Against)
+	if err != nil {
+		return nil, fmt.Errorf("against: %w", err)
+	}
+	if err := checkSameRecords(candidate.labels, baseline.labels); err != nil {
+		return nil, Permanent(err)
+	}
+	outputs["score_against"] = baseline.evaluation.Metrics()[config.Metric]
+	result, err := candidate.evaluation.Compare(baseline.evaluation, config.Confidence)
+	if err != nil {
+		return nil, Permanent(err)
+	}
+	outputs["difference"], outputs["low"], outputs["high"] = result.Difference, result.Low, result.High
+	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance)
+	step.Logger.Info("models compared", "outputs", outputs)
+	return outputs, nil
+}
+
+// isBetter decides by the lower bound of the confidence interval. With a tolerance, it is a non-inferiority test.
+func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
+	if tolerance > 0 {
+		return c.Low >= -tolerance
+	}
+	return c.Low > 0 && c.Low >= atLeast
+}
+
+// scoredModel is the evaluation of one model. labels holds the label of each record in a model-independent encoding.
+type scoredModel struct {
+	evaluation *model.Evaluation
+	labels     []float32
+}
+
+// scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
+func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained) (*scoredModel, error) {
+	s, data, release, err := openScorer(ctx, step, trained, config.Data)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	v := &scoredModel{evaluation: s.Model.NewEvaluation()}
+	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
+	if err := v.evaluation.CompareBy(config.Metric); err != nil {
+		return nil, Permanent(err)
+	}
+	if err := s.evaluateAll(ctx, v.evaluation, data); err != nil {
+		return nil, err
+	}
+	v.labels = canonicalLabels(s.Table, data.Schema)
+	return v, nil
+}
+
+// canonicalLabels returns the label of every record: the unnormalized target for regression, or the alphabetical rank
+// of the class.
+func canonicalLabels(table *dataloader.Table, schema model.Schema) []float32 {
+	values := make([]float32, 0, table.Records())
+	ranks := make([]float32, len(schema.Classes))
+	sorted := slices.Sorted(slices.Values(schema.Classes))
+	for i, class := range schema.Classes {
+		ranks[i] = float32(slices.Index(sorted, class))
+	}
+	for first := 0; first < table.Records(); first += scoreBlock {
+		b := table.Block(first, min(first+scoreBlock, table.Records()))
+		for _, label := range b.Labels {
+			values = append(values, ranks[label])
+		}
+		for _, target := range b.Targets {
+			values = append(values, target/schema.Target.Scale+schema.Target.Offset)
+		}
+	}
+	return values
+}
+
+// checkSameTask returns an error unless two models predict the same column with the same classes.
+func checkSameTask(a, b model.Schema) error {
+	switch {
+	case a.Label != b.Label:
+		return fmt.Errorf("the models predict different columns: %s and %s", a.Label, b.Label)
+	case a.IsNumber() != b.IsNumber():
+		return fmt.Errorf("one model is a regression model and the other is a classifier for column %s", a.Label)
+	case !slices.Equal(slices.Sorted(slices.Values(a.Classes)), slices.Sorted(slices.Values(b.Classes))):
+		return fmt.Errorf("the models have different classes for column %s: %.100q and %.100q; set 'classes' in the split step to make them match", a.Label, a.Classes, b.Classes)
+	}
+	return nil
+}
+
+// checkSameRecords returns an error if the models were scored on different records, which happens when only one of them
+// can read a record.
+func checkSameRecords(a, b []float32) error {
+	same := len(a) == len(b)
+	for i := 0; same && i < len(a); i++ {
+		// Each model normalizes targets differently, so allow for rounding.
+		same = max(a[i]-b[i], b[i]-a[i]) <= 1e-4*max(1, a[i], -a[i])
+	}
+	if !same {
+		return errors.New("the models handle missing values differently, so they cannot read the same records; compare them on a dataset without invalid records")
+	}
+	return nil
+}

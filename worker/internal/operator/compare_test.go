@@ -1,0 +1,121 @@
+package operator_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/worker/internal/operator"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// comparedModels returns an evaluation set with a model that has learned something and one that has hardly begun.
+func comparedModels(t *testing.T, store blob.Store, predict string) (exam dataloader.Dataset, good, poor model.Trained) {
+	t.Helper()
+	var text strings.Builder
+	text.WriteString("a,b,outcome\n")
+	for i := range 2000 {
+		a, b, rest := i*7%40, i*i%23, i*13%37-18
+		outcome := 3*a - 2*b + rest - 35
+		if predict == "class" {
+			outcome = min(max(outcome, 0), 1)
+		}
+		fmt.Fprintf(&text, "%d,%d,%d\n", a, b, outcome)
+	}
+	path := filepath.Join(t.TempDir(), "table.csv")
+	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	split, err := operator.Split(t.Context(), newStep(t, store, workflow.SplitConfig{Data: path, Label: "outcome", Predict: predict, Holdout: 0.3}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	train := split["train"].(dataloader.Dataset)
+	trained := func(epochs int, rate float32) model.Trained {
+		m, params := fit(t, model.Spec{}, train, epochs, rate, 0)
+		return model.Trained{Checkpoint: commitModel(t, store, m, params), Digest: m.Digest(params), Schema: train.Schema}
+	}
+	return split["test"].(dataloader.Dataset), trained(5, 0.1), trained(1, 1e-3)
+}
+
+func TestCompareTellsTheBetterModel(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	exam, good, poor := comparedModels(t, store, "class")
+	compare := func(config workflow.CompareConfig) map[string]any {
+		t.Helper()
+		config.Data, config.Confidence = exam, 0.95
+		outputs, err := operator.Compare(t.Context(), newStep(t, store, config))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return outputs
+	}
+	for _, metric := range []string{"", "accuracy", "log_loss", "auc"} {
+		up := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: metric})
+		if up["better"] != true || up["low"].(float64) <= 0 || up["low"].(float64) > up["difference"].(float64) || up["high"].(float64) < up["difference"].(float64) {
+			t.Errorf("%s of a better model: %v", metric, up)
+		}
+		down := compare(workflow.CompareConfig{Model: poor, Against: &good, Metric: metric})
+		if down["better"] != false || down["difference"].(float64) != -up["difference"].(float64) || down["score"] != up["score_against"] {
+			t.Errorf("%s of a worse model: %v, the other way: %v", metric, down, up)
+		}
+		same := compare(workflow.CompareConfig{Model: good, Against: &good, Metric: metric})
+		if same["better"] != false || same["difference"].(float64) != 0 {
+			t.Errorf("%s of the same model: %v", metric, same)
+		}
+		if same := compare(workflow.CompareConfig{Model: good, Against: &good, Metric: metric, Tolerance: 0.01}); same["better"] != true {
+			t.Errorf("%s of the same model, with a tolerance: %v", metric, same)
+		}
+	}
+	scores, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: exam, Model: good}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := compare(workflow.CompareConfig{Model: good})
+	if _, has := first["difference"]; has || first["better"] != true || first["metric"] != "log_loss" || first["score"] != scores["log_loss"] {
+		t.Errorf("without another model: %v, evaluate says %v", first, scores["log_loss"])
+	}
+	if much := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: "auc", AtLeast: 0.99}); much["better"] != false {
+		t.Errorf("better by 0.99: %v", much)
+	}
+}
+
+func TestCompareRefusesWhatCannotBeCompared(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	exam, classifier, _ := comparedModels(t, store, "class")
+	numbers, good, poor := comparedModels(t, store, "number")
+	outputs, err := operator.Compare(t.Context(), newStep(t, store, workflow.CompareConfig{Data: numbers, Model: good, Against: &poor, Confidence: 0.95}))
+	if err != nil || outputs["better"] != true || outputs["metric"] != "rmse" || outputs["score"].(float64) >= outputs["score_against"].(float64) {
+		t.Errorf("models of a number: %v, %v", outputs, err)
+	}
+	few := exam
+	few.Records = 2
+	few.Selection = &dataloader.Selection{Seed: exam.Selection.Seed, Holdout: 0.002, Test: true}
+	for name, c := range map[string]struct {
+		config workflow.CompareConfig
+		want   string
+	}{
+		"another task":         {workflow.CompareConfig{Data: exam, Model: classifier, Against: &good}, "one model is a regression model"},
+		"a metric of numbers":  {workflow.CompareConfig{Data: exam, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
+		"hardly any record":    {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
+		"a class that is rare": {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier}, ""},
+	} {
+		c.config.Confidence = 0.95
+		if _, err := operator.Compare(t.Context(), newStep(t, store, c.config)); err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

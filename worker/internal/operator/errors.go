@@ -1,0 +1,71 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/model/program"
+)
+
+// Permanent marks err as an error that a retry would repeat, such as invalid data or an impossible shape.
+func Permanent(err error) error { return permanentError{err} }
+
+// IsPermanent reports whether any error in err's chain was marked by Permanent.
+func IsPermanent(err error) bool {
+	var p permanentError
+	return errors.As(err, &p)
+}
+
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
+// ProgramError marks an error in the user's program as permanent, because a retry would repeat it.
+func ProgramError(err error) error {
+	var fault *program.Fault
+	if errors.As(err, &fault) {
+		return Permanent(err)
+	}
+	return err
+}
+
+// DataError marks an error from package dataloader as permanent, unless it is a cancellation or a possibly transient
+// I/O error.
+func DataError(err error) error {
+	if err == nil {
+		return nil
+	}
+	var failed *fs.PathError
+	if errors.Is(err, bucket.ErrNoCredentials) { // The submitter had credentials, so it is the agent that lacks them.
+		err = fmt.Errorf("%w of the agent that ran this step, and restart the agent", err)
+	}
+	switch {
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return err
+	case errors.As(err, &failed) && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission):
+		return err
+	}
+	return Permanent(err)
+}
+
+// CheckpointError marks a damaged or missing checkpoint as permanent: checkpoints are immutable, so a retry would fail
+// again.
+func CheckpointError(err error) error {
+	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
+		return Permanent(err)
+	}
+	return err
+}
+
+// storedError marks a missing file as permanent, because exported files are immutable.
+func storedError(err error) error {
+	if errors.Is(err, blob.ErrNotFound) {
+		return Permanent(err)
+	}
+	return err
+}

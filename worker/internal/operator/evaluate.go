@@ -1,0 +1,69 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Evaluate implements the "evaluate" operator, which scores a trained model on a dataset. It outputs the metrics of
+// model.Evaluation, overall and for each configured slice.
+var Evaluate = define("evaluate", runEvaluate)
+
+func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig) (map[string]any, error) {
+	categories, err := config.Model.Schema.ParseCategories(config.Slices)
+	if err != nil {
+		return nil, Permanent(fmt.Errorf("slices: %w", err))
+	}
+	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	records := s.Table.Records()
+	evaluation := s.Model.NewEvaluation()
+	if err := s.evaluateAll(ctx, evaluation, data); err != nil {
+		return nil, err
+	}
+	outputs := metricsOf(evaluation, records)
+	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
+		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
+	}
+	if d, found := evaluation.Dominant(); found {
+		step.Notes.Notef("%v", atRecord(ctx, s.open, data, d.Record, fmt.Errorf(
+			"this record alone causes %.0f%% of the loss on %d records, and without it %s would be %.4g instead of %.4g; "+
+				"check its values and its label", 100*d.Share, records, d.Metric, d.Without, outputs[d.Metric])))
+	}
+	step.Logger.Info("model evaluated", "metrics", outputs)
+	if len(categories) == 0 {
+		return outputs, nil
+	}
+	if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
+		return nil, DataError(fmt.Errorf("slices: %w", err))
+	}
+	return outputs, nil
+}
+
+// absentClasses returns the classes that no record has. It returns nil if there are so many classes that this is
+// expected.
+func absentClasses(table *dataloader.Table, classes []string) (absent []string) {
+	const maxClasses = 20 // AUC is not computed for more classes than this.
+	if len(classes) > maxClasses {
+		return nil
+	}
+	seen := make([]bool, len(classes))
+	for first := 0; first < table.Records() && slices.Contains(seen, false); first += scoreBlock {
+		for _, label := range table.Block(first, min(first+scoreBlock, table.Records())).Labels {
+			seen[label] = true
+		}
+	}
+	for i, class := range classes {
+		if !seen[i] {
+			absent = append(absent, class)
+		}
+	}
+	return absent
+}

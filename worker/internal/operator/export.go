@@ -1,0 +1,157 @@
+package operator
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// dirDigits is the length of the digest prefix that names an exported model's directory.
+const dirDigits = 16
+
+// Export implements the "export" operator, which writes a trained model as a bundle to "models/<name>/<digest>/" in the
+// blob store. The coordinator registers the model version when the step succeeds.
+var Export = define("export", runExport)
+
+// runExport decodes the settings itself, because their type depends on the kind of model.
+func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]any, error) {
+	if file, is := fileSetting(step.Spec.GetConfig(), "model"); is {
+		return exportImported(ctx, step, file)
+	}
+	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
+		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
+		// that the files exist and that the run's team may use them.
+		if _, err := step.Store.Get(ctx, path.Join(version.Prefix, model.DescriptionFile), model.MaxDescriptionBytes); err != nil {
+			return nil, fmt.Errorf("%w", storedError(err))
+		}
+		return map[string]any{"model": version}, nil
+	}
+	config, err := decodeSettings[workflow.ExportConfig](step)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkModelName(config.Name); err != nil {
+		return nil, err
+	}
+	trained := config.Model
+	b, _, err := readTrained(ctx, step, trained)
+	if err != nil {
+		return nil, err
+	}
+	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
+		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Graph: b.Graph, Code: b.Code,
+	})
+	if err != nil {
+		return nil, err
+	}
+	step.Logger.Info("model exported", "model", config.Name, "prefix", prefix, "digest", trained.Digest)
+	return map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}, nil
+}
+
+// modelDir derives the directory of an exported model from its content, which makes exporting idempotent.
+func modelDir(name string, t model.Trained) string {
+	dir := path.Join("models", name, t.Digest[:dirDigits])
+	if p := t.Spec.Program; p != nil {
+		if digest := cmp.Or(p.Layout.Network, p.Code); digest != "" {
+			dir += "-" + digest[:dirDigits]
+		}
+	}
+	return dir
+}
+
+func checkModelName(name string) error {
+	if strings.Contains(name, "/") || blob.CheckKey(name) != nil {
+		return Permanent(fmt.Errorf("%q is not a valid model name; use letters, digits, '-', '_' and '.'", name))
+	}
+	return nil
+}
+
+// writeBundle writes a bundle to dir and returns its location. If dir holds another model with the same parameters but,
+// say, other column or class names, it uses a sibling directory. The description is written last, so its presence marks
+// a complete bundle. Existing files are replaced only if damaged, because a registered version may be served from them.
+func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bundle) (string, error) {
+	description, weights, err := b.Marshal()
+	if err != nil {
+		return "", err
+	}
+	for {
+		if err := writeWeights(ctx, store, path.Join(dir, model.WeightsFile), description, weights); err != nil {
+			return "", err
+		}
+		for name, content := range map[string][]byte{model.NetworkFile: b.Graph, model.CodeFile: b.Code} {
+			if content == nil {
+				continue
+			}
+			if err := store.Put(ctx, path.Join(dir, name), content); err != nil {
+				return "", err
+			}
+		}
+		created, err := store.Create(ctx, path.Join(dir, model.DescriptionFile), description)
+		if err != nil || created {
+			return dir, err
+		}
+		// An earlier attempt or another run has exported to this directory.
+		if _, err := store.Touch(ctx, path.Join(dir, model.DescriptionFile)); err != nil {
+			return "", err
+		}
+		same, err := matchesDescription(ctx, store, path.Join(dir, model.DescriptionFile), b, description)
+		if err != nil || same {
+			return dir, err
+		}
+		sum := sha256.Sum256(append([]byte(dir), description...))
+		dir += "-" + hex.EncodeToString(sum[:4])
+	}
+}
+
+// writeWeights writes a model's parameters unless they already exist. It replaces a damaged file, which is safe because
+// the directory is named after the digest of the original content.
+func writeWeights(ctx context.Context, store blob.Store, key string, description, weights []byte) error {
+	created, err := store.Create(ctx, key, weights)
+	if err != nil || created {
+		return err
+	}
+	existing, err := store.Get(ctx, key, model.MaxWeightsBytes)
+	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
+		return err
+	}
+	if bytes.Equal(existing, weights) {
+		_, err = store.Touch(ctx, key)
+		return err
+	}
+	if _, _, err := model.UnmarshalBundle(description, existing); err == nil {
+		_, err = store.Touch(ctx, key) // An older release wrote the same parameters in another encoding.
+		return err
+	}
+	return store.Put(ctx, key, weights)
+}
+
+// matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters.
+func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
+	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
+	if err != nil {
+		return false, err
+	}
+	var existing model.Bundle
+	if err := json.Unmarshal(content, &existing); err != nil {
+		return false, nil // The file is damaged, so its original content is unknown.
+	}
+	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
+	existing.Parallel = b.Parallel
+	again, _, err := existing.Marshal()
+	if err != nil {
+		return false, nil // The file is from a later edition, or is not a model description.
+	}
+	return bytes.Equal(again, description), nil
+}

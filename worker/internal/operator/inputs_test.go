@@ -1,0 +1,85 @@
+package operator
+
+import (
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+// A file that appeared after the run was submitted is no part of it. One that two inputs mean is there once.
+func TestOnlySubmittedFilesAreRead(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"a.csv", "b.csv"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	path := filepath.Join(dir, "a.csv")
+	step := Step{Spec: &weirv1.TaskSpec{Files: []*weirv1.InputFile{{Path: path}, {Path: "/other/a.csv"}, {Path: path}}}}
+	for _, name := range []string{dir, dir + "/*.csv", path} {
+		if found, err := step.resolve(t.Context(), name, dataloader.Preparation{}); err != nil || len(found) != 1 || found[0].Path != path {
+			t.Errorf("%s means %+v, error %v", name, found, err)
+		}
+	}
+}
+
+// A class that no record of a test half has is told: nothing else says that the metrics leave it out.
+func TestClassesWithoutRecordsAreFound(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.csv")
+	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,fraud\n", 3)+strings.Repeat("2,ok\n", 2000)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	train, test, err := dataloader.Describe(t.Context(), source.Open, dataloader.Description{Files: []dataloader.File{{Path: path}}, Label: "y", Holdout: 0.9, HoldOut: "last"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, half := range []struct {
+		data dataloader.Dataset
+		want []string
+	}{{train, nil}, {test, []string{"fraud"}}} {
+		table, err := dataloader.Open(t.Context(), source.Open, half.data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := absentClasses(table, half.data.Schema.Classes); !slices.Equal(got, half.want) {
+			t.Errorf("%d records lack %q, want %q", table.Records(), got, half.want)
+		}
+	}
+}
+
+// Nor does a model know a class that its training half lacks.
+func TestClassesThatNobodyTeachesAreTold(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.csv")
+	if err := os.WriteFile(path, []byte("x,y\n"+strings.Repeat("1,a\n2,b\n", 20)+strings.Repeat("2,B.\n", 5)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for order, isTold := range map[string]bool{"last": true, "random": false} {
+		logger := slog.New(slog.DiscardHandler)
+		step := Step{Spec: &weirv1.TaskSpec{Edition: uint32(edition.Newest), Config: fmt.Sprintf(`{"data": %q, "label": "y", "holdout": 0.2, "hold_out": %q}`, path, order)}, Logger: logger, Notes: &Notes{logger: logger}}
+		if _, err := Split(t.Context(), step); err != nil {
+			t.Fatal(err)
+		}
+		if told := strings.Contains(strings.Join(step.Notes.messages, "\n"), `has the class "B."`); told != isTold {
+			t.Errorf("%s: %q", order, step.Notes.messages)
+		}
+	}
+}
+
+// The message is for a person who could read the data from another machine.
+func TestMissingCredentialsAreThoseOfTheAgent(t *testing.T) {
+	err := DataError(&fs.PathError{Op: "open", Path: "s3://days/a.csv", Err: bucket.ErrNoCredentials})
+	if !IsPermanent(err) || !strings.HasSuffix(err.Error(), "in the environment of the agent that ran this step, and restart the agent") {
+		t.Errorf("%v", err)
+	}
+}

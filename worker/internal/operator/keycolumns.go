@@ -1,0 +1,155 @@
+package operator
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// keyColumns are the columns by which unique, group or a join compares records. Spellings of a value, such as 1.1 and
+// 1.10, are equal unless the column is exact.
+type keyColumns struct {
+	names   []string
+	indices []int  // indices in a record
+	exact   []bool // nil if no column is exact
+
+	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
+	setting string
+	notes   *Notes
+	// spelled holds the first spelling of each key that is not in canonical form; see remember.
+	spelled map[string][]string
+}
+
+func (t *transformation) newKeyColumns(setting string) *keyColumns {
+	k := &keyColumns{setting: setting, spelled: make(map[string][]string)}
+	if t.edition.Has(edition.ExactKeys) {
+		k.notes = t.step.Notes
+	}
+	return k
+}
+
+// keyColumns resolves the keys of unique or group.
+func (t *transformation) keyColumns(setting string, keys []string) (*keyColumns, error) {
+	k := t.newKeyColumns(setting)
+	for _, key := range keys {
+		name, isExact := t.keyColumn(key, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
+		index, err := t.columnIndex(name)
+		if err != nil {
+			return nil, err
+		}
+		k.addColumn(name, index, isExact)
+	}
+	return k, nil
+}
+
+// keyColumn returns the column that a key names. A column that is itself called exact(x) takes precedence.
+func (t *transformation) keyColumn(key string, exists func(name string) bool) (name string, isExact bool) {
+	if exists(key) || !t.edition.Has(edition.ExactKeys) {
+		return key, false
+	}
+	return workflow.ExactKey(key)
+}
+
+func (k *keyColumns) addColumn(name string, index int, isExact bool) {
+	k.names, k.indices, k.exact = append(k.names, name), append(k.indices, index), append(k.exact, isExact)
+}
+
+// value returns the comparison form of the i-th key column.
+func (k *keyColumns) value(record []string, i int) string {
+	if k.exact != nil && k.exact[i] {
+		return strings.TrimSpace(record[k.indices[i]])
+	}
+	return model.PlainValue(record[k.indices[i]])
+}
+
+// key returns a string that is equal for records with equal key values, including missing ones.
+func (k *keyColumns) key(record []string) string {
+	if len(k.indices) == 1 {
+		return k.value(record, 0)
+	}
+	var key strings.Builder
+	for i := range k.indices {
+		value := k.value(record, i)
+		fmt.Fprintf(&key, "%d:%s", len(value), value)
+	}
+	return key.String()
+}
+
+// isComplete reports whether no value of a record's key is empty.
+func (k *keyColumns) isComplete(record []string) bool {
+	for i := range k.indices {
+		if k.value(record, i) == "" {
+			return false
+		}
+	}
+	return true
+}
+
+// rawValues returns the key columns of a record as spelled in the file.
+func (k *keyColumns) rawValues(record []string) []string {
+	values := make([]string, len(k.indices))
+	for i, index := range k.indices {
+		values[i] = strings.Clone(record[index])
+	}
+	return values
+}
+
+// quote returns the key of a record for a message.
+func (k *keyColumns) quote(record []string) string {
+	return fmt.Sprintf("%.80q", strings.Join(k.rawValues(record), ", "))
+}
+
+// describeMerge returns how a record spells its key differently from the first record of that key, or "" if it does
+// not. first starts with the key columns. Surrounding spaces do not count.
+func (k *keyColumns) describeMerge(first, record []string) string {
+	for i, index := range k.indices {
+		if a, b := strings.TrimSpace(first[i]), strings.TrimSpace(record[index]); a != b {
+			return fmt.Sprintf("%.40q and %.40q count as the same key; if they are different, write exact(%s) instead of %[3]s",
+				a, b, k.names[i])
+		}
+	}
+	return ""
+}
+
+// warnIfMerged warns once if describeMerge finds a difference.
+func (k *keyColumns) warnIfMerged(first, record []string) {
+	if k.notes == nil {
+		return
+	}
+	if merge := k.describeMerge(first, record); merge != "" {
+		k.notes.Notef("%s: %s", k.setting, merge)
+		k.notes, k.spelled = nil, nil
+	}
+}
+
+// remember saves the spelling of a key's first record for checkMerge, for callers that store only keys. The usual
+// canonical spelling needs no memory.
+func (k *keyColumns) remember(key string, record []string, budget *memoryBudget) error {
+	for i, index := range k.indices {
+		if k.notes != nil && k.value(record, i) != strings.TrimSpace(record[index]) {
+			k.spelled[key] = k.rawValues(record)
+			return budget.charge(k.setting, k.spelled[key])
+		}
+	}
+	return nil
+}
+
+// checkMerge is warnIfMerged for a key whose first record was passed to remember.
+func (k *keyColumns) checkMerge(key string, record []string) {
+	if k.notes == nil {
+		return
+	}
+	first, isSpelled := k.spelled[key]
+	if !isSpelled {
+		var few [4]string
+		first = few[:0]
+		for i := range k.indices {
+			first = append(first, k.value(record, i))
+		}
+	}
+	k.warnIfMerged(first, record)
+}

@@ -1,0 +1,94 @@
+// Package operator implements the built-in operators that run as a single function call: split, transform, check,
+// evaluate, compare, predict and export. The operators that train are in package worker, which also owns the session
+// with the coordinator; this package sees only a [Step]. Start with [Run], and with compare.go for a short operator.
+//
+// Each operator registers itself from its own file:
+//
+//	var Count = define("count", runCount)
+//
+//	func runCount(ctx context.Context, step Step, config workflow.CountConfig) (map[string]any, error)
+//
+// Package workflow declares its settings and outputs. An operator may be rerun after a failure and its outputs are
+// cached, so it must be idempotent and deterministic.
+//
+// The training loop shares [OpenTable], [Scorer] and the functions that classify errors.
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader/cache"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
+)
+
+// Step is the input of an operator.
+type Step struct {
+	// Spec holds the operator's settings as JSON (package workflow has a type for each), the seed and the input files.
+	Spec  *weirv1.TaskSpec
+	Store blob.Store
+	// Files opens the files that Spec names. If it is nil, one is created from Store and Spec.
+	Files  *source.Files
+	Logger *slog.Logger
+	// Cache holds decoded datasets. If it is nil, each process keeps its own copy in memory.
+	Cache *cache.Folder
+	// Notes collects warnings for the user. If it is nil, they are discarded.
+	Notes *Notes
+}
+
+// Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a
+// retry would repeat with Permanent.
+type Operator func(ctx context.Context, step Step) (outputs map[string]any, err error)
+
+// registry holds the operators by name. It is filled during package initialization and read-only afterward.
+var registry = make(map[string]Operator)
+
+// define registers and returns an operator. The operator decodes the step's settings into a Config, calls run, and
+// prefixes any error with its name.
+func define[Config any](name string, run func(context.Context, Step, Config) (map[string]any, error)) Operator {
+	if registry[name] != nil {
+		panic("operator " + name + " is defined twice")
+	}
+	registry[name] = func(ctx context.Context, step Step) (outputs map[string]any, err error) {
+		config, err := decodeSettings[Config](step)
+		if err == nil {
+			outputs, err = run(ctx, step, config)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		return outputs, nil
+	}
+	return registry[name]
+}
+
+func decodeSettings[Config any](step Step) (config Config, err error) {
+	if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &config); err != nil {
+		return config, Permanent(fmt.Errorf("settings: %w", err))
+	}
+	return config, nil
+}
+
+// Lookup returns the operator with the given name, or nil if this package has none.
+func Lookup(name string) Operator { return registry[name] }
+
+// Run expands the model and dataset references in the step's settings, calls op, and adds the step's warnings to the
+// outputs. It sets step.Notes.
+func Run(ctx context.Context, op Operator, step Step) (map[string]any, error) {
+	step.Notes = &Notes{logger: step.Logger}
+	config, err := resolveSettings(ctx, step)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", step.Spec.GetOperator(), err)
+	}
+	step.Spec = proto.CloneOf(step.Spec)
+	step.Spec.Config = config
+	outputs, err := op(ctx, step)
+	step.Notes.addTo(outputs)
+	return outputs, err
+}

@@ -1,0 +1,145 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+)
+
+const (
+	// scoreBlock is the number of records scored per batch. The loss is summed per block first, so changing it changes
+	// results.
+	scoreBlock = 1024
+	// scoreValues limits the activations of a block to 64 MiB. Only convolutional models are large enough to need
+	// smaller blocks.
+	scoreValues = 16 << 20
+)
+
+// openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
+// records must be encoded as in training. The caller must call release.
+func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+	b, m, err := readTrained(ctx, step, trained)
+	if err != nil {
+		return nil, data, nil, err
+	}
+	stop, err := startProgram(ctx, step, b)
+	if err != nil {
+		return nil, data, nil, err
+	}
+	data = from
+	data.Schema = trained.Schema
+	table, releaseTable, err := OpenTable(ctx, step, data)
+	if err != nil {
+		stop()
+		return nil, data, nil, err
+	}
+	release = func() {
+		releaseTable()
+		stop()
+	}
+	if table.Records() == 0 {
+		release()
+		return nil, data, nil, Permanent(errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'"))
+	}
+	s = &Scorer{Model: m, Params: b.Parameters, Network: b.Network, Table: table, open: step.files().Of(data)}
+	if b.Rows != nil {
+		s.Rows = make([]float32, len(table.Keys())*m.Tables()[0].Dimension)
+		s.Unknown = make([]bool, len(table.Keys()))
+		b.Rows.Read(s.Rows, table.Keys(), func(index int) { s.Unknown[index] = true })
+	}
+	return s, data, release, nil
+}
+
+// Scorer evaluates a model on the records of a table.
+type Scorer struct {
+	Model  *model.Model
+	Params []float32
+	// Network computes a model that is not made of built-in layers.
+	Network model.Network
+	Table   *dataloader.Table
+	open    dataloader.Opener // opens the files of the dataset
+	// Rows holds an embedding row for each key of the table. unknown marks the keys that the model never saw in
+	// training.
+	Rows    []float32
+	Unknown []bool
+	batch   model.Batch // buffer for non-contiguous records
+}
+
+// score returns the metrics and the count of the given number of records. block returns a range of them.
+func (s *Scorer) score(ctx context.Context, records int, block func(first, end int) model.Batch) (map[string]any, error) {
+	evaluation := s.Model.NewEvaluation()
+	if err := s.evaluateBlocks(ctx, evaluation, records, block); err != nil {
+		return nil, err
+	}
+	return metricsOf(evaluation, records), nil
+}
+
+func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
+	metrics := map[string]any{"records": records}
+	for name, value := range evaluation.Metrics() {
+		metrics[name] = value
+	}
+	return metrics
+}
+
+// evaluateAll is Evaluate for the table that holds data, but fails if a prediction is not
+// finite.
+func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset) error {
+	if err := s.Evaluate(ctx, evaluation); err != nil {
+		return err
+	}
+	if record, found := evaluation.Invalid(); found {
+		return Permanent(InvalidPrediction(ctx, s.open, data, record))
+	}
+	return nil
+}
+
+// errNotFinite is the problem of a record for which the model returns NaN or infinity.
+var errNotFinite = errors.New("the prediction is NaN or infinite; " +
+	"check how the model handles the values of this record, such as an empty list or an extreme number")
+
+// InvalidPrediction returns errNotFinite with the file and number of a record, given its index in the dataset.
+func InvalidPrediction(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, record int) error {
+	return atRecord(ctx, open, data, record, errNotFinite)
+}
+
+// atRecord prefixes problem with the file and number of a record, given the record's index in the dataset.
+func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, record int, problem error) error {
+	left := record
+	err := dataloader.ReadTexts(ctx, open, data, []string{data.Schema.Label}, func([]string) error {
+		if left--; left < 0 {
+			return problem
+		}
+		return nil
+	})
+	if errors.Is(err, problem) {
+		return err
+	}
+	return fmt.Errorf("record %d of the dataset: %w", record+1, problem) // The table may come from the cache.
+}
+
+// Evaluate adds all records of the table to an evaluation.
+func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
+	return s.evaluateBlocks(ctx, evaluation, s.Table.Records(), s.Table.Block)
+}
+
+// evaluateBlocks adds the given number of records to an evaluation. block returns a range of them.
+func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluation, records int, block func(first, end int) model.Batch) error {
+	evaluation.Unknown(s.Unknown)
+	evaluation.Use(s.Network)
+	size := max(1, min(scoreBlock, scoreValues/s.Model.NumActivations()))
+	for first := 0; first < records; first += size {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		b := block(first, min(first+size, records))
+		b.Table = s.Rows
+		if err := evaluation.Add(s.Params, b); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// resolveSettings returns the step's settings with model and dataset references expanded. An exported model arrives as
+// a blob prefix, and gets the fields of a trained model, so that operators handle both alike. A table name given for a
+// dataset becomes a dataset with the schema of the step's model.
+func resolveSettings(ctx context.Context, step Step) (config string, err error) {
+	operator := workflow.OperatorNamed(step.Spec.GetOperator())
+	var settings map[string]json.RawMessage
+	if operator == nil || json.Unmarshal([]byte(step.Spec.GetConfig()), &settings) != nil {
+		return step.Spec.GetConfig(), nil // The operator reports the error.
+	}
+	changed := false
+	set := func(name string, value any) error {
+		changed = true
+		settings[name], err = json.Marshal(value)
+		return err
+	}
+	for _, setting := range operator.Settings.Settings {
+		value := settings[setting.Name]
+		if setting.Type.Kind != workflow.Model || value == nil {
+			continue
+		}
+		if _, isFile := fileSetting(step.Spec.GetConfig(), setting.Name); isFile {
+			if operator.Exports {
+				continue
+			}
+			return "", importedModelError(setting.Name, "a file", operator.Name)
+		}
+		if v, aliased := workflow.AliasedVersion(step.Spec.GetConfig()); aliased && v.Runtime != "" && operator.Exports {
+			continue
+		}
+		var exported model.Exported
+		if json.Unmarshal(value, &exported) == nil && exported.Runtime != "" {
+			return "", importedModelError(setting.Name, exported.Name, operator.Name)
+		}
+		var trained model.Trained
+		if err := json.Unmarshal(value, &trained); err != nil || trained.Digest == "" {
+			return "", Permanent(fmt.Errorf("%s: %.100s is not a model; pass a model name, or the unmodified model output of a step", setting.Name, value))
+		}
+		if trained.Prefix == "" || trained.Checkpoint != "" {
+			continue
+		}
+		if err := describeExported(ctx, step, &trained); err != nil {
+			return "", fmt.Errorf("%s: %w", setting.Name, err)
+		}
+		if err := set(setting.Name, trained); err != nil {
+			return "", err
+		}
+	}
+	for _, setting := range operator.Settings.Settings {
+		var table string
+		if setting.Type.Kind != workflow.Records || json.Unmarshal(settings[setting.Name], &table) != nil {
+			continue
+		}
+		var trained model.Trained
+		if err := json.Unmarshal(settings["model"], &trained); err != nil {
+			return "", Permanent(fmt.Errorf("model: %w", err))
+		}
+		data, err := tableFor(ctx, step, table, trained.Schema)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", setting.Name, err)
+		}
+		if err := set(setting.Name, data); err != nil {
+			return "", err
+		}
+	}
+	if !changed {
+		return step.Spec.GetConfig(), nil
+	}
+	content, err := json.Marshal(settings)
+	return string(content), err
+}
+
+// importedModelError rejects an imported model in an operator that depends on Weir's own input encoding.
+func importedModelError(setting, name, operator string) error {
+	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; export and serve it, "+
+		"then use 'weir predict', or pass its file to a command step", setting, name, operator))
+}
+
+// describeExported fills in t from the description file of an exported model.
+func describeExported(ctx context.Context, step Step, t *model.Trained) error {
+	content, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	if err != nil {
+		return storedError(err)
+	}
+	var bundle model.Bundle
+	if err := json.Unmarshal(content, &bundle); err != nil {
+		return Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
+	}
+	t.Checkpoint, t.Version, t.Spec, t.Schema, t.History = bundle.Checkpoint, bundle.TrainingVersion, bundle.Spec, bundle.Schema, bundle.History
+	return nil
+}
+
+// tableFor describes a table as a dataset with a model's schema.
+func tableFor(ctx context.Context, step Step, name string, schema model.Schema) (dataloader.Dataset, error) {
+	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatim(schema)})
+	if err != nil {
+		return dataloader.Dataset{}, DataError(err)
+	}
+	data, err := dataloader.DescribeLike(ctx, step.files().Open, files, schema)
+	if err != nil {
+		return data, DataError(err)
+	}
+	return data, nil
+}

@@ -1,0 +1,79 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+)
+
+// maxSliceValues is the number of most frequent values of a category that are scored separately.
+const maxSliceValues = 20
+
+// dataSlice is the set of records in which a category has one value.
+type dataSlice struct {
+	value   string // the lexically first of its spellings
+	records []int  // ascending
+}
+
+// scoreSlices returns the metrics for each value of the given categories.
+func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categories []model.Category) ([]map[string]any, error) {
+	var scores []map[string]any
+	for _, category := range categories {
+		parts, err := sliceBy(ctx, s.open, data, category)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range parts {
+			metrics, err := s.score(ctx, len(p.records), func(first, end int) model.Batch {
+				s.Table.Batch(p.records[first:end], &s.batch)
+				return s.batch
+			})
+			if err != nil {
+				return nil, err
+			}
+			metrics["slice"], metrics["value"] = category.String(), p.value
+			scores = append(scores, metrics)
+		}
+	}
+	return scores, nil
+}
+
+// sliceBy groups the records of a dataset by the values of a category. It returns at most maxSliceValues slices,
+// largest first.
+func sliceBy(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]dataSlice, error) {
+	var parts []dataSlice
+	indices := make(map[string]int)
+	record := 0
+	var names []model.ValueName
+	err := dataloader.ReadTexts(ctx, open, data, model.Columns([]model.Category{category}), func(fields []string) (err error) {
+		if names, err = category.AppendNames(names[:0], fields); err != nil {
+			return err
+		}
+		slices.SortFunc(names, func(a, b model.ValueName) int { return cmp.Compare(a.Value, b.Value) })
+		for i, name := range names {
+			index, known := indices[name.Value]
+			if !known {
+				index = len(parts)
+				indices[strings.Clone(name.Value)] = index
+				parts = append(parts, dataSlice{value: strings.Clone(name.Text)})
+			}
+			p := &parts[index]
+			if name.Text < p.value {
+				p.value = strings.Clone(name.Text)
+			}
+			if i == 0 || names[i-1].Value != name.Value {
+				p.records = append(p.records, record)
+			}
+		}
+		record++
+		return nil
+	})
+	slices.SortFunc(parts, func(a, b dataSlice) int {
+		return cmp.Or(cmp.Compare(len(b.records), len(a.records)), cmp.Compare(a.value, b.value))
+	})
+	return parts[:min(len(parts), maxSliceValues)], err
+}

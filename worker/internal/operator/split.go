@@ -1,0 +1,122 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// maxLoggedRecords is the number of invalid records that are logged individually.
+const maxLoggedRecords = 20
+
+// Split implements the "split" operator, which validates a table and splits it into a training set, a test set and
+// optionally a validation set.
+var Split = define("split", runSplit)
+
+func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
+	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header}
+	files, err := step.resolve(ctx, config.Data, preparation)
+	if err != nil {
+		return nil, DataError(err)
+	}
+	var testFiles []dataloader.File
+	if config.Test != "" {
+		if testFiles, err = step.resolve(ctx, config.Test, preparation); err != nil {
+			return nil, DataError(fmt.Errorf("test: %w", err))
+		}
+	}
+	if config.Robust {
+		config.Normalize = "robust"
+	}
+	var bad, unlabelled, merged, outliers int
+	firstBad, constant := "", false
+	leftOut := func(err error) {
+		if bad++; bad <= maxLoggedRecords {
+			step.Logger.Warn("record skipped", "error", err)
+		}
+		if dataloader.IsUnlabelled(err) {
+			unlabelled++
+		} else if firstBad == "" {
+			firstBad = err.Error()
+		}
+	}
+	parts, err := dataloader.Divide(ctx, step.files().Open, dataloader.Description{
+		Edition:          edition.Edition(step.Spec.GetEdition()),
+		Files:            files,
+		Test:             testFiles,
+		Header:           config.Header,
+		Label:            config.Label,
+		Predict:          config.Predict,
+		Classes:          config.Classes,
+		Ignore:           config.Ignore,
+		Zone:             config.Zone,
+		Categories:       config.Categories,
+		Threshold:        config.Threshold,
+		HoldOut:          config.HoldOut,
+		Normalize:        config.Normalize,
+		Missing:          config.Missing,
+		MissingValues:    config.MissingValues,
+		MissingIndicator: config.MissingIndicator,
+		Holdout:          config.Holdout,
+		Validation:       config.Validation,
+		Seed:             step.Spec.GetSeed(),
+		BadRecords:       config.BadRecords,
+		LeftOut:          leftOut,
+		Merged: func(column string, values int, example [2]string) {
+			merged += values
+			advice := "; use the category exact(" + column + ") to keep the spellings separate"
+			if column == config.Label {
+				advice = ""
+			}
+			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s", column, values, example[0], example[1], advice)
+		},
+		Coarse: func(column string, resolution float64) {
+			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests", column, resolution)
+		},
+		ConstantLabel: func() { constant = true },
+		Outlier: func(column string, o dataloader.Outlier) {
+			if outliers++; outliers <= workflow.MaxOutlierWarnings || column == config.Label {
+				step.Notes.Notef("%s", workflow.OutlierWarning(column, o, column == config.Label, config.Normalize))
+			}
+		},
+		Empty: func(file string) { step.Notes.Notef("%s is empty and was skipped", file) },
+		Unused: func(column string) {
+			step.Notes.Notef("column %q was left out because it has text or missing values and comes only from directory names or later files; to use it, add it to 'categories' or 'missing'; otherwise add it to 'ignore'", column)
+		},
+		Code: func(column string) { step.Notes.Notef("%s", workflow.CodeWarning(column, nil)) },
+		Foreign: func(file string, line int) {
+			step.Notes.Notef("%s:%d: the text is not valid UTF-8 and was read as Windows-1252; if accented letters look wrong, save the file as UTF-8", file, line)
+		},
+	})
+	if err != nil {
+		return nil, DataError(err)
+	}
+	train, test, all := parts.Train, parts.Test, parts.Train.Records+parts.Test.Records
+	if parts.Validation != nil {
+		all += parts.Validation.Records
+	}
+	if unlabelled > 0 {
+		step.Notes.Notef("%d of %d records have no label and were skipped", unlabelled, all+bad)
+	}
+	if bad > unlabelled {
+		step.Notes.Notef("%d of %d records are invalid and were skipped; the first is %s", bad-unlabelled, all+bad, firstBad)
+	}
+	if constant {
+		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
+			config.Label, train.Records)
+	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
+		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; check whether the records are sorted by class, or the class is spelled differently in the test set",
+			train.Records, train.Schema.Classes[absent])
+	}
+	step.Logger.Info("data split", "files", len(files), "train", train.Records, "test", test.Records, "bad", bad,
+		"features", len(train.Schema.Features), "classes", len(train.Schema.Classes))
+	outputs := map[string]any{"train": train, "test": test, "records": all, "bad_records": bad, "merged_values": merged}
+	if parts.Validation != nil {
+		outputs["validation"] = parts.Validation
+	}
+	return outputs, nil
+}

@@ -1,0 +1,545 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Transform implements the "transform" operator, which derives a table from others by joining, computing columns,
+// filtering, deduplicating, grouping and sorting.
+var Transform = define("transform", runTransform)
+
+func runTransform(ctx context.Context, step Step, config workflow.TransformConfig) (map[string]any, error) {
+	// Parquet needs the type of a new column before its values exist. A float64 fits almost all; if one value needs
+	// more, the step starts again with a wider type.
+	widened := make(map[string]dataloader.Storage)
+	for {
+		outputs, err := transform(ctx, step, config, widened)
+		if !errors.Is(err, errWidened) {
+			return outputs, err
+		}
+	}
+}
+
+var errWidened = errors.New("a new column needs a wider type")
+
+// transform writes the table once. widened holds the types of new columns that a float64 cannot hold; transform returns
+// errWidened after it changes the map.
+func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
+	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), budget: &memoryBudget{left: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
+	t.budget.bounded = t.budget.left > 0
+	if err := t.plan(ctx); err != nil {
+		return nil, DataError(err)
+	}
+	output, err := newTableOutput(ctx, step, config.To, t.outputFields(), t.markers, "")
+	if err != nil {
+		return nil, err
+	}
+	if err := t.run(ctx, output); err != nil {
+		return nil, err
+	}
+	table, err := output.close(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unmatched := false
+	for _, j := range t.joins {
+		if j.matchesNothing() {
+			step.Notes.Notef("%s", j.describeMismatch())
+			unmatched = unmatched || j.otherwise == "drop"
+		}
+	}
+	if output.encoder.Records == 0 && !unmatched {
+		step.Notes.Notef("all %d records were filtered out; check the 'where' condition", t.read)
+	}
+	if t.unique != nil && t.unique.dropped > 0 && config.HidesSort() {
+		step.Notes.Notef("%s", workflow.UniqueBeforeSort)
+	}
+	step.Logger.Info("table transformed", "from", t.read, "records", output.encoder.Records, "bytes", table.Bytes)
+	return map[string]any{"table": table, "records": output.encoder.Records}, nil
+}
+
+// transformation makes one pass over a table. A record grows as it is processed: the source columns come first, then
+// those of the joins, then the computed ones.
+type transformation struct {
+	config  workflow.TransformConfig
+	step    Step
+	markers model.Markers
+	budget  *memoryBudget
+	edition edition.Edition
+	widened map[string]dataloader.Storage // see transform
+
+	// tables holds the table of each column of the source and the joins, and origins their origins; see row.
+	tables  []tableColumn
+	origins []*formula.Origin
+
+	source      dataloader.Source
+	sourceNames []string // column names of the source
+	columns     []dataloader.Field
+	joins       []*join
+	computed    []*computedColumn
+	where       *boundFormula
+	unique      *distinctRecords
+	groups      *groups // nil unless records are grouped
+	selected    []int   // indices of the output columns, among the grouped columns if there are groups
+	names       []string
+
+	read int
+}
+
+// computedColumn is a column that a formula fills.
+type computedColumn struct {
+	*boundFormula
+	name  string
+	index int
+	// origin is the origin of values that are not copied from a field.
+	origin *formula.Origin
+	// beyondFloat and beyondInteger report that some value does not fit a float64, or an int64.
+	beyondFloat, beyondInteger bool
+}
+
+// originOf returns the origin that later formulas see for a value of the column.
+func (m *computedColumn) originOf(v formula.Value) *formula.Origin {
+	if origin := v.Origin(); origin != nil {
+		return origin
+	}
+	return m.origin
+}
+
+// observe records which types can hold a value of the column.
+func (m *computedColumn) observe(v formula.Value) {
+	if !v.Is || m.Kind() != formula.Number {
+		return
+	}
+	m.beyondFloat = m.beyondFloat || !v.FitsFloat()
+	if small := float64(int32(v.Number)); small != v.Number && !m.beyondInteger {
+		_, err := strconv.ParseInt(m.Format(v), 10, 64)
+		m.beyondInteger = err != nil
+	}
+}
+
+// widen returns errWidened if a value so far does not fit the type that its column has in a Parquet file.
+func (t *transformation) widen(columns []*computedColumn) error {
+	for _, m := range columns {
+		storage := dataloader.StoreInteger
+		if m.beyondInteger {
+			storage = dataloader.StoreText
+		}
+		if now := t.widened[m.name]; (m.beyondFloat || now != "") && now != storage && now != dataloader.StoreText {
+			t.widened[m.name] = storage
+			return errWidened
+		}
+	}
+	return nil
+}
+
+// tableColumn is a column of the source or of a join.
+type tableColumn struct {
+	types *columnTypes
+	name  string
+}
+
+// addTable registers the columns that a table adds to the record.
+func (t *transformation) addTable(ctx context.Context, source dataloader.Source, fields []dataloader.Field) {
+	types := newColumnTypes(ctx, t.step.files().Open, source)
+	for _, f := range fields {
+		t.tables, t.origins = append(t.tables, tableColumn{types, f.Name}), append(t.origins, nil)
+	}
+}
+
+// needOrigin gives a table column an origin, which includes it in type detection.
+func (t *transformation) needOrigin(index int) {
+	if index < len(t.tables) {
+		t.origins[index] = t.tables[index].types.origin(t.tables[index].name)
+	}
+}
+
+// memoryBudget is the memory that a step may still use for buffered records.
+type memoryBudget struct {
+	left    int64
+	bounded bool
+}
+
+// charge deducts the estimated size of a record, and returns an error if the budget is exhausted.
+func (r *memoryBudget) charge(what string, record []string) error {
+	bytes := int64(64)
+	for _, text := range record {
+		bytes += int64(len(text)) + 16
+	}
+	if r.left -= bytes; r.left < 0 && r.bounded {
+		return Permanent(fmt.Errorf("%s needs more than half of this step's memory; raise it, for example with resources: {memory: 4GiB}", what))
+	}
+	return nil
+}
+
+// columnIndex returns the index of the named column.
+func (t *transformation) columnIndex(name string) (int, error) {
+	if i := dataloader.FieldNamed(t.columns, name); i >= 0 {
+		return i, nil
+	}
+	names := make([]string, len(t.columns))
+	for i, f := range t.columns {
+		names[i] = f.Name
+	}
+	return 0, unknownColumnError(name, names)
+}
+
+func unknownColumnError(name string, names []string) error {
+	if near := workflow.Closest(name, names); near != "" {
+		return fmt.Errorf("unknown column %q (did you mean %q?)", name, near)
+	}
+	const listed = 20
+	more := ""
+	if len(names) > listed {
+		names, more = names[:listed], " …"
+	}
+	return fmt.Errorf("unknown column %q; available: %s%s", name, strings.Join(names, ", "), more)
+}
+
+func (t *transformation) columnIndices(names []string) ([]int, error) {
+	indices := make([]int, len(names))
+	for i, name := range names {
+		var err error
+		if indices[i], err = t.columnIndex(name); err != nil {
+			return nil, err
+		}
+	}
+	return indices, nil
+}
+
+// bind resolves the columns of a formula.
+func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
+	bound := &boundFormula{Formula: f, fields: make([]formula.Value, len(f.Columns())), notes: t.step.Notes}
+	for _, column := range f.Columns() {
+		index, err := t.columnIndex(column.Name)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", f, err)
+		}
+		if bound.indices = append(bound.indices, index); column.Kind == formula.Text {
+			t.needOrigin(index)
+		}
+	}
+	return bound, nil
+}
+
+// plan reads the headers and sets up every stage of the transformation.
+func (t *transformation) plan(ctx context.Context) error {
+	files, err := t.step.resolve(ctx, t.config.Data, dataloader.Preparation{ReadOptions: t.config.Read, Header: t.config.Header})
+	if err != nil {
+		return err
+	}
+	if t.source, err = t.step.newSource(files, t.config.Header, nil); err != nil {
+		return err
+	}
+	t.markers = t.source.Markers()
+	if t.columns, err = fieldsOf(ctx, t.step.files().Open, t.source, t.config.To, nil); err != nil {
+		return err
+	}
+	for _, f := range t.columns {
+		t.sourceNames = append(t.sourceNames, f.Name)
+	}
+	t.addTable(ctx, t.source, t.columns)
+	for _, config := range t.config.Join {
+		if err := t.addJoin(ctx, config); err != nil {
+			return fmt.Errorf("join: %s: %w", config.Data, err)
+		}
+	}
+	if err := t.planColumns(); err != nil {
+		return fmt.Errorf("new: %w", err)
+	}
+	if t.config.Where != "" {
+		f, err := formula.Parse(t.edition, t.config.Where)
+		if err != nil {
+			return fmt.Errorf("where: %s: %w", t.config.Where, err)
+		}
+		if t.where, err = t.bind(f); err != nil {
+			return fmt.Errorf("where: %w", err)
+		}
+		if f.OfMany() {
+			return fmt.Errorf("where: %s is an aggregate, but 'where' is evaluated per record", f.Names()[0])
+		}
+	}
+	if len(t.config.Unique) > 0 {
+		keys, err := t.keyColumns("unique", t.config.Unique)
+		if err != nil {
+			return fmt.Errorf("unique: %w", err)
+		}
+		t.unique = &distinctRecords{keyColumns: keys, seen: make(map[string]bool), budget: t.budget}
+	}
+	if t.groups != nil {
+		if t.groups.by, err = t.keyColumns("group", t.config.Group); err != nil {
+			return fmt.Errorf("group: %w", err)
+		}
+		grouped := make([]dataloader.Field, 0, len(t.groups.by.indices)+len(t.groups.totals))
+		for _, index := range t.groups.by.indices {
+			grouped = append(grouped, t.columns[index])
+		}
+		for _, total := range t.groups.totals {
+			grouped = append(grouped, t.fieldOfFormula(total.name, total.Formula))
+		}
+		t.columns = grouped
+	}
+	return t.selectColumns()
+}
+
+// fieldsOf returns the named columns of a source, or all of them if names is nil. It detects their types only if the
+// output format requires them.
+func fieldsOf(ctx context.Context, open dataloader.Opener, source dataloader.Source, to string, names []string) ([]dataloader.Field, error) {
+	if names == nil {
+		var err error
+		if names, err = source.Names(ctx, open); err != nil {
+			return nil, err
+		}
+	}
+	if dataloader.NeedsFields(to) {
+		return source.Fields(ctx, open, names)
+	}
+	fields := make([]dataloader.Field, len(names))
+	for i, name := range names {
+		fields[i] = dataloader.Field{Name: name, Storage: dataloader.StoreText}
+	}
+	return fields, nil
+}
+
+func (t *transformation) fieldOfFormula(name string, f *formula.Formula) dataloader.Field {
+	switch f.Kind() {
+	case formula.Number:
+		return dataloader.Field{Name: name, Storage: cmp.Or(t.widened[name], dataloader.StoreNumber), Quantity: true}
+	case formula.Truth:
+		return dataloader.Field{Name: name, Storage: dataloader.StoreBoolean}
+	}
+	return dataloader.Field{Name: name, Storage: dataloader.StoreText}
+}
+
+// planColumns sorts the new columns topologically, so that each follows those that it reads. A new column with the name
+// of an existing one reads the old value and replaces it.
+func (t *transformation) planColumns() error {
+	waiting := make(map[string]*formula.Formula)
+	for name, text := range t.config.New {
+		f, err := formula.Parse(t.edition, text)
+		if err != nil {
+			return fmt.Errorf("%s: %s: %w", name, text, err)
+		}
+		waiting[name] = f
+	}
+	if len(t.config.Group) > 0 {
+		t.groups = &groups{budget: t.budget, markers: &t.markers, indices: make(map[string]int)}
+	}
+	for len(waiting) > 0 {
+		ready := ""
+		for _, name := range slices.Sorted(maps.Keys(waiting)) {
+			if !slices.ContainsFunc(waiting[name].Columns(), func(c formula.Column) bool { return c.Name != name && waiting[c.Name] != nil }) {
+				ready = name
+				break
+			}
+		}
+		if ready == "" {
+			return fmt.Errorf("circular dependency: %s depend on each other", strings.Join(slices.Sorted(maps.Keys(waiting)), " and "))
+		}
+		f := waiting[ready]
+		delete(waiting, ready)
+		bound, err := t.bind(f)
+		if err != nil {
+			return err
+		}
+		computed := knownOrigin(&t.markers, formula.Type{Numbers: f.Kind() == formula.Number})
+		column := &computedColumn{boundFormula: bound, name: ready, origin: computed}
+		if f.OfMany() {
+			if t.groups == nil {
+				return fmt.Errorf("%s is an aggregate and requires the 'group' setting", f.Names()[0])
+			}
+			t.groups.totals = append(t.groups.totals, column)
+			continue
+		}
+		index := dataloader.FieldNamed(t.columns, ready)
+		if index < 0 {
+			index = len(t.columns)
+			t.columns = append(t.columns, dataloader.Field{})
+		}
+		t.columns[index] = t.fieldOfFormula(ready, f)
+		column.index, t.computed = index, append(t.computed, column)
+	}
+	return nil
+}
+
+// selectColumns resolves the output columns and their names.
+func (t *transformation) selectColumns() (err error) {
+	if t.config.Columns != nil {
+		if t.selected, err = t.columnIndices(t.config.Columns); err != nil {
+			return fmt.Errorf("columns: %w", err)
+		}
+	} else {
+		for i := range t.columns {
+			t.selected = append(t.selected, i)
+		}
+	}
+	for _, old := range slices.Sorted(maps.Keys(t.config.Rename)) {
+		if _, err := t.columnIndex(old); err != nil {
+			return fmt.Errorf("rename: %w", err)
+		}
+	}
+	for _, index := range t.selected {
+		name := t.columns[index].Name
+		if renamed := t.config.Rename[name]; renamed != "" {
+			name = renamed
+		}
+		t.names = append(t.names, name)
+	}
+	return nil
+}
+
+// outputFields returns the columns of the output table.
+func (t *transformation) outputFields() []dataloader.Field {
+	fields := make([]dataloader.Field, len(t.selected))
+	for i, index := range t.selected {
+		fields[i] = t.columns[index]
+		fields[i].Name = t.names[i]
+	}
+	return fields
+}
+
+// run reads the source and writes the transformed records.
+func (t *transformation) run(ctx context.Context, output *tableOutput) error {
+	selected := make([]string, len(t.selected))
+	var typedColumns []*computedColumn                                      // columns whose type the file declares
+	if format, _ := dataloader.FormatOf(t.config.To); format == "parquet" { // newTableOutput has checked the name.
+		if typedColumns = t.computed; t.groups != nil {
+			typedColumns = slices.Concat(t.computed, t.groups.totals)
+		}
+	}
+	write := func(record []string) error {
+		if err := t.widen(typedColumns); err != nil {
+			return err
+		}
+		for i, index := range t.selected {
+			selected[i] = record[index]
+		}
+		return output.add(ctx, selected)
+	}
+	var sorted *sortedRecords
+	if len(t.config.Sort) > 0 {
+		keys, err := t.sortKeys()
+		if err != nil {
+			return Permanent(fmt.Errorf("sort: %w", err))
+		}
+		sorted = &sortedRecords{keys: keys, budget: t.budget, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
+	}
+	last := func(r row) error { return write(r.fields) }
+	if sorted != nil {
+		last = sorted.add
+	}
+	next := last
+	if t.groups != nil {
+		next = t.groups.add
+	}
+	isUniqueLast := t.unique != nil && sorted != nil && t.groups == nil && t.config.SortsFirst()
+	if all := next; t.unique != nil && !isUniqueLast {
+		next = func(r row) error {
+			if isNew, err := t.unique.add(r.fields); err != nil || !isNew {
+				return err
+			}
+			return all(r)
+		}
+	}
+	if err := t.readSource(ctx, t.withTimeFormatChecks(next)); err != nil {
+		return err
+	}
+	if t.groups != nil {
+		if err := t.groups.each(last); err != nil {
+			return err
+		}
+	}
+	if sorted == nil {
+		return nil
+	}
+	return sorted.each(func(record []string) error {
+		if isUniqueLast {
+			if isNew, err := t.unique.add(record); err != nil || !isNew {
+				return err
+			}
+		}
+		return write(record)
+	})
+}
+
+// readSource calls next for each record that passes the sample, the joins and the filter. The row is valid until next
+// returns.
+func (t *transformation) readSource(ctx context.Context, next func(row) error) error {
+	var record []string
+	var names []string // of the record's columns, which differ from t.columns if there are groups
+	for _, column := range t.tables {
+		names = append(names, column.name)
+	}
+	for _, column := range t.computed {
+		if column.index == len(names) {
+			names = append(names, column.name)
+		}
+	}
+	origins := make([]*formula.Origin, len(names))
+	var nextErr error // from next, as opposed to an error in the data
+	err := t.source.Read(ctx, t.step.files().Open, t.sourceNames, func(fields []string, at *dataloader.Place) error {
+		t.read++
+		if share := t.config.Sample; share > 0 {
+			draw := float64(random.Uint64(random.Key{Seed: t.step.Spec.GetSeed(), Purpose: random.Sample}, uint64(t.read-1))>>11) / (1 << 53)
+			if draw >= share {
+				return nil
+			}
+		}
+		wrapErr := func(index int, err error) error {
+			if index < len(t.sourceNames) {
+				return at.Wrong(index, err)
+			}
+			return fmt.Errorf("%s: column %s: %w", at.Later(), names[index], err)
+		}
+		record = append(record[:0], fields...)
+		for _, j := range t.joins {
+			var found bool
+			if record, found = j.extend(record); found {
+				continue
+			}
+			j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices)
+			if j.otherwise == "keep" {
+				continue
+			}
+			if j.otherwise == "drop" {
+				return nil
+			}
+			return wrapErr(j.left.indices[0], fmt.Errorf("%q has no match in %s", record[j.left.indices[0]], j.name))
+		}
+		record = slices.Grow(record, len(names)-len(record))[:len(names)]
+		copy(origins, t.origins)
+		r := row{record, origins, wrapErr}
+		for _, column := range t.computed {
+			v, err := column.evaluate(r, &t.markers)
+			if err != nil {
+				return err
+			}
+			record[column.index], origins[column.index] = column.Format(v), column.originOf(v)
+			column.observe(v)
+		}
+		if t.where != nil {
+			if v, err := t.where.evaluate(r, &t.markers); !v.True() {
+				return err
+			}
+		}
+		nextErr = next(r)
+		return nextErr
+	})
+	if nextErr != nil && errors.Is(err, nextErr) {
+		return nextErr
+	}
+	return DataError(err)
+}
