@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A column of amounts is the same numbers as without signs, in every format of text.
+// Currency amounts parse to the same numbers as plain values, in every text format.
 func TestAmountsAreNumbers(t *testing.T) {
 	var plain, signed, lines strings.Builder
 	for _, b := range []*strings.Builder{&plain, &signed} {
@@ -32,7 +32,7 @@ func TestAmountsAreNumbers(t *testing.T) {
 			want = got.halves[0].features
 		}
 		if !slices.Equal(got.halves[0].features, want) {
-			t.Errorf("%s: other numbers", f[0])
+			t.Errorf("%s: features differ", f[0])
 		}
 		p, err := Inspect(t.Context(), openBytes([]byte(f[1])), []string{f[0]}, 0)
 		if err != nil || p.Columns[0].Type != TypeNumber || p.Columns[0].Odd > 0 {

@@ -7,14 +7,14 @@ import (
 	"io"
 )
 
-// arrayFile is a file whose header says how many records of one size follow. It is read from front to back.
+// ArrayFile streams a file whose header declares a number of fixed-size records, as in the NPY and IDX formats.
 type arrayFile struct {
 	name    string
 	content *bufio.Reader
 	records int
 }
 
-// shortened makes an error of one that came while something was read.
+// ReadError wraps an error from reading the named part of the file. It reports an early EOF as truncation.
 func (a *arrayFile) shortened(err error, what string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%s is truncated in %s; copy or download the file again", a.name, what)
@@ -22,7 +22,8 @@ func (a *arrayFile) shortened(err error, what string) error {
 	return fmt.Errorf("%s, in %s: %w", a.name, what, err)
 }
 
-// readInto fills dst with a record, or returns io.EOF behind the last one.
+// ReadInto fills dst with the next record, whose index is record. After the last record it returns io.EOF, or an error
+// if the file has trailing data.
 func (a *arrayFile) readInto(dst []byte, record int) error {
 	if record < a.records {
 		if _, err := io.ReadFull(a.content, dst); err != nil {

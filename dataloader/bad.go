@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// recordError is wrong with a single record, whose place it names. The reader can go on behind it.
+// RecordError is an error in a single record. Its message includes the record's position, and the reader can continue
+// with the next record.
 type recordError struct {
 	error
-	ofLabel bool // It is about the column to predict.
+	ofLabel bool // The error concerns the label column.
 }
 
 func (e *recordError) Unwrap() error { return e.error }
 
-// valueError says that a value is missing, or is none that its column may have.
+// ValueError reports a value that is missing, or invalid for its column.
 type valueError struct {
 	text   string
-	advice string // where the usual one does not fit
+	advice string // replaces the default advice, if set
 }
 
 func (e *valueError) Error() string { return e.text }
 
-// advise adds to an error that ends the reading what a person can do about the value that is wrong.
+// withAdvice appends a suggested fix to a fatal error that an invalid value caused.
 func advise(err error) error {
 	var record *recordError
 	var value *valueError
@@ -42,23 +43,23 @@ func advise(err error) error {
 	return fmt.Errorf("%w; %s", err, advice)
 }
 
-// classError says that a data set has no room for a class. That is no mistake of one record.
+// ClassError reports that a class cannot be added to the dataset. It is fatal: skipping the record would not help.
 type classError struct{ error }
 
 func (e *classError) Unwrap() error { return e.error }
 
-// badRecords counts the records that are left out since they cannot be read. Which these are follows from the files and the columns
-// that are read, so every pass over a data set leaves out the same.
+// BadRecords tracks the invalid records that are skipped, up to a limit. Which records are invalid depends only on the
+// files and the bound columns, so every pass over a dataset skips the same ones.
 type badRecords struct {
 	allowed int
 	count   int
-	first   []string // what is wrong with them
-	numbers []int64  // of all of them, each among the records of its file
+	first   []string // errors of the first MaxListedErrors skipped records
+	numbers []int64  // index of each skipped record within its file
 	report  func(error)
 }
 
-// leaveOut returns nil if the reader may go on without the record that an error is about, and otherwise the error to end with. number is
-// that of the record in its file.
+// Skip counts the record with the given index in its file as invalid, and returns nil if the reader may continue
+// without it. Otherwise it returns the error that ends the read. A nil receiver allows no invalid records.
 func (b *badRecords) leaveOut(number int64, err error) error {
 	var record *recordError
 	var class *classError
@@ -79,7 +80,7 @@ func (b *badRecords) leaveOut(number int64, err error) error {
 	return nil
 }
 
-// noRecords says why nothing is left of a data set whose first file has this path.
+// errNoRecords returns the error for a dataset without any valid record. path is its first file.
 func (b *badRecords) noRecords(path string) error {
 	if b.count > 0 {
 		return fmt.Errorf("all %d records are invalid: %s", b.count, strings.Join(b.first, "; "))

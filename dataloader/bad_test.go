@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Without its bad records a data set is the one that never had them, whatever its format and its halves.
+// Skipping invalid records gives the same dataset as a file without them, for each format and holdout method.
 func TestBadRecordsAreLeftOut(t *testing.T) {
 	var good, bad, lines strings.Builder
 	good.WriteString("x,y,label\n")
@@ -19,7 +19,7 @@ func TestBadRecordsAreLeftOut(t *testing.T) {
 		fmt.Fprintf(&good, "%d.5,%d,%d\n", i, i, i%2)
 		fmt.Fprintf(&bad, "%d.5,%d,%d\n", i, i, i%2)
 		fmt.Fprintf(&lines, `{"x": %d.5, "y": %d, "label": %d}`+"\n", i, i, i%2)
-		if i%400 == 100 { // The class 7 is in no record that can be read.
+		if i%400 == 100 { // Class 7 occurs only in invalid records.
 			bad.WriteString("x,1,7\n1,2\n\"3\" ,4,1\n")
 			lines.WriteString(`{"x": "x", "y": 1, "label": 7}` + "\n" + `{"late": 1}` + "\n{\n")
 		}
@@ -52,7 +52,7 @@ func TestBadRecordsAreLeftOut(t *testing.T) {
 	}
 }
 
-// checkTexts compares the texts of the column y with its numbers.
+// checkStrings verifies that ReadTexts and Open return the same records, by comparing column y.
 func checkTexts(t *testing.T, d Description) {
 	t.Helper()
 	d.Normalize, d.LeftOut = "none", nil
@@ -75,11 +75,11 @@ func checkTexts(t *testing.T, d Description) {
 		numbers = append(numbers, fmt.Sprint(table.features[2*r+1]))
 	}
 	if !slices.Equal(texts, numbers) {
-		t.Errorf("%s: the texts %q belong to the records %q", d.Files[0].Path, texts, numbers)
+		t.Errorf("%s: ReadTexts returned %q, Open returned %q", d.Files[0].Path, texts, numbers)
 	}
 }
 
-// Columns of a Parquet file are read one after the other, and each may have bad values of its own.
+// Parquet is decoded column by column, and each column may have invalid values.
 func TestBadRowsOfParquet(t *testing.T) {
 	var rows strings.Builder
 	rows.WriteString("x,y,label\n")
@@ -97,7 +97,7 @@ func TestBadRowsOfParquet(t *testing.T) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	checkTexts(t, Description{Files: []File{{Path: path}}, Label: "label", Holdout: 0.3, Seed: 2, BadRecords: 1})
-	// The city is missing in every fourth row, and no number in the others.
+	// city is missing in every fourth row, and is not a number in the others.
 	d := Description{Files: []File{{Path: "testdata/types.parquet"}}, Label: "label", Ignore: []string{"when", "day", "list", "price"}, Holdout: 0.5, BadRecords: 7}
 	var first string
 	d.LeftOut = func(err error) { first += err.Error() + "\n" }
@@ -107,7 +107,7 @@ func TestBadRowsOfParquet(t *testing.T) {
 	}
 }
 
-// What is wrong with a file, and not with a record, is no matter of a budget.
+// The bad-record limit does not apply to errors in the file as a whole.
 func TestBudgetIsForRecordsAlone(t *testing.T) {
 	var manyClasses strings.Builder
 	manyClasses.WriteString("x,y\n")
@@ -127,7 +127,7 @@ func TestBudgetIsForRecordsAlone(t *testing.T) {
 	}
 }
 
-// A data set of which every record was left out has records, only none that can be read.
+// If every record is invalid, the error reports that, rather than an empty dataset.
 func TestAllRecordsAreBad(t *testing.T) {
 	for name, content := range map[string]string{
 		"a.csv":   "x,y\na,1\nb,2\nc,1\n",

@@ -14,7 +14,7 @@ type baselineSample struct {
 	// categories has the indexes of the sampled categories: for each column, the first that reads only this column and has
 	// one value per record. It is nil before the first block.
 	categories []int
-	starts     []int // of each category's keys in the current record
+	starts     []int // offset of each category's keys for the current record
 }
 
 // sampleBaseline adds a block of training records.
@@ -75,7 +75,8 @@ func (s *survey) baseline(schema *model.Schema) *drift.Baseline {
 	for i, index := range sample.categories {
 		category := s.categories[index]
 		term := category.Terms[0]
-		// Recent requests all have the same hour or month, so the shares of a time would always differ.
+		// Recent requests all have the same hour or month, so the frequencies of a time category would always show
+		// drift.
 		shares := !term.TakesTimes()
 		baseline.Columns = append(baseline.Columns, sample.sampler.Category(term.Column, category.String(), i, missingKeys(schema, category), shares))
 	}
@@ -85,8 +86,8 @@ func (s *survey) baseline(schema *model.Schema) *drift.Baseline {
 	return baseline
 }
 
-// missingKeys returns the keys that missing values of a single-column category had in the survey. Placeholders such as
-// "?" had keys of their own, because it was not yet known that the column holds only numbers.
+// missingKeys returns the keys that missing values of a single-column category had during the split. Placeholders such
+// as "?" had separate keys, because the column was not yet known to be numeric.
 func missingKeys(schema *model.Schema, category model.Category) (missing []uint64) {
 	markers, texts := schema.Markers(), []string{""}
 	if slices.Contains(schema.Quantities, category.Terms[0].Column) {
@@ -95,7 +96,7 @@ func missingKeys(schema *model.Schema, category model.Category) (missing []uint6
 	keys, _ := model.BindCategories([]model.Category{category}, func(string) (int, error) { return 0, nil }) // Only the lookup can fail.
 	keys.UseMarkers(markers, nil)
 	for _, text := range texts {
-		missing, _, _ = keys.Read(missing, []string{text}) // A text that cannot be read has no key.
+		missing, _, _ = keys.Read(missing, []string{text}) // An invalid value has no key.
 	}
 	return missing
 }

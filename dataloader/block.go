@@ -6,36 +6,37 @@ import (
 	"slices"
 )
 
-// blockRows is how many records are decoded together: enough to be worth a call, few enough to stay in the cache.
+// BlockRows is the number of records that are decoded together: enough to amortize the call, and few enough to stay in
+// the CPU cache.
 const blockRows = 512
 
-// block holds records that follow each other in a file.
+// Block holds consecutive decoded records of a file in row-major order.
 type block struct {
 	rows     int
-	features []float32 // rows × features of the layout
-	keys     []uint64  // of each category of each record
-	counts   []uint32  // how many keys these have; none if it is always one
-	classes  []int32   // numbers that the layout gives to the classes; none if the label is a number
+	features []float32 // Rows × len(Layout.Features)
+	keys     []uint64  // the keys of each category of each record
+	counts   []uint32  // number of keys per category and record; empty if that is always one
+	classes  []int32   // class indexes from Layout.Classify; empty if the label is numeric
 }
 
-// visitor receives the next records of a file. It may change the block, which is its own until it returns.
+// visitor receives the next records of a file. It may modify the block, but must not retain it.
 type visitor func(b *block) error
 
-// keep removes the records that a selection does not contain. first is the number of the first record among all.
+// filter removes from b the records that are not selected. first is the dataset-wide index of b's first record.
 func (b *block) keep(s *Selection, first uint64) {
 	if s != nil {
 		b.filter(func(row int) bool { return s.contains(first + uint64(row)) })
 	}
 }
 
-// filter removes the records that are not wanted.
+// Filter removes, in place, the records for which keep returns false.
 func (b *block) filter(wanted func(row int) bool) {
 	if b.rows == 0 {
 		return
 	}
 	width, numCounts, numClasses := len(b.features)/b.rows, len(b.counts)/b.rows, len(b.classes)/b.rows
 	numKeys := len(b.keys) / b.rows
-	kept, from, to := 0, 0, 0 // records kept, and where keys come from and go to
+	kept, from, to := 0, 0, 0 // records kept; read and write offsets in Keys
 	for row := range b.rows {
 		if numCounts > 0 {
 			numKeys = 0
@@ -59,27 +60,29 @@ func (b *block) filter(wanted func(row int) bool) {
 	b.counts, b.classes = b.counts[:kept*numCounts], b.classes[:kept*numClasses]
 }
 
-// move copies the values of a row to another one.
+// copyRow copies row from over row to.
 func move[T any](values []T, to, from, width int) {
 	copy(values[to*width:(to+1)*width], values[from*width:])
 }
 
-// recordBlocks makes blocks of the records of a format that is read one by one.
+// BlockReader adapts a RecordReader to the Reader interface.
 type recordBlocks struct {
 	recordReader
-	label string // the last one, and its class
+	label string // label of the previous record, cached together with its class
 	class int32
-	count int64 // of the records that were read, also of those that were left out
+	count int64 // records read so far, including skipped ones
 	ended bool
 }
 
+// WrapError implements Reader.
 func (r *recordBlocks) wrong(column int, err error) error {
-	if column >= len(r.columns().header) { // No record so far has named a column.
+	if column >= len(r.columns().header) { // No record has named a column yet.
 		return r.errorf(column, "%w", err)
 	}
 	return r.errorf(column, "column %s: %w", r.columns().header[column], err)
 }
 
+// ReadBlock implements Reader.
 func (r *recordBlocks) read(b *block) error {
 	l := r.columns()
 	width := len(l.features)

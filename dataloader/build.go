@@ -14,26 +14,27 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// maxTableBytes is beyond every machine. How much a task may take is its caller's to know, see Dataset.TableBytes.
+// maxTableBytes is a sanity limit above the memory of any machine. The caller enforces a task's real limit; see
+// Dataset.TableBytes.
 const maxTableBytes = 1 << 40
 
-// builder makes a table of the records of a dataset.
+// builder decodes the records of a dataset into the columns of a Table.
 type builder struct {
 	dataset Dataset
 	wanted  []model.Category
 	classes *classFinder
-	number  uint64 // of the next record among all records of the files
-	skipTo  uint64 // number of the first record of the current file that is not skipped
+	number  uint64 // index of the next record across all files
+	skipTo  uint64 // index of the current file's first record that is not skipped
 	records int
 
 	features   column[float32]
-	labels     column[int32]   // none if the label is a number
-	targets    column[float32] // none if the label has classes
-	categories column[uint32]  // places in keys
-	bags       column[uint32]  // see Table
-	end        uint32          // the last of bags
+	labels     column[int32]   // empty if the label is numeric
+	targets    column[float32] // empty if the label is a class
+	categories column[uint32]  // indexes into keys
+	bags       column[uint32]  // see Table.bags
+	end        uint32          // last value of bags
 	keys       []uint64
-	places     sparse.Index // of keys
+	places     sparse.Index // maps a key to its index in keys
 }
 
 func newBuilder(d Dataset) (*builder, error) {
@@ -48,10 +49,10 @@ func newBuilder(d Dataset) (*builder, error) {
 	return &builder{dataset: d, wanted: categories, classes: newClassFinder(d.Schema.Edition, d.Schema.Classes)}, nil
 }
 
-// read takes all records from the files.
+// readFiles decodes all records of the dataset.
 func (b *builder) read(ctx context.Context, open Opener) error {
 	if hasLists(b.wanted) {
-		if _, err := b.bags.extend(1); err != nil { // The first one begins at 0.
+		if _, err := b.bags.extend(1); err != nil { // The first bag starts at offset 0.
 			return err
 		}
 	}
@@ -75,7 +76,7 @@ func (b *builder) read(ctx context.Context, open Opener) error {
 	return b.sortKeys()
 }
 
-// begin returns what binds a file to the columns of the schema.
+// binder returns a function that binds a file's layout to the columns of the schema.
 func (b *builder) begin(bad *badRecords) func(*layout) error {
 	schema := &b.dataset.Schema
 	columns := schema.Numeric()
@@ -99,7 +100,7 @@ func (b *builder) classify(class string) (int32, error) {
 	return number, nil
 }
 
-// add is the visitor of all records.
+// add appends the selected records of a block to the table.
 func (b *builder) add(read *block) error {
 	first := b.number
 	b.number += uint64(read.rows)
@@ -119,7 +120,7 @@ func (b *builder) add(read *block) error {
 	return b.addKeys(read.keys)
 }
 
-// addNumbers normalises the features and the label.
+// addNumbers normalizes and appends the features and the label.
 func (b *builder) addNumbers(read *block) error {
 	schema := &b.dataset.Schema
 	labels, err := b.labels.extend(len(read.classes))
@@ -131,7 +132,7 @@ func (b *builder) addNumbers(read *block) error {
 	if err != nil {
 		return err
 	}
-	if schema.Target != nil { // It comes behind the features.
+	if schema.Target != nil { // A numeric label follows the features.
 		targets, err := b.targets.extend(read.rows)
 		if err != nil {
 			return err
@@ -151,7 +152,7 @@ func (b *builder) addNumbers(read *block) error {
 	return nil
 }
 
-// addBags takes the numbers of keys of each category.
+// addBags converts the key counts of list categories to end offsets and appends them.
 func (b *builder) addBags(counts []uint32) error {
 	bags, err := b.bags.extend(len(counts))
 	if err != nil {
@@ -167,7 +168,7 @@ func (b *builder) addBags(counts []uint32) error {
 	return nil
 }
 
-// addKeys finds the places of keys, and gives the next ones to new keys.
+// addKeys appends the index of each key. A new key gets the next free index.
 func (b *builder) addKeys(keys []uint64) error {
 	places, err := b.categories.extend(len(keys))
 	if err != nil {
@@ -187,7 +188,7 @@ func (b *builder) addKeys(keys []uint64) error {
 	return nil
 }
 
-// sortKeys brings the keys into ascending order. So those of any records are sorted when their places are.
+// sortKeys sorts the keys and remaps their indexes, so that sorting by index also sorts by key.
 func (b *builder) sortKeys() error {
 	b.places = sparse.Index{}
 	order := make([]uint32, len(b.keys))
@@ -207,7 +208,7 @@ func (b *builder) sortKeys() error {
 	})
 }
 
-// reserve makes room in memory for all records.
+// reserve preallocates memory for all records.
 func (b *builder) reserve() {
 	schema, records := &b.dataset.Schema, b.dataset.Records
 	b.features.values = make([]float32, 0, records*len(schema.Features))

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// flights returns a file of records in the order of time.
+// flights returns CSV records in chronological order.
 func flights(records int) string {
 	var text strings.Builder
 	text.WriteString("date,delay,origin,distance\n")
@@ -54,19 +54,20 @@ func TestLastRecordsAreHeldOut(t *testing.T) {
 	}
 }
 
-// TestCategoriesNameTheirKeys compares the places in a table with the keys that the model package gives the same fields.
+// A categorical column must not have the name of a served model's numeric input.
 func TestNoCategoryTakesTheInputOfTheNumbers(t *testing.T) {
 	d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5, HoldOut: "last", Categories: []string{"features"}}
 	content := "features,x,y\nred,1,a\nred,2,b\nblue,3,a\nblue,4,b\n"
 	if _, _, err := Describe(t.Context(), openBytes([]byte(content)), d); err == nil || !strings.Contains(err.Error(), "rename the column") {
-		t.Errorf("a served model with two inputs of one name: %v", err)
+		t.Errorf("two model inputs with the same name: got error %v", err)
 	}
 	d.Ignore = []string{"x"}
 	if _, _, err := Describe(t.Context(), openBytes([]byte(content)), d); err != nil {
-		t.Errorf("without numbers: %v", err)
+		t.Errorf("without numeric features: %v", err)
 	}
 }
 
+// The key indexes in a table must resolve to the keys that package model computes for the same fields.
 func TestCategoriesNameTheirKeys(t *testing.T) {
 	train, _, err := Describe(t.Context(), openFile, Description{
 		Files: []File{write(t, "a.csv", flights(100))}, Label: "delay", Predict: "class", Ignore: []string{"distance"}, Holdout: 0.1, HoldOut: "last",
@@ -102,7 +103,7 @@ func TestCategoriesNameTheirKeys(t *testing.T) {
 	}
 }
 
-// Programs store whole numbers as floating-point ones where some are missing. They name the same rows as in text.
+// Programs store integers as floats if some are missing. These must yield the same keys as the integers in a CSV file.
 func TestWholeNumbersNameCategories(t *testing.T) {
 	id := func(x float64) *float64 { return &x }
 	type row struct {
@@ -154,7 +155,7 @@ func TestWholeNumbersNameCategories(t *testing.T) {
 	}
 }
 
-// Half stars name categories as they do in a text, in every format.
+// Fractional values, such as half-star ratings, yield the same keys in every format.
 func TestFractionsNameCategories(t *testing.T) {
 	type record struct {
 		Stars float32 `parquet:"stars"`
@@ -205,7 +206,7 @@ func TestOrderOfTheFiles(t *testing.T) {
 	}
 }
 
-// BenchmarkBatch takes shuffled records from a table that is larger than caches.
+// BenchmarkBatch gathers shuffled records from a table that is larger than the CPU caches.
 func BenchmarkBatch(b *testing.B) {
 	const records, batch = 2_000_000, 4096
 	for _, width := range []int{0, 64} {
@@ -215,7 +216,7 @@ func BenchmarkBatch(b *testing.B) {
 				records: numRecords, width: width, features: make([]float32, numRecords*width), labels: make([]int32, numRecords),
 				numCategories: 7, categories: make([]uint32, 7*numRecords),
 			}
-			for i := range t.categories { // Memory that was never written is not there.
+			for i := range t.categories { // Write every page, so that it is backed by real memory.
 				t.categories[i] = uint32(i)
 			}
 			for i := range t.features {
@@ -232,7 +233,7 @@ func BenchmarkBatch(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen makes a table of flights with six categories, some of them of a time.
+// BenchmarkOpen builds a table with six categories, some of which parse times.
 func BenchmarkOpen(b *testing.B) {
 	const records = 50_000
 	train, _, err := Describe(b.Context(), openFile, Description{

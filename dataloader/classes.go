@@ -10,17 +10,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// classFinder finds the class that the text of a label names. Since edition.EqualValues that is the class of an equal value, see
-// model.PlainValue, or else the only one that differs from it in case alone.
+// classIndex maps label strings to class indexes. From edition.EqualValues on, a label matches the class with an equal
+// value (see model.PlainValue), or else the only class that differs from it in case alone.
 type classFinder struct {
-	numbers map[string]int32 // by name, and by other texts that labels had
-	plain   map[string]int32 // by value; nil if each text is a class of its own
-	folded  map[string]int32 // by value in small letters; severalClasses if there are several
+	numbers map[string]int32 // class names, and other spellings seen so far
+	plain   map[string]int32 // nil if every distinct string is a separate class
+	folded  map[string]int32 // by lowercase value; ambiguousClass if several classes match
 }
 
 const (
 	severalClasses = -1
-	// maxSpellings bounds the texts that a classFinder and a survey remember.
+	// maxSpellings limits the label strings that a classIndex or a splitter stores.
 	maxSpellings = 8 * maxClasses
 )
 
@@ -45,10 +45,10 @@ func newClassFinder(e edition.Edition, names []string) *classFinder {
 	return f
 }
 
-// joinsSpellings reports whether equal values are one class.
+// mergesSpellings reports whether equal values, such as 1 and 1.0, are the same class.
 func (f *classFinder) joinsSpellings() bool { return f.plain != nil }
 
-// find returns the number of the class, if there is one.
+// find returns the index of the class that matches text.
 func (f *classFinder) find(text string) (number int32, known bool) {
 	if number, known = f.numbers[text]; known || !f.joinsSpellings() {
 		return number, known
@@ -64,16 +64,17 @@ func (f *classFinder) find(text string) (number int32, known bool) {
 	return number, known
 }
 
-// classNames returns the classes that some texts name, in the order of the model's outputs: that of numbers if all are whole ones, else
-// that of texts. A class with several spellings has the name that comes first. merged has two spellings of each of these classes.
+// classNames returns the distinct classes among labels, in the order of the model's outputs: numerically if all are
+// integers, otherwise lexicographically. A class with several spellings is named by the smallest, and merged lists two
+// spellings of each such class.
 func classNames(e edition.Edition, texts []string) (names []string, merged [][2]string) {
 	type class struct {
 		name, value string
-		other       string // spelling
+		other       string // another spelling, if any
 		number      int64
 	}
 	var classes []class
-	places := make(map[string]int, len(texts)) // by value
+	places := make(map[string]int, len(texts)) // index in classes, by value
 	integers := true
 	for _, text := range texts {
 		value := text
@@ -105,10 +106,10 @@ func classNames(e edition.Edition, texts []string) (names []string, merged [][2]
 	return names, merged
 }
 
-// mergeCase makes one of all classes that differ in case alone: it has the name of the most frequent one, and the records of all. alike has
-// the names of the first such group, or none.
+// mergeCase merges classes that differ only in case. A merged class has the name of its most frequent member and the
+// sum of their record counts. variants lists the members of the first such group, if any.
 func mergeCase(names []string, records []int) (merged []ValueCount, alike []string) {
-	groups := make(map[string][]int, len(names)) // places of names
+	groups := make(map[string][]int, len(names)) // indexes in names, by lowercase value
 	fold := func(name string) string { return strings.ToLower(model.PlainValue(name)) }
 	for i, name := range names {
 		small := fold(name)

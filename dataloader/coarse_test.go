@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Numbers that a float32 blurs are told, and others are not.
+// Only features that lose significant precision as float32 are reported.
 func TestBlurredNumbersAreTold(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("seconds,metres,latitude,year,number,constant,label\n")
@@ -19,6 +19,6 @@ func TestBlurredNumbersAreTold(t *testing.T) {
 	d.Coarse = func(column string, step float64) { blurred = append(blurred, fmt.Sprint(column, " ", step)) }
 	load(t, d)
 	if want := []string{"seconds 128", "metres 0.5"}; !slices.Equal(blurred, want) {
-		t.Errorf("told of %q, want %q", blurred, want)
+		t.Errorf("reported %q, want %q", blurred, want)
 	}
 }

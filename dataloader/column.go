@@ -6,26 +6,27 @@ import (
 	"slices"
 )
 
-// TableFile is where Write puts a table.
+// TableFile is the destination of Write.
 type TableFile interface {
 	io.ReaderAt
 	io.WriterAt
 }
 
-// column takes the values of one column of a table as they come: in memory, or through a buffer into its section of a file.
+// column accumulates the values of one column of a table, either in memory or, through a buffer, in its section of a
+// table file.
 type column[T number] struct {
-	values []T // all of them, or those that are not in the file yet
+	values []T // all values, or only the unflushed ones if file is set
 
 	file    TableFile // nil for a table in memory
 	offset  int64
 	written int64  // bytes
-	sum     uint32 // CRC-32C of what was written
+	sum     uint32 // CRC-32C of the written bytes
 }
 
-// bufferBytes is how much of a column is written at once.
+// bufferBytes is the buffer size at which a column is flushed.
 const bufferBytes = 1 << 20
 
-// extend appends room for n values, which the caller fills before the next call.
+// extend appends n values and returns them. The caller must fill them in before the next call.
 func (c *column[T]) extend(n int) ([]T, error) {
 	if c.file != nil && len(bytesOf(c.values)) >= bufferBytes {
 		if err := c.flush(); err != nil {
@@ -37,7 +38,7 @@ func (c *column[T]) extend(n int) ([]T, error) {
 	return c.values[length:], nil
 }
 
-// flush writes what is buffered.
+// flush writes the buffered values to the file, if there is one.
 func (c *column[T]) flush() error {
 	if c.file == nil {
 		return nil
@@ -52,7 +53,7 @@ func (c *column[T]) flush() error {
 	return nil
 }
 
-// change calls f with all values, some at a time, and keeps what it makes of them.
+// rewrite calls f on all values, one buffer at a time, and stores its modifications.
 func (c *column[T]) change(f func(values []T)) error {
 	if c.file == nil {
 		f(c.values)

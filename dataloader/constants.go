@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// readConstant makes the words of the next rows of a constant column.
+// readConstant fills the words of the next rows of a constant column.
 func (c *parquetColumn) readConstant(rows int) {
 	var value parquet.Value
 	if c.constant.Value != "" {
@@ -30,8 +30,9 @@ func (c *parquetColumn) readConstant(rows int) {
 	c.done = rows
 }
 
-// findUnusable determines which constant columns of the first file cannot be numeric features with the settings of the
-// split. Earlier editions did not read such columns, so a workflow need not mention them, and must keep running.
+// findUnusable returns the constant columns of the first file that cannot be numeric features with the split's
+// settings. Earlier editions did not read such columns, so existing workflows do not mention them and must keep
+// running.
 func (s *survey) findUnusable(ctx context.Context, open Opener, files []File) (names []string, err error) {
 	first := slices.IndexFunc(files, func(f File) bool { return f.options().Constants != nil })
 	if first < 0 {
@@ -55,10 +56,11 @@ func (s *survey) findUnusable(ctx context.Context, open Opener, files []File) (n
 
 var errSampled = errors.New("sample size limit reached")
 
-// sampleColumn looks at the constants of a column, and at the first values that a file stores for it.
+// sampleColumn examines the constants of a column and the first values that a file stores for it. It reports whether
+// all values are numbers, and whether any is missing.
 func (s *survey) sampleColumn(ctx context.Context, open Opener, files []File, name string) (numbers, gaps bool, err error) {
 	l := layout{rules: s.rules(), markers: s.rules().markers()}
-	format, _ := files[0].format() // It was checked.
+	format, _ := files[0].format() // already validated
 	isParquet := format == formatParquet
 	values, others, sampled := 0, 0, 0
 	add := func(text string) {
@@ -92,7 +94,7 @@ func (s *survey) sampleColumn(ctx context.Context, open Opener, files []File, na
 	return values > 0 && others == 0, gaps, nil
 }
 
-// dropUnusable removes those columns from the features that findUnusable has returned.
+// dropUnusable removes from the features the columns that findUnusable returned.
 func (s *survey) dropUnusable(l *layout) {
 	s.features = slices.DeleteFunc(s.features, func(name string) bool {
 		drop := slices.Contains(s.unusable, name) && slices.ContainsFunc(l.constants, func(c Constant) bool { return c.Name == name })

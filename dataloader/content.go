@@ -13,13 +13,14 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// The name of a file tells its format. Where its first bytes leave no doubt that it is something else, they count: a file that is
-// compressed or not as its name has it is read all the same, and so is Parquet that is called CSV. Other things are refused by name.
+// A file's name determines its format, unless its magic bytes clearly contradict the name. Compression is detected
+// regardless of the extension, and a Parquet file with the name of a text format is read as Parquet. Other recognized
+// content is rejected with an error that identifies it.
 
-// headBytes is how much of a file is looked at.
+// headBytes is the number of leading bytes that are examined.
 const headBytes = 512
 
-// Beginnings of files.
+// Magic bytes of the supported compression formats.
 var (
 	gzipMagic = []byte{0x1f, 0x8b, 8}
 	zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
@@ -28,9 +29,9 @@ var (
 // textFormats are those that hold text.
 var textFormats = []string{formatCSV, formatJSON, formatLibSVM}
 
-// strangers are files that people take for text, each with what to do about it.
+// signatures identifies files that are often mistaken for text, with a description and a fix for each.
 var strangers = []struct {
-	begin, within string // the first bytes, and some that are among those behind them
+	begin, within string // magic bytes, and a substring that must follow them in the head
 	what          string
 }{
 	{"PK\x03\x04", "opendocument", "a spreadsheet; save the sheet as UTF-8 CSV"},
@@ -53,10 +54,10 @@ var strangers = []struct {
 	{"<html", "", "an HTML page; download the raw file instead"},
 }
 
-// errParquet says that a file is no text, but can be read.
+// errParquet reports that a file with the name of a text format is a Parquet file.
 var errParquet = errors.New("it is a Parquet file")
 
-// checkText refuses the beginning of a file of text if it is something else.
+// checkText returns an error if the head of a text file has the signature of another format.
 func checkText(name string, head []byte) error {
 	if bytes.HasPrefix(head, []byte(parquetMagic)) {
 		return errParquet
@@ -69,12 +70,13 @@ func checkText(name string, head []byte) error {
 	return nil
 }
 
-// emptyFile is the error of a file without any content, as tools write them that divide a table into parts.
+// EmptyFileError reports a file without content. Tools that write a table in several parts produce such files, so most
+// callers skip them.
 type emptyFile struct{ text string }
 
 func (e *emptyFile) Error() string { return e.text }
 
-// errOnlyEmpty says that there is nothing but empty files, of which the first one has this path.
+// errAllEmpty returns the error for a table whose files are all empty. path is the first file.
 func errOnlyEmpty(path string) error {
 	if format, _ := FormatOf(path); format == formatCSV {
 		return fmt.Errorf("%s is empty; it needs a header line and records", nameOf(path))
@@ -82,9 +84,9 @@ func errOnlyEmpty(path string) error {
 	return fmt.Errorf("%s is empty", nameOf(path))
 }
 
-// decompressed returns the content of a file as it was before it was compressed, and what it begins with.
+// decompress returns the content of a file, decompressed if it is gzip or zstd, and its first bytes.
 func decompressed(name string, content io.Reader) (*bufio.Reader, []byte, error) {
-	stored := bufio.NewReaderSize(content, headBytes) // Larger reads pass by its buffer.
+	stored := bufio.NewReaderSize(content, headBytes) // Larger reads bypass the buffer.
 	head, err := stored.Peek(headBytes)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
@@ -102,23 +104,23 @@ func decompressed(name string, content io.Reader) (*bufio.Reader, []byte, error)
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
 	plain := bufio.NewReaderSize(content, headBytes)
-	head, _ = plain.Peek(headBytes) // Whoever reads next gets the error.
+	head, _ = plain.Peek(headBytes) // The next read returns the error again.
 	return plain, head, nil
 }
 
-// plainText returns text in UTF-8 without the mark that spreadsheets put before it. Some of them write UTF-16, with or without a mark.
+// ToUTF8 strips the byte order mark that spreadsheets write, and converts UTF-16, with or without that mark, to UTF-8.
 func plainText(content *bufio.Reader) io.Reader {
 	const mark = "\ufeff"
-	first, _ := content.Peek(4) // Whoever reads next gets the error.
+	first, _ := content.Peek(4) // The next read returns the error again.
 	endian, isWide := unicode.LittleEndian, false
 	switch {
 	case bytes.HasPrefix(first, []byte(mark)):
-		_, _ = content.Discard(len(mark)) // They are in the buffer.
+		_, _ = content.Discard(len(mark)) // The bytes are buffered, so this cannot fail.
 	case bytes.HasPrefix(first, []byte{0xff, 0xfe}):
 		isWide = true
 	case bytes.HasPrefix(first, []byte{0xfe, 0xff}):
 		endian, isWide = unicode.BigEndian, true
-	case len(first) == 4 && !slices.Contains(first, 0): // the usual case
+	case len(first) == 4 && !slices.Contains(first, 0): // the common case: not UTF-16
 	case len(first) == 4 && first[0] != 0 && first[1] == 0 && first[2] != 0 && first[3] == 0:
 		isWide = true
 	case len(first) == 4 && first[0] == 0 && first[1] != 0 && first[2] == 0 && first[3] != 0:

@@ -29,7 +29,7 @@ func zipped(t *testing.T, content []byte) []byte {
 	return b.Bytes()
 }
 
-// Files are what they hold, whatever their names make of that.
+// Compression, text encoding and Parquet are detected from the content, regardless of the file name.
 func TestContentCountsMoreThanNames(t *testing.T) {
 	content, err := os.ReadFile("testdata/types.csv")
 	if err != nil {
@@ -62,7 +62,7 @@ func TestContentCountsMoreThanNames(t *testing.T) {
 		}
 		d.Files, d.Ignore = []File{{Path: path}}, d.Ignore[:2]
 		if name == "parquet.csv" {
-			d.Ignore = append(d.Ignore, "list") // which the others lack
+			d.Ignore = append(d.Ignore, "list") // Only the Parquet file has this column.
 		}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got.schema, want.schema)
@@ -80,7 +80,7 @@ func TestOtherFilesAreCalledWhatTheyAre(t *testing.T) {
 	})
 }
 
-// Where names have numbers, files are in the order of these, so the last days are the last records. A file without content is passed over.
+// Files are sorted in natural order, so the latest days are the last records. Empty files are skipped.
 func TestFilesOfDays(t *testing.T) {
 	folder := t.TempDir()
 	var files []File
@@ -99,14 +99,14 @@ func TestFilesOfDays(t *testing.T) {
 	}
 	d.Edition = edition.First
 	if got := load(t, d).halves[1].features; !slices.Equal(got, []float32{8, 8, 9, 9}) {
-		t.Errorf("by the rules of the first edition the last days are %v", got)
+		t.Errorf("in edition 1, the last days are %v", got)
 	}
 	if _, _, err := Describe(t.Context(), openBytes(nil), Description{Files: []File{{Path: "a.csv"}, {Path: "b.csv"}}, Label: "y", Holdout: 0.5}); err == nil || !strings.Contains(err.Error(), "a.csv is empty") {
-		t.Errorf("nothing but empty files: %v", err)
+		t.Errorf("only empty files: %v", err)
 	}
 }
 
-// A header that is given is as good as one in the file, and the columns of each file are where it says.
+// A header in the settings is equivalent to a header line in the file.
 func TestGivenHeader(t *testing.T) {
 	d := Description{Edition: edition.Newest, Files: []File{write(t, "a.csv", table(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
 	want := load(t, d)

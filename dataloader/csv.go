@@ -14,17 +14,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Bounds of a CSV file. What is longer is refused before it takes memory.
+// Limits on the input. Anything larger is rejected before memory is allocated for it.
 const (
 	maxRecordBytes = 1 << 20
 	maxLabelBytes  = 256
-	// The schema names every column, and it travels in the run's record.
+	// MaxColumns is limited because the schema names every column and is stored with the run.
 	maxColumns = 1 << 14
 	// MaxColumns is the limit for all formats.
 	MaxColumns = maxColumns
 )
 
-// csvReader reads records of numeric features and one label from a CSV file with a header (RFC 4180).
+// Reader reads the records of a CSV file. It implements tabular.RecordReader.
 type csvReader struct {
 	layout
 	text    fieldReader
@@ -33,11 +33,13 @@ type csvReader struct {
 	isSheet bool
 }
 
+// Columns implements tabular.RecordReader.
 func (c *csvReader) columns() *layout {
 	c.layout.foreign = &c.foreign
 	return &c.layout
 }
 
+// ReadRecord implements tabular.RecordReader.
 func (c *csvReader) next(dst []float32) (label string, err error) {
 	fields, err := c.texts()
 	if err != nil {
@@ -68,6 +70,7 @@ func (c *csvReader) next(dst []float32) (label string, err error) {
 	return label, nil
 }
 
+// ReadStrings implements tabular.RecordReader.
 func (c *csvReader) texts() ([]string, error) {
 	fields, err := c.stored(len(c.header) - len(c.constants))
 	if err != nil {
@@ -76,11 +79,11 @@ func (c *csvReader) texts() ([]string, error) {
 	return c.complete(fields), nil
 }
 
-// stored returns the fields of the next record, which must have the given number of them.
+// readStored returns the fields that the file stores for the next record. There must be width of them.
 func (c *csvReader) stored(width int) ([]string, error) {
 	fields, err := c.read()
 	for err == nil && c.text.loose && len(fields) == 1 && width > 1 && !holdsText(fields[0]) {
-		fields, err = c.read() // The line has nothing but spaces.
+		fields, err = c.read() // Skip lines that contain only spaces.
 	}
 	if err != nil || len(fields) == width {
 		return fields, err
@@ -89,7 +92,7 @@ func (c *csvReader) stored(width int) ([]string, error) {
 	if !c.text.loose {
 		return nil, err
 	}
-	if len(fields) > width { // Spreadsheets write separators behind the last column, too.
+	if len(fields) > width { // Spreadsheets write trailing separators.
 		surplus := slices.IndexFunc(fields[width:], holdsText)
 		if surplus < 0 {
 			return fields[:width], nil
@@ -100,18 +103,18 @@ func (c *csvReader) stored(width int) ([]string, error) {
 	return nil, err
 }
 
-// surplusAdvice says what programs do that makes a record longer than the header.
+// surplusAdvice suggests a fix for the common causes of a record with more fields than the header.
 func (c *csvReader) surplusAdvice(fields []string) string {
 	switch {
 	case slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(field, `\"`) }):
 		return `; escape a quote inside a quoted field as "", not as \"`
-	case len(fields) == len(c.header)-len(c.constants)+1 && c.text.lineOf(0) == 2: // A later one rather has a separator in a text.
+	case len(fields) == len(c.header)-len(c.constants)+1 && c.text.lineOf(0) == 2: // In a later record, an unquoted separator is the more likely cause.
 		return "; if the first column holds row names, add a name for it to the header"
 	}
 	return ""
 }
 
-// read returns the fields of the next line that is not empty. They are valid until the next call.
+// readFields returns the fields of the next non-empty line. The slice is valid until the next call.
 func (c *csvReader) read() ([]string, error) {
 	before := c.text.first
 	fields, err := c.text.read()
@@ -133,11 +136,13 @@ func (c *csvReader) read() ([]string, error) {
 	return nil, fmt.Errorf("%s, after line %d: %w", c.name, before, err)
 }
 
+// Errorf implements tabular.RecordReader.
 func (c *csvReader) errorf(column int, format string, args ...any) error {
 	return &recordError{fmt.Errorf("%s:%d: %w", c.name, c.text.lineOf(column), fmt.Errorf(format, args...)), c.predicts(column)}
 }
 
-// parseNumber reads a finite float32. With an error it returns NaN if there is no value, or if NaN is written there.
+// ParseNumber parses a finite float32. If the field is empty or is the literal NaN, it returns NaN along with the
+// error.
 func parseNumber(field string) (float32, error) {
 	field = strings.TrimSpace(field)
 	if field == "" {
@@ -153,7 +158,7 @@ func parseNumber(field string) (float32, error) {
 	return float32(v), nil
 }
 
-// wrongNumber says what is wrong with a field, which package strconv may have refused with an error.
+// NumberError returns the ValueError for a field that is not a finite float32. err is the error from strconv, if any.
 func wrongNumber(field string, err error) error {
 	wrong := &valueError{text: excerpt(field) + " is not a number"}
 	switch {
@@ -167,7 +172,7 @@ func wrongNumber(field string, err error) error {
 	return wrong
 }
 
-// smallNumber reads up to seven digits, which a float32 holds exactly. Most columns have no others.
+// ParseSmallInt is the fast path for the most common numbers: up to seven digits, which a float32 represents exactly.
 func smallNumber(field string) (v float32, ok bool) {
 	if len(field) > 7 {
 		return 0, false
@@ -183,7 +188,7 @@ func smallNumber(field string) (v float32, ok bool) {
 	return float32(n), true
 }
 
-// excerpt quotes the beginning of a field.
+// Excerpt quotes a field for an error message, truncating it if it is long.
 func excerpt(field string) string {
 	const limit = 40
 	if len(field) > limit {

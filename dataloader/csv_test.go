@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The reader must refuse or read whatever it gets: no panic, and no value that is not finite.
+// For any input, the reader must not panic or return a non-finite value.
 func FuzzCSV(f *testing.F) {
 	for _, seed := range []string{
 		"x,y\n1,a\n-2.5e3,b\n", "\ufeffx,\"y\"\r\n\"1\",\"a\"\"b\"\r\n", "x,y\n\n1\n", "x,y\n0x1p-2,\"\n", "y,x\na,nan\n", ",\n,\n",
@@ -25,7 +25,7 @@ func FuzzCSV(f *testing.F) {
 			return
 		}
 		if err := r.bind("y", false, names); err != nil {
-			t.Fatalf("a column that is there was not found: %v", err)
+			t.Fatalf("binding an existing column: %v", err)
 		}
 		features := make([]float32, len(names))
 		for {
@@ -41,7 +41,7 @@ func FuzzCSV(f *testing.F) {
 			}
 			for _, v := range features {
 				if math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) {
-					t.Errorf("%v passed", v)
+					t.Errorf("non-finite feature %v", v)
 				}
 			}
 		}
@@ -79,7 +79,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// Programs that write tables in ways of their own are known by the first record.
+// The error for a record with too many fields suggests the likely cause.
 func TestLongRecordsComeWithAdvice(t *testing.T) {
 	for content, want := range map[string]string{
 		"t,y\n\"say \\\"a, b\\\"\",1\n": `escape a quote inside a quoted field as "", not as \"`,

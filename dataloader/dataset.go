@@ -1,8 +1,10 @@
-// Package dataloader turns files into batches of records. What a step hands on is a Dataset: a description that names
-// files, their content and a part of their records, and holds none. Any process that opens it has the same records under
-// the same numbers, and a Plan says which of them a replica uses in a training step. So a reader has no state worth saving.
+// Package dataloader turns files into batches of records. A step outputs a Dataset: a description that lists files,
+// their digests and a selection of their records, but contains no data. Every process that opens a Dataset gets the
+// same records at the same indexes, and a Plan determines which of them a replica uses in each training step. A reader
+// therefore has no state to checkpoint.
 //
-// The package decodes and decides; files are opened by an Opener that the caller gives. Start with Describe, Open and Plan.
+// The package performs no I/O of its own: the caller supplies an Opener. The decoders are in internal/format, one
+// package per file format, and the variable formats lists them. Start with Describe, Open and Plan.
 package dataloader
 
 import (
@@ -14,44 +16,45 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Dataset describes records; it holds none. Steps hand it on as a value, and every worker that opens it sees the same
-// records under the same numbers.
+// Dataset describes a set of records without containing them. Steps pass it by value, and every worker that opens it
+// gets the same records at the same indexes.
 type Dataset struct {
-	// Files in sorted path order; their records are numbered through.
+	// Files are sorted by path. Records are numbered consecutively across them.
 	Files []File `json:"files"`
-	// Format of all files, see FormatOf.
+	// Format is the format of all files; see FormatOf.
 	Format string `json:"format"`
 	// Header names the columns of CSV files whose first line is a record.
 	Header []string     `json:"header,omitempty"`
 	Schema model.Schema `json:"schema"`
-	// Selection keeps a part of the records; nil keeps all.
+	// Selection selects a subset of the records; nil selects all.
 	Selection *Selection `json:"selection,omitempty"`
-	// Records is their number after the selection.
+	// Records is the number of selected records.
 	Records int `json:"records"`
-	// BadRecords is how many records of the files may be left out since they cannot be read. They have no number.
+	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.
 	BadRecords int `json:"bad_records,omitempty"`
 }
 
-// TableBytes is the memory that Open takes for the records.
+// TableBytes returns the memory that Open needs for the records.
 func (d Dataset) TableBytes() int64 {
 	return int64(d.Records) * recordBytes(len(d.Schema.Features), len(d.Schema.Categories))
 }
 
-// Chunk is the number of records that a Plan should read together. It is 0 for data that fits into the memory of most machines.
+// Chunk returns the number of records that a Plan should read together. It is 0 for data that fits in the memory of
+// most machines.
 func (d Dataset) Chunk() int {
 	return chunkRecords(d.Records, recordBytes(len(d.Schema.Features), len(d.Schema.Categories)))
 }
 
-func recordBytes(features, categories int) int64 { return 4 * int64(features+categories+1) } // with the label
+func recordBytes(features, categories int) int64 { return 4 * int64(features+categories+1) } // including the label
 
 const (
-	// wholeBytes is the size of a table from which on it is read from a disk in chunks.
+	// maxUnchunkedBytes is the table size above which records are read from disk in chunks.
 	wholeBytes = 256 << 20
-	// chunkBytes is so much that a disk reads chunks from anywhere as fast as a file from front to back.
+	// chunkBytes is large enough that reading chunks at random is as fast as a sequential read.
 	chunkBytes = 64 << 10
 )
 
-// chunkRecords returns a power of two, or 0.
+// chunkRecords returns the number of records per chunk, a power of two, or 0 if the table is not chunked.
 func chunkRecords(records int, recordBytes int64) int {
 	if int64(records)*recordBytes <= wholeBytes {
 		return 0
@@ -59,39 +62,39 @@ func chunkRecords(records int, recordBytes int64) int {
 	return 1 << bits.Len64(uint64(chunkBytes/recordBytes))
 }
 
-// File is an input file with the content it had when the run was submitted.
+// File identifies an input file and its content at the time the run was submitted.
 type File struct {
 	Path   string `json:"path"`
 	SHA256 string `json:"sha256"`
 	Bytes  int64  `json:"bytes"`
-	// Labels is the file with the labels of an IDX file, which has images alone.
+	// Labels is the companion label file of an IDX image file.
 	Labels *File `json:"labels,omitempty"`
 	// Records is the number of readable records, before any selection. A split records it since edition 3.
 	Records int `json:"records,omitempty"`
-	// Skip is the number of leading records that are left out, see Dataset.Without.
+	// Skip is the number of leading records to skip; see Dataset.Without.
 	Skip int `json:"skip,omitempty"`
-	// Options is nil for a file that needs none, see Preparation.
+	// Options is nil if the file needs none; see Preparation.
 	Options *FileOptions `json:"options,omitempty"`
 }
 
-// Selection divides records by a keyed hash of their number, or by the number itself, so that all parts of a split agree
-// without a list.
+// Selection assigns each record to the training, validation or test set, by a keyed hash of its index or by the index
+// itself. The sets of a split are therefore disjoint without a stored list of records.
 type Selection struct {
 	Seed uint64 `json:"seed"`
-	// Holdout is the share of records that belongs to the test half, in (0, 1); 0 if that has files of its own.
+	// Holdout is the fraction of records in the test set, in (0, 1). It is 0 if the test set has separate files.
 	Holdout float64 `json:"holdout"`
-	// Validation is the share of records that belongs to the validation part, and not to those to train on.
+	// Validation is the fraction of records in the validation set, which are excluded from training.
 	Validation float64 `json:"validation,omitempty"`
-	// From, if it is not 0, is the first record of the test half, which has all that follow, and Middle that of the validation part, which
-	// comes before it. With one of them Seed and the shares say nothing.
+	// From, if not 0, is the first record of the test set, which extends to the end. Middle is the first record of the
+	// validation set, which precedes the test set. If either is set, Seed and the fractions are ignored.
 	From   uint64 `json:"from,omitempty"`
 	Middle uint64 `json:"middle,omitempty"`
-	// Test selects the held-out half, and Validates the validation part, instead of the rest.
+	// Test selects the test set and Validates the validation set. The default is the training set.
 	Test      bool `json:"test"`
 	Validates bool `json:"validates,omitempty"`
 }
 
-// part is one of those that a selection makes of all records.
+// subset is one of the sets into which a Selection divides the records.
 type part int
 
 const (
@@ -100,7 +103,7 @@ const (
 	testPart
 )
 
-// contains reports whether the selection keeps a record, by its number among all records of the files.
+// contains reports whether the record with the given index across all files is selected.
 func (s *Selection) contains(record uint64) bool {
 	if s == nil {
 		return true
@@ -125,7 +128,7 @@ func (s *Selection) partOf(record uint64) part {
 		}
 		return trainingPart
 	}
-	// 53 bits are a float64 exactly, so the comparison is the same everywhere.
+	// A float64 represents 53 bits exactly, so the comparison is deterministic.
 	draw := float64(random.Uint64(random.Key{Seed: s.Seed, Purpose: random.Split}, record)>>11) / (1 << 53)
 	switch {
 	case draw < s.Holdout:
@@ -136,13 +139,13 @@ func (s *Selection) partOf(record uint64) part {
 	return trainingPart
 }
 
-// fewFiles are told apart by Contents.
+// maxListedFiles is the most files for which Contents returns individual digests.
 const fewFiles = 64
 
-// Contents returns digests of what a data set consists of, so that others can tell whether they know it: one for each file, or a single one
-// for all if there are many.
+// Contents returns short digests of the dataset's files, which let a caller detect data that it has seen before: one
+// per file, or a single combined digest if there are many files.
 func (d Dataset) Contents() []string {
-	const digits = 16 // as much as nobody meets twice by chance
+	const digits = 16 // 64 bits, so collisions are negligible
 	if len(d.Files) > fewFiles {
 		all := sha256.New()
 		for _, f := range d.Files {

@@ -32,7 +32,7 @@ func openFile(_ context.Context, path string) (Input, error) {
 	return localFile{file, info.Size()}, err
 }
 
-// write puts a file into a folder of the test; one that ends in .gz is compressed.
+// writeFile writes a file to a temporary directory, compressed if its name ends in .gz.
 func write(t testing.TB, name, content string) File {
 	t.Helper()
 	data := []byte(content)
@@ -50,7 +50,7 @@ func write(t testing.TB, name, content string) File {
 	return File{Path: path}
 }
 
-// table returns a CSV file with so many records; x is the number of the record and the class its parity.
+// tableCSV returns CSV text in which x is the index of the record and the class y is its parity.
 func table(records int) string {
 	var b strings.Builder
 	b.WriteString("x,constant,note,y\n")
@@ -80,7 +80,7 @@ func TestHalvesHoldEveryRecordOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		if table.Records() != half.Records {
-			t.Errorf("%d records, %d described", table.Records(), half.Records)
+			t.Errorf("got %d records, want %d", table.Records(), half.Records)
 		}
 		all := table.Block(0, table.Records())
 		for r := range all.Rows {
@@ -124,7 +124,7 @@ func TestStandardisesOverTheTrainingHalf(t *testing.T) {
 	}
 }
 
-// A number to predict is normalised like a feature, and Describe needs no memory for its values.
+// A numeric label is normalized like a feature, and Describe does not store its values.
 func TestNumbersAsLabels(t *testing.T) {
 	d := Description{Files: []File{write(t, "a.csv", table(500))}, Label: "x", Predict: "number", Ignore: []string{"note"}, Holdout: 0.3, Seed: 1}
 	train, test, err := Describe(t.Context(), openFile, d)
@@ -159,7 +159,7 @@ func TestNumbersAsLabels(t *testing.T) {
 	}
 	d.Label, d.Ignore = "note", nil
 	if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), `column note: "n0" is not a number`) {
-		t.Errorf("a label of words: %v", err)
+		t.Errorf("non-numeric label: %v", err)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestChangedFileIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Even if the new content is no table at all, the message is about the change.
+	// Even if the new content cannot be parsed, the error reports the change.
 	if err := os.WriteFile(f.Path, []byte("x\n\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestChangedFileIsNamed(t *testing.T) {
 }
 
 func TestWrongData(t *testing.T) {
-	unclosed := `"` + strings.Repeat("a", maxRecordBytes+8192) // more than is read ahead
+	unclosed := `"` + strings.Repeat("a", maxRecordBytes+8192) // longer than the read-ahead
 	for _, c := range []struct{ name, content, message string }{
 		{"empty file", "", "a.csv is empty"},
 		{"no records", "x,y\n", "no records after the header"},
@@ -244,7 +244,7 @@ func TestWrongData(t *testing.T) {
 	}
 }
 
-// A download that broke off must not pass as a smaller table.
+// An interrupted download must not be read as a smaller table.
 func TestTruncatedFileIsNoShortTable(t *testing.T) {
 	f := write(t, "a.csv.gz", table(5000))
 	content, err := os.ReadFile(f.Path)

@@ -43,7 +43,7 @@ func DeltaFiles(ctx context.Context, open Opener, log map[string]string) ([]File
 	return files, nil
 }
 
-// deltaField returns the field that a Parquet column of the same type has.
+// deltaField returns the Field of a Parquet column with the same type as c.
 func deltaField(c delta.Column) Field {
 	f := Field{Name: c.Name, Storage: StoreText}
 	switch c.Type {
@@ -69,7 +69,7 @@ func deltaField(c delta.Column) Field {
 	return f
 }
 
-// deltaValue returns a partition value as the Parquet reader would write it. A timestamp without an offset is in UTC.
+// deltaValue formats a partition value as the Parquet reader would. A timestamp without an offset is in UTC.
 func deltaValue(f Field, value string) string {
 	if f.Storage != StoreTime {
 		return value
@@ -89,7 +89,7 @@ type deltaLog func(name string) (Input, error)
 
 func (open deltaLog) Commit(name string) (io.ReadCloser, error) { return open(name) }
 
-// maxCheckpointValues bounds the values of one column of a checkpoint: files times partition columns.
+// maxCheckpointValues limits the values in one column of a Delta Lake checkpoint: files times partition columns.
 const maxCheckpointValues = 4 << 20
 
 func (open deltaLog) Checkpoint(name string, leaves []delta.Leaf) (columns [][][]string, err error) {
@@ -118,7 +118,7 @@ func (open deltaLog) Checkpoint(name string, leaves []delta.Leaf) (columns [][][
 	return columns, nil
 }
 
-// leafRows returns the values of a nested column for each row.
+// readLeaf returns the values of a nested column for each row.
 func (r *parquetReader) leafRows(leaf *parquet.Column) (rows [][]string, err error) {
 	c := &parquetColumn{width: 1}
 	c.setLeaf(r, leaf)

@@ -12,83 +12,87 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// maxClasses bounds the schema. A column with more values is hardly a label.
+// maxClasses limits the size of the schema. A column with more distinct values is unlikely to be a label.
 const maxClasses = 10_000
 
-// Ways to normalize.
+// Values of Description.Normalize.
 const (
 	standard = "standard"
 	together = "together"
 	robust   = "robust"
 )
 
-// Description says what to make of files: the settings of a split.
+// Description holds the settings of a split.
 type Description struct {
-	// Edition says by which rules the files are read.
+	// Edition selects the rules by which the files are read.
 	Edition edition.Edition
-	// Files to read. A SHA-256 is what the content must have; an empty one accepts any. Bytes is not used.
+	// Files are the files to read. If a file has a SHA256, its content must match. Bytes is ignored.
 	Files []File
-	// Test has the files of the test half, if they are apart. Holdout then says nothing, and HoldOut only which records validate.
+	// Test lists the files of a separate test set. If it is set, Holdout is ignored, and HoldOut applies only to the
+	// validation set.
 	Test []File
 	// Header names the columns of CSV files whose first line is a record.
 	Header []string
-	// Label is the column to predict. All others but those to ignore and those of categories are numeric features.
+	// Label is the column to predict. Every other column is a numeric feature, unless Ignore or Categories names it.
 	Label string
-	// Predict is what the label holds: "class" or "number". By default that is a class, but many different numbers are refused.
+	// Predict is the kind of label: "class" or "number". The default is a class, but then a label with many distinct
+	// numbers is an error.
 	Predict string
-	// Classes are those of the label, in the order of the model's outputs. A record with another one cannot be read. By default they are
-	// what the records have.
+	// Classes lists the label's classes in the order of the model's outputs. A record with any other label is invalid.
+	// By default, the classes are those found in the records.
 	Classes []string
-	// Threshold makes two classes of a label that is a number: below it, and from it on.
+	// Threshold turns a numeric label into two classes: below the threshold, and at or above it.
 	Threshold *float32
 	Ignore    []string
-	// Zone is the time zone in which functions of time see instants, see moment.Zone. It is UTC by default.
+	// Zone is the time zone in which time functions interpret instants; see datetime.Zone. The default is UTC.
 	Zone string
-	// Categories are features without an order, see model.ParseCategory. Their columns are no numeric features.
+	// Categories are the categorical features; see model.ParseCategory. Their columns are not numeric features.
 	Categories []string
-	// Missing says what takes the place of numbers that a record lacks, by column: their "mean" over the training half, or a number.
-	// With "fail", the default, such a record cannot be read. AllColumns stands for those that are not named.
+	// Missing specifies, by column, how to impute missing numbers: "mean" for the mean of the training set, or a
+	// number. With "fail", the default, a record with a missing number is invalid. The key AllColumns applies to the
+	// columns that are not listed.
 	Missing map[string]string
-	// MissingValues are the texts that stand for a missing value, in place of the usual ones unless it is nil; see model.Markers.
+	// MissingValues, if not nil, replaces the default strings that denote a missing value; see model.Markers.
 	MissingValues []string
-	// MissingIndicator adds a feature for each column that lacks values in the training half: 1 where the value is missing, else 0.
+	// MissingIndicator adds a feature for each column that has missing values in the training set: 1 where the value is
+	// missing, and 0 otherwise.
 	MissingIndicator bool
-	// Normalize is "standard" (mean 0, deviation 1 over the training half; the default), "together" (the same, but for all
-	// features at once) or "none". It holds for features and for a label that is a number. "robust" is
-	// "standard" after extreme values of features are clipped; see winsorize.
+	// Normalize is "standard" (the default: mean 0 and standard deviation 1 over the training set), "together" (the
+	// same, but with one mean and deviation for all features) or "none". It applies to the features and to a numeric
+	// label. "robust" is "standard" after clipping extreme feature values; see winsorize.
 	Normalize string
-	// Holdout is the share of records that belongs to the test half, in (0, 1). Each record is drawn by itself, so the
-	// true share differs a little. Since edition 3 it may be 0.
+	// Holdout is the fraction of records in the test set, in (0, 1). Each record is assigned independently, so the
+	// actual fraction varies slightly. From edition 3 on, it may be 0.
 	Holdout float64
-	// Validation is the share of records that belongs to a third part, by which a training is judged while it goes on; 0 makes none. They
-	// are taken from those to train on: the test half stays as it is.
+	// Validation is the fraction of records in a validation set, which evaluates the model during training; 0 means
+	// none. These records come from the training set, so the test set does not change.
 	Validation float64
-	// HoldOut says which records these are: "random" ones (the default), or the "last", for data in the order of time. Then the validation
-	// part comes before the test half.
+	// HoldOut selects the held-out records: "random" (the default), or "last" for data in chronological order. With
+	// "last", the validation set precedes the test set.
 	HoldOut string
 	Seed    uint64
-	// BadRecords is how many records may be left out since they cannot be read. LeftOut, unless it is nil, is told about each.
+	// BadRecords is the number of invalid records that may be skipped. LeftOut, if not nil, is called for each.
 	BadRecords int
 	LeftOut    func(error)
-	// Merged, unless it is nil, is told about each column with values that come in several spellings, such as 7 and 7.0: how many these
-	// values are, and two spellings of one of them.
+	// Merged, if not nil, is called for each column that spells equal values differently, such as 7 and 7.0, with the
+	// number of such values and two spellings of one of them.
 	Merged func(column string, values int, example [2]string)
-	// Empty, unless it is nil, is told about each file without any content, which is passed over.
+	// Empty, if not nil, is called for each empty file. Such files are skipped.
 	Empty func(file string)
-	// Foreign, unless it is nil, is told about each file whose texts are not in UTF-8, and on which line the first of them is.
+	// Foreign, if not nil, is called for each file that is not valid UTF-8, with the first line that is affected.
 	Foreign func(file string, line int)
-	// Coarse, unless it is nil, is told about each feature whose values are so large and so close together that a float32 blurs them, and
-	// which steps it sees.
+	// Coarse, if not nil, is called for each feature that loses precision as a float32, because its values are large
+	// and close together. step is the spacing of float32 values at that magnitude.
 	Coarse func(column string, step float64)
-	// ConstantLabel, unless it is nil, is called if the label has a single value. Editions before 3 refuse that.
+	// ConstantLabel, if not nil, is called if the label has a single value. Before edition 3, that is an error.
 	ConstantLabel func()
-	// Outlier, unless it is nil, is called for each feature, and for a label that is a number, that has an outlier.
+	// Outlier, if not nil, is called for each feature or numeric label that has an outlier.
 	Outlier func(column string, o Outlier)
-	// Unused, unless it is nil, is called for each partition column, and each column that only later files have, that the
-	// settings do not name and that cannot be a numeric feature. Such a column is left out.
+	// Unused, if not nil, is called for each partition column, and each column that only later files have, that the
+	// settings do not name and that cannot be a numeric feature. Such a column is dropped.
 	Unused func(column string)
-	// Code, unless it is nil, is called for each column of words whose NA, which may be a code, is merged with its
-	// empty fields by the default markers.
+	// Code, if not nil, is called for each string column in which the default markers merge NA, which may be a code,
+	// with empty fields.
 	Code func(column string)
 }
 
@@ -100,7 +104,7 @@ func (d Description) validate() error {
 		return errors.New("label: a column name is required")
 	case d.BadRecords < 0:
 		return fmt.Errorf("'bad_records' must be at least 0, got %d", d.BadRecords)
-	case len(d.Test) == 0 && !(d.Holdout > 0 && d.Holdout < 1) && !d.hasNoTest(): // also refuses NaN
+	case len(d.Test) == 0 && !(d.Holdout > 0 && d.Holdout < 1) && !d.hasNoTest(): // also rejects NaN
 		return fmt.Errorf("'holdout' must be between 0 and 1, got %v", d.Holdout)
 	case !(d.Validation >= 0 && d.Validation+d.holdout() < 1):
 		return fmt.Errorf("'validation' must be at least 0, and the sum of 'validation' and 'holdout' must be below 1, got %v", d.Validation)
@@ -118,12 +122,12 @@ func (d Description) validate() error {
 	return d.validateClasses()
 }
 
-// hasNoTest reports whether the test set is meant to be empty.
+// hasNoTest reports whether the test set is intentionally empty.
 func (d Description) hasNoTest() bool {
 	return len(d.Test) == 0 && d.Holdout == 0 && d.Edition.Has(edition.IncrementalData)
 }
 
-// holdout is the share of the files that belongs to the test half.
+// holdout returns the fraction of the records in Files that belongs to the test set.
 func (d Description) holdout() float64 {
 	if len(d.Test) > 0 {
 		return 0
@@ -131,21 +135,21 @@ func (d Description) holdout() float64 {
 	return d.Holdout
 }
 
-// Parts are what a split makes of its files.
+// Parts are the datasets that a split produces.
 type Parts struct {
 	Train, Test Dataset
-	// Validation is nil unless the description asks for it.
+	// Validation is nil unless Description.Validation is set.
 	Validation *Dataset
 }
 
-// Describe is Divide for data without a validation part.
+// Describe is Divide for data without a validation set.
 func Describe(ctx context.Context, open Opener, d Description) (train, test Dataset, err error) {
 	parts, err := Divide(ctx, open, d)
 	return parts.Train, parts.Test, err
 }
 
-// Divide reads all files once, checks every record, and returns the parts of the data. Errors name file, line and column, or row and
-// column. It keeps no records in memory.
+// Divide reads the files, validates every record, and returns the training, test and validation sets. It keeps no
+// records in memory. Errors name the file, the line or row, and the column.
 func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 	parts, err := describe(ctx, open, d, false)
 	if asksForOrder(err) {
@@ -157,7 +161,7 @@ func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 	if !errors.Is(err, errCountedLabels) {
 		return parts, err
 	}
-	if report := d.LeftOut; report != nil { // It knows of the other records.
+	if report := d.LeftOut; report != nil { // The first pass has already reported the other invalid records.
 		d.LeftOut = func(err error) {
 			if errors.Is(err, errPlaceholder) {
 				report(err)
@@ -167,8 +171,9 @@ func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 	return describe(ctx, open, d, true)
 }
 
-// describe does so once. countsLabels says that all labels are numbers or times, so that more texts stand for a missing one. It is
-// errCountedLabels if that must be known and was not.
+// split makes one attempt at Divide. numericLabels means that all labels are numbers or times, so that placeholders
+// such as "?" denote a missing label. If that turns out to be so and numericLabels is false, split returns
+// errNumericLabels and must be repeated.
 func describe(ctx context.Context, open Opener, d Description, countsLabels bool) (Parts, error) {
 	if err := d.validate(); err != nil {
 		return Parts{}, err
@@ -263,36 +268,36 @@ func describe(ctx context.Context, open Opener, d Description, countsLabels bool
 	return parts, nil
 }
 
-// survey collects what Describe has to know of the records.
+// splitter accumulates the statistics from which Divide derives the schema and the sizes of the sets.
 type survey struct {
 	Description
 	categories []model.Category
-	named      []string   // columns of files without a header
+	named      []string   // columns found in headerless files
 	unusable   []string   // see findUnusable
-	training   *Selection // nil if all records of the first files are in it
+	training   *Selection // nil if all records of Files are training records
 	bad        *badRecords
 
 	countsLabels bool                 // All labels are numbers or times.
-	sightings    map[string]*sighting // of the columns of categories
+	sightings    map[string]*sighting // by categorical column
 
-	bound    bool // features are known
+	bound    bool // The features have been determined.
 	features []string
-	// What to do with missing values of the features, and which may have any.
+	// For each feature: how to impute a missing value, and whether one is allowed.
 	replacements []replacement
 	optional     []bool
-	given        bool // the file in hand belongs to the test half
+	given        bool // The current file is one of Description.Test.
 	records      int
-	trained      int       // records of the training half
-	validating   int       // and of the validation part
-	columns      []moments // of each feature, then of a label that is a number, over the training half
-	extents      []extent  // of the same columns
+	trained      int       // records in the training set
+	validating   int       // records in the validation set
+	columns      []moments // over the training set: each feature, then a numeric label
+	extents      []extent  // parallel to columns
 	classes      *classFinder
-	seen         []bool   // classes, or spellings of them, that a record has which was not left out
-	perClass     []int    // records of each of them in the training half
-	names        []string // of the classes, once all records were read
+	seen         []bool   // by class or spelling: whether a valid record has it
+	perClass     []int    // parallel to seen: records in the training set
+	names        []string // set after all records have been read
 
-	file      *layout                     // the one in hand
-	spellings map[string]*model.Spellings // of columns of categories
+	file      *layout                     // layout of the current file
+	spellings map[string]*model.Spellings // by categorical column
 
 	baselineSample baselineSample
 }
@@ -305,10 +310,10 @@ func newSurvey(d Description, categories []model.Category, countsLabels bool, ba
 	}
 }
 
-// selectLast makes the last records of all files the test half, and those before them the validation part.
+// selectLast assigns the last records to the test set, and the records before them to the validation set.
 func (s *survey) selectLast(ctx context.Context, open Opener, files []File) error {
-	begin := func(*layout) error { return nil } // Counting needs no column,
-	if s.BadRecords > 0 {                       // unless it depends on them which records there are.
+	begin := func(*layout) error { return nil } // Counting records needs no columns.
+	if s.BadRecords > 0 {                       // Which records are invalid does depend on the columns.
 		counted := newSurvey(s.Description, s.categories, s.countsLabels, &badRecords{allowed: s.BadRecords})
 		counted.named, counted.unusable = s.named, s.unusable
 		begin = counted.begin
@@ -319,7 +324,7 @@ func (s *survey) selectLast(ctx context.Context, open Opener, files []File) erro
 			return err
 		}
 	}
-	// Products are rounded before they are compared, and without a validation part From has always been this.
+	// Do not change how these products are computed or rounded: existing splits depend on the resulting boundaries.
 	if share := s.holdout(); share > 0 {
 		s.training.From = uint64(max(math.Round(float64(records)*(1-share)), 1))
 	}
@@ -329,7 +334,8 @@ func (s *survey) selectLast(ctx context.Context, open Opener, files []File) erro
 	return nil
 }
 
-// begin says which columns of a file to read. The first file decides; the others must have the same columns, in any order.
+// bindLayout selects the columns to read from a file. The first file determines the features; later files must have the
+// same columns, in any order.
 func (s *survey) begin(l *layout) (err error) {
 	if !s.bound {
 		if l.open {
@@ -365,7 +371,7 @@ func (s *survey) begin(l *layout) (err error) {
 	return nil
 }
 
-// add is the visitor of all records.
+// add updates the statistics with a block of records.
 func (s *survey) add(b *block) error {
 	first := uint64(s.records)
 	s.records += b.rows
@@ -403,7 +409,7 @@ func (s *survey) add(b *block) error {
 	return nil
 }
 
-// check fails if there is nothing to learn from.
+// check returns an error if a set is empty or the label is unsuitable for training.
 func (s *survey) check() error {
 	switch {
 	case !s.bound:
@@ -459,8 +465,9 @@ func (s *survey) schema() model.Schema {
 	return schema
 }
 
-// unite gives all features the mean and the deviation that their values have together. As many come from each, so the mean is
-// that of the means, and the squared distances to it are those within the features and those between them.
+// poolMoments gives all features the mean and variance of their pooled values. Each feature contributes the same number
+// of values, so the pooled mean is the mean of the means, and the pooled sum of squares is the within-feature sum plus
+// the between-feature sum.
 func (s *survey) unite() {
 	features := s.columns[:len(s.features)]
 	n, mean, squares := float64(len(features)), 0.0, 0.0

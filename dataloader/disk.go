@@ -5,25 +5,26 @@ import (
 	"sync/atomic"
 )
 
-// diskReader brings the chunks of a mapped table into memory when the first of their records is used. A processor that finds a page
-// missing waits for the disk with this page alone, or with far more than it needs; here the disk has all chunks of a batch to read at
-// the same time.
+// prefetcher loads a chunk of a memory-mapped table when one of its records is first used. A page fault would block on
+// a single page, or read far more than is needed; prefetching lets the disk read all chunks of a batch concurrently.
 type diskReader struct {
-	shift uint // a chunk has 1<<shift records
+	shift uint // A chunk has 1<<shift records.
 	fetch func(memory []byte)
-	// fetched has for each chunk how many had been fetched when it was, itself included; 0 for never.
+	// fetched holds, for each chunk, the value of count after it was last fetched, or 0 if it never was.
 	fetched []atomic.Uint32
 	count   atomic.Uint32
 }
 
-// Chunks that were fetched more than this number of chunks ago may be out of memory again: two windows of a Plan.
+// residentChunks is the number of later fetches after which a chunk is assumed to have been evicted from the page
+// cache: two shuffle windows of a Plan.
 const keptChunks = 2 * windowChunks
 
-// aheadChunks is how far Block looks ahead.
+// readAheadChunks is the number of chunks that Block prefetches beyond its range.
 const aheadChunks = 64
 
-// ReadOnDemand tells a table in mapped memory that its records lie on a disk, and how to bring a part of its memory from there without
-// waiting for it. It returns false for tables that are better read whole. Call it before anything else.
+// ReadOnDemand enables prefetching for a memory-mapped table. fetch must start loading the given memory from disk
+// without blocking. ReadOnDemand returns false if the table is small enough to be read whole. Call it before any other
+// method.
 func (t *Table) ReadOnDemand(fetch func(memory []byte)) bool {
 	chunk := chunkRecords(t.records, recordBytes(t.width, t.numCategories))
 	if chunk > 0 {
@@ -36,7 +37,7 @@ func (t *Table) readChunks(chunk int, fetch func(memory []byte)) {
 	t.disk = &diskReader{shift: uint(bits.TrailingZeros(uint(chunk))), fetch: fetch, fetched: make([]atomic.Uint32, (t.records+chunk-1)/chunk)}
 }
 
-// use fetches a chunk unless it was lately.
+// prefetch fetches a chunk unless it was fetched recently.
 func (r *diskReader) use(t *Table, chunk int) {
 	if at := r.fetched[chunk].Load(); at != 0 && r.count.Load()-at < keptChunks {
 		return
@@ -55,7 +56,7 @@ func (r *diskReader) use(t *Table, chunk int) {
 	fetchPart(r, t.categories, first, end)
 }
 
-// useAhead fetches the chunks of the records [first, end) and some that follow.
+// prefetchRange fetches the chunks of the records [first, end), and the chunks that follow them.
 func (r *diskReader) useAhead(t *Table, first, end int) {
 	for chunk := first >> r.shift; chunk < min(end>>r.shift+aheadChunks, len(r.fetched)); chunk++ {
 		r.use(t, chunk)

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TestRecordsAreFetchedBeforeTheyAreUsed marks all memory that is fetched, and looks for the values of records there.
+// The test marks all prefetched memory, and checks that it covers the values of the records that are used.
 func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 	const records, chunk = 5000, 8
 	random := rand.New(rand.NewPCG(5, 6))
@@ -56,7 +56,7 @@ func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 				r := random.IntN(table.Records())
 				table.Batch([]int{r}, &copied)
 				disk := table.disk
-				table.disk = nil // so that looking fetches nothing
+				table.disk = nil // Inspect the record without prefetching it.
 				b := table.Block(r, r+1)
 				table.disk = disk
 				check(b)
@@ -65,12 +65,12 @@ func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 			before := calls
 			check(table.Block(100, 900))
 			if calls != before {
-				t.Errorf("%d parts were fetched again at once", calls-before)
+				t.Errorf("%d ranges were prefetched again immediately", calls-before)
 			}
-			// Long after, they may have left memory.
+			// After many other fetches, the chunks may have been evicted.
 			table.disk.count.Add(keptChunks)
 			if table.Block(100, 900); calls == before {
-				t.Error("nothing is ever fetched again")
+				t.Error("old chunks were not prefetched again")
 			}
 		})
 	}

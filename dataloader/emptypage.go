@@ -7,22 +7,22 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// emptyPage is a page of version 2 without values, since all of its rows lack theirs.
+// emptyPage is a version 2 data page in which all values are null.
 type emptyPage struct {
-	at     int // of its header in the chunk
-	length int // of the header
+	at     int // offset of the page header in the chunk
+	length int // size of the page header
 	header format.PageHeader
 }
 
-// isEmpty reports whether nothing follows the levels of a page. Writers may still call that nothing compressed, and the decoder would
-// try to decompress it (parquet-go v0.32, Column.decodeDataPageV2).
+// isEmpty reports whether a page has no data after its levels but is marked as compressed. Some writers produce such
+// pages, and the library fails trying to decompress them (parquet-go v0.32, Column.decodeDataPageV2).
 func isEmpty(header *format.PageHeader) bool {
 	page := header.DataPageHeaderV2
 	return page.Valid && (!page.V.IsCompressed.Valid || page.V.IsCompressed.V) && page.V.NumNulls == page.V.NumValues &&
 		int64(header.CompressedPageSize) == int64(page.V.DefinitionLevelsByteLength)+int64(page.V.RepetitionLevelsByteLength)
 }
 
-// mend writes the headers of empty pages anew, so that they say that nothing is compressed.
+// fixEmptyPages rewrites the headers of empty pages to mark them as uncompressed.
 func (c *chunk) mend(pages []emptyPage) error {
 	if len(pages) == 0 {
 		return nil

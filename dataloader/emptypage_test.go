@@ -10,8 +10,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// withEmptyPages returns a file whose pages without values have nothing behind their levels, and still say that it is compressed, as
-// some writers do. Others compress nothing, which gives a byte.
+// withEmptyPages rewrites a file so that its all-null pages have no data after their levels but are still marked as
+// compressed, as some writers produce them. Other writers compress the empty data, which yields one byte.
 func withEmptyPages(t *testing.T, content []byte) (mended []byte, pages int) {
 	t.Helper()
 	file, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)))

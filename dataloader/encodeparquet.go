@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// parquetEncoding writes each section as a Parquet file of its own in memory, and takes its row groups out of it. The places in these are
-// moved to where they lie in the whole, whose description comes at the end.
+// Writer writes a Parquet file in sections. It encodes each section as a complete Parquet file in memory, extracts its
+// row groups, and shifts their offsets to their position in the output. End returns the combined footer.
 type parquetEncoding struct {
 	fields  []Field
 	markers model.Markers
@@ -29,9 +29,10 @@ type parquetEncoding struct {
 	bytes   int
 
 	whole   format.FileMetaData
-	written int64 // bytes of all sections
+	written int64 // total size of the sections so far
 }
 
+// NewWriter returns a writer for the given columns. In typed columns, values that match markers become null.
 func newParquetEncoding(fields []Field, markers model.Markers) (*parquetEncoding, error) {
 	columns := make([]parquet.Field, len(fields))
 	for i, f := range fields {
@@ -42,14 +43,14 @@ func newParquetEncoding(fields []Field, markers model.Markers) (*parquetEncoding
 	return e, nil
 }
 
-// begin begins a section.
+// startSection starts a new in-memory file.
 func (e *parquetEncoding) begin() {
 	e.content.Reset()
 	e.bytes = 0
 	e.writer = parquet.NewGenericWriter[any](&e.content, e.schema, parquet.Compression(&parquet.Zstd), parquet.DataPageVersion(1))
 }
 
-// parquetTable is a group whose columns keep their order. That of the library sorts them by name.
+// orderedGroup is a group that preserves the order of its columns. parquet.Group sorts them by name.
 type parquetTable struct {
 	parquet.Group
 	fields []parquet.Field
@@ -66,7 +67,7 @@ type parquetField struct {
 
 func (f parquetField) Name() string { return f.name }
 
-// Value is for Go values, which are not used here.
+// Value implements parquet.Field. It is only needed to write Go structs, which Writer does not do.
 func (f parquetField) Value(reflect.Value) reflect.Value { return reflect.Value{} }
 
 func (f *Field) node() parquet.Node {
@@ -87,10 +88,10 @@ func (f *Field) node() parquet.Node {
 		unit := map[int]parquet.TimeUnit{3: parquet.Millisecond, 6: parquet.Microsecond, 9: parquet.Nanosecond}[f.Decimals]
 		return parquet.TimestampAdjusted(unit, f.Instant)
 	}
-	return parquet.Encoded(parquet.String(), &parquet.Plain) // which all readers know
+	return parquet.Encoded(parquet.String(), &parquet.Plain) // Every reader supports plain encoding.
 }
 
-// value reads a text as the type of its column.
+// parseValue parses text as the type of column f.
 func (f *Field) value(text string, markers *model.Markers) (parquet.Value, error) {
 	if text == "" || f.Storage != StoreText && markers.Missing(strings.TrimSpace(text), true) {
 		return parquet.NullValue(), nil
@@ -128,7 +129,7 @@ func (f *Field) value(text string, markers *model.Markers) (parquet.Value, error
 	return parquet.ByteArrayValue([]byte(text)), nil
 }
 
-// decimalValue reads a number with at most so many decimals.
+// decimalValue parses a number with at most the given number of decimal places.
 func decimalValue(text string, decimals int) (parquet.Value, error) {
 	whole, fraction, _ := strings.Cut(text, ".")
 	if len(fraction) > decimals {
@@ -141,6 +142,7 @@ func decimalValue(text string, decimals int) (parquet.Value, error) {
 	return parquet.Int64Value(digits.Int64()), nil
 }
 
+// Add appends a record.
 func (e *parquetEncoding) add(record []string) error {
 	row := make(parquet.Row, len(record))
 	for i, text := range record {
@@ -167,8 +169,10 @@ func (e *parquetEncoding) flush() error {
 	return err
 }
 
+// Size returns the approximate number of bytes added since the last section.
 func (e *parquetEncoding) size() int { return e.bytes }
 
+// Section returns the row groups of the records added since the last call.
 func (e *parquetEncoding) section() ([]byte, error) {
 	if err := e.flush(); err != nil {
 		return nil, err
@@ -176,7 +180,7 @@ func (e *parquetEncoding) section() ([]byte, error) {
 	if err := e.writer.Close(); err != nil {
 		return nil, err
 	}
-	file := bytes.Clone(e.content.Bytes()) // The description will refer to it.
+	file := bytes.Clone(e.content.Bytes()) // The decoded metadata will refer to these bytes.
 	footer := len(file) - 8 - int(binary.LittleEndian.Uint32(file[len(file)-8:]))
 	var part format.FileMetaData
 	if _, err := decodeThrift(file[footer:len(file)-8], &part); err != nil {
@@ -200,7 +204,7 @@ func (e *parquetEncoding) section() ([]byte, error) {
 	return content, nil
 }
 
-// moved returns the description of a row group that lies further behind in its file.
+// shiftGroup returns the metadata of a row group with its offsets increased by shift and the given ordinal.
 func moved(group format.RowGroup, shift int64, number int) format.RowGroup {
 	move := func(place *int64) {
 		if *place != 0 {
@@ -221,6 +225,7 @@ func moved(group format.RowGroup, shift int64, number int) format.RowGroup {
 	return group
 }
 
+// End returns the footer, which follows the last section.
 func (e *parquetEncoding) end() ([]byte, error) {
 	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &e.whole)
 	if err != nil {
@@ -229,11 +234,13 @@ func (e *parquetEncoding) end() ([]byte, error) {
 	return append(binary.LittleEndian.AppendUint32(footer, uint32(len(footer))), parquetMagic...), nil
 }
 
+// State returns the footer metadata and the size of the sections so far.
 func (e *parquetEncoding) state() ([]byte, error) {
 	state, err := thrift.Marshal(new(thrift.CompactProtocol), &e.whole)
 	return binary.LittleEndian.AppendUint64(state, uint64(e.written)), err
 }
 
+// Restore continues from a result of State.
 func (e *parquetEncoding) restore(state []byte) error {
 	if len(state) < 8 {
 		return errThrift

@@ -12,33 +12,34 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Encoder makes the content of a table's file: all sections, one after the other, and then its end. Each section has whole records. So
-// whoever keeps a State with the sections before it can go on where another process has stopped, and makes the same bytes.
+// Encoder writes a table as a sequence of sections followed by a trailer. Each section holds whole records. A process
+// that has the sections so far and the matching State can therefore resume where another one stopped, and produces the
+// same bytes.
 type Encoder struct {
 	name   string
 	fields []Field
 	body   encoding
-	// Records is how many were added.
+	// Records is the number of records added.
 	Records int
 }
 
-// encoding is a format that can be written.
+// formatWriter encodes the sections of one file format.
 type encoding interface {
-	// add takes a record whose fields are complete.
+	// Add appends a record with one value per column.
 	add(record []string) error
-	// size is about how many bytes were added since the last section.
+	// Size returns the approximate number of bytes added since the last section.
 	size() int
 	section() ([]byte, error)
 	end() ([]byte, error)
-	// state returns all that must be known to begin the next section, and restore takes it back.
+	// State returns everything that Restore needs to start the next section.
 	state() ([]byte, error)
 	restore(state []byte) error
 }
 
-// writable are the formats that an Encoder knows.
+// writableFormats are the formats that an Encoder supports.
 var writable = []string{formatCSV, formatJSON, formatParquet}
 
-// CheckWritable reports what is wrong with the name of a file that shall be written, if anything.
+// CheckWritable returns an error if name is not a valid name for an output table.
 func CheckWritable(name string) error {
 	if name == "" || strings.ContainsAny(name, "/\\\x00") || strings.HasPrefix(name, ".") || len(name) > 200 {
 		return fmt.Errorf("%s is not a valid file name; use a name such as table.csv, without a directory", excerpt(name))
@@ -50,13 +51,14 @@ func CheckWritable(name string) error {
 	return nil
 }
 
-// NeedsFields reports whether a file has types, so that an Encoder must know what the columns hold and not only their names.
+// NeedsFields reports whether the file's format is typed, so that an Encoder needs the types of the columns as well as
+// their names.
 func NeedsFields(name string) bool {
 	format, _ := FormatOf(name)
 	return format != formatCSV
 }
 
-// NewEncoder returns an encoder for a file whose name tells the format.
+// NewEncoder returns an encoder for the format that the file name indicates.
 func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, error) {
 	if err := CheckWritable(name); err != nil {
 		return nil, err
@@ -77,7 +79,7 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	return e, err
 }
 
-// Add appends a record. Its fields are texts as a Source gives them; those of numbers may have any form.
+// Add appends a record. Its values are strings as a Source returns them; numbers may be in any notation.
 func (e *Encoder) Add(record []string) error {
 	if len(record) != len(e.fields) {
 		panic(fmt.Sprintf("dataloader: a record has %d fields, but there are %d columns", len(record), len(e.fields)))
@@ -86,25 +88,25 @@ func (e *Encoder) Add(record []string) error {
 	return e.body.add(record)
 }
 
-// sectionBytes is how much a section has at least, unless it is the last one: enough for a group of rows in Parquet files.
+// sectionBytes is the minimum size of every section but the last. It is a reasonable size for a Parquet row group.
 const sectionBytes = 16 << 20
 
-// IsFull reports whether it is time for a section.
+// IsFull reports whether the caller should call Section.
 func (e *Encoder) IsFull() bool { return e.body.size() >= sectionBytes }
 
-// Section returns the records since the last one, valid until the next call.
+// Section returns the encoding of the records added since the last call. It is valid until the next call.
 func (e *Encoder) Section() ([]byte, error) { return e.body.section() }
 
-// End returns what comes behind the last section.
+// End returns the bytes that follow the last section.
 func (e *Encoder) End() ([]byte, error) { return e.body.end() }
 
-// encoderState is what Restore needs.
+// encoderState is the serialized form of State.
 type encoderState struct {
 	Records int    `json:"records"`
 	Body    []byte `json:"body,omitempty"`
 }
 
-// State describes an encoder behind a section, for one of the same file and fields.
+// State returns the encoder's state after a section, to be restored in an encoder with the same name and fields.
 func (e *Encoder) State() ([]byte, error) {
 	body, err := e.body.state()
 	if err != nil {
@@ -113,7 +115,7 @@ func (e *Encoder) State() ([]byte, error) {
 	return json.Marshal(encoderState{e.Records, body})
 }
 
-// Restore makes a new encoder one that has written what another one had before its State.
+// Restore makes a new encoder continue from the State of another.
 func (e *Encoder) Restore(state []byte) error {
 	var s encoderState
 	if err := json.Unmarshal(state, &s); err != nil {
@@ -123,16 +125,17 @@ func (e *Encoder) Restore(state []byte) error {
 	return e.body.restore(s.Body)
 }
 
-// textEncoding has what all formats of text do in the same way.
+// textWriter implements the parts of formatWriter that the text formats share.
 type textEncoding struct {
 	name  string
 	text  bytes.Buffer
-	begun bool // The first section has been made.
+	begun bool // The first section has been written.
 }
 
 func (e *textEncoding) size() int { return e.text.Len() }
 
-// section compresses by itself: files of several compressed parts are what their contents are one after the other.
+// Section compresses each section separately. Concatenated gzip or zstd streams decompress to the concatenation of
+// their contents.
 func (e *textEncoding) section() ([]byte, error) {
 	e.begun = true
 	var section bytes.Buffer
@@ -158,7 +161,7 @@ func (e *textEncoding) restore([]byte) error {
 	return nil
 }
 
-// csvEncoding writes a header with the names, then a line for each record.
+// csvWriter writes a header line, followed by one line per record.
 type csvEncoding struct {
 	textEncoding
 	lines *csv.Writer
@@ -174,12 +177,12 @@ func newCSVEncoding(name string, fields []Field) *csvEncoding {
 	for i, f := range fields {
 		header[i] = f.Name
 	}
-	_ = e.add(header) // It goes to memory.
+	_ = e.add(header) // Writing to memory cannot fail.
 	return e
 }
 
 func (e *csvEncoding) add(record []string) error {
-	if len(record) == 1 && record[0] == "" { // An empty line would be no record.
+	if len(record) == 1 && record[0] == "" { // Readers skip empty lines.
 		e.lines.Flush()
 		e.text.WriteString("\"\"\n")
 		return nil
@@ -193,15 +196,15 @@ func (e *csvEncoding) section() ([]byte, error) {
 }
 
 func (e *csvEncoding) restore(state []byte) error {
-	e.lines.Flush() // the header, which another encoder has written
+	e.lines.Flush() // Discard the header, which the previous encoder wrote.
 	return e.textEncoding.restore(state)
 }
 
-// jsonEncoding writes an object for each record. Missing values are null.
+// jsonWriter writes one object per line. Missing values are null.
 type jsonEncoding struct {
 	textEncoding
-	names   [][]byte // with what stands before and behind them
-	bare    []bool   // columns whose values need no quotes
+	names   [][]byte // quoted keys, with the punctuation before and after them
+	bare    []bool   // columns whose values are written without quotes
 	markers model.Markers
 }
 
@@ -235,7 +238,7 @@ func (e *jsonEncoding) add(record []string) error {
 	return nil
 }
 
-// appendJSON writes a text as JSON has it.
+// appendJSON appends text as a JSON string.
 func appendJSON(b []byte, text string) []byte {
 	isPlain := utf8.ValidString(text)
 	for i := 0; isPlain && i < len(text); i++ {
@@ -247,6 +250,6 @@ func appendJSON(b []byte, text string) []byte {
 	var encoded bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(text) // A text always has a form.
+	_ = encoder.Encode(text) // Encoding a string cannot fail.
 	return append(b, bytes.TrimSuffix(encoded.Bytes(), []byte("\n"))...)
 }

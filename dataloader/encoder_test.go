@@ -35,7 +35,8 @@ func readTable(t interface{ Fatal(...any) }, name string, content []byte) (field
 	return fields, records
 }
 
-// encodeAll writes a table in sections of so many records. Behind each section another encoder goes on.
+// encodeAll encodes a table with the given number of records per section. After each section, a new encoder resumes
+// from the saved state.
 func encodeAll(t interface{ Fatal(...any) }, name string, fields []Field, records [][]string, section int) []byte {
 	markers := Source{}.Markers()
 	var content []byte
@@ -79,7 +80,7 @@ func encodeAll(t interface{ Fatal(...any) }, name string, fields []Field, record
 	return append(content, end...)
 }
 
-// Every text comes back as it was, through each format into each other one.
+// Values survive a round trip through any sequence of formats.
 func TestTablesComeBackAsTheyWere(t *testing.T) {
 	values := map[string][]string{
 		"code":    {"007", "12", "3", ""},
@@ -91,7 +92,7 @@ func TestTablesComeBackAsTheyWere(t *testing.T) {
 		"note":    {"a \"quoted\" word", "two\nlines, and a comma", " spaces ", "łódź;\t|\\"},
 		"time":    {"2024-03-31T02:30:00.123456+02:00", "2024-03-31 02:30:00", "", "31.3.2024"},
 	}
-	names := []string{"time", "code", "price", "mixed", "count", "ratio", "is_open", "note"} // not in the order of the alphabet
+	names := []string{"time", "code", "price", "mixed", "count", "ratio", "is_open", "note"} // not in alphabetical order
 	rapid.Check(t, func(t *rapid.T) {
 		columns := slices.Clone(names[:rapid.IntRange(1, len(names)).Draw(t, "columns")])
 		records := make([][]string, rapid.IntRange(1, 12).Draw(t, "records"))
@@ -117,7 +118,7 @@ func TestTablesComeBackAsTheyWere(t *testing.T) {
 	})
 }
 
-// matchRecords fails unless two tables are equal but for missing values, which files with types write in their own way.
+// matchRecords fails unless two tables are equal, apart from missing values, which typed formats store as null.
 func matchRecords(t *rapid.T, file string, fields []Field, columns []string, got, want [][]string) {
 	for i, f := range fields {
 		if f.Name != columns[i] {

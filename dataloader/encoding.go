@@ -6,14 +6,14 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// foreignText reads texts that are not in UTF-8 as model.DecodeText does: spreadsheets on Windows write so. Each field is looked at by
-// itself. So what a file says does not depend on how much of it was read before, and one that was put together from both kinds is
-// read as well.
+// Transcoder converts fields that are not valid UTF-8 with model.DecodeText; spreadsheets on Windows write such files.
+// Each field is converted independently, so the result does not depend on what was read before, and files that mix
+// encodings work too.
 type foreignText struct {
-	line int // of the first such field, or 0
+	line int // line of the first converted field, or 0
 }
 
-// decode replaces the fields of a record that begins on a line.
+// Convert converts, in place, the fields of a record that starts on the given line.
 func (f *foreignText) decode(fields []string, line int) {
 	for i, field := range fields {
 		if utf8.ValidString(field) {

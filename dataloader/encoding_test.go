@@ -8,12 +8,12 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A table is the same however it was saved, also if the first letter with an accent comes late.
+// A table reads the same in UTF-8 and in Windows-1252, even if the first accented letter is late in the file.
 func TestWindowsTextIsReadAsSuch(t *testing.T) {
 	for _, before := range []int{0, 100_000} {
 		plain := "größe,stadt,heizung\n" + strings.Repeat("1,Oslo,gas\n2,Rom,öl\n", before/2) + "3,Zürich,öl\n4,Köln,gas\n5,Zürich,öl\n6,Köln,gas\n"
 		windows := strings.NewReplacer("ö", "\xf6", "ß", "\xdf", "ü", "\xfc").Replace(plain)
-		// Files are put together from others, too.
+		// Concatenated files may mix encodings.
 		mixed := strings.Replace(plain, "5,Zürich", "5,Z\xfcrich", 1)
 		var want *Table
 		for content, line := range map[string]int{plain: 0, windows: 1, mixed: before + 4} {
@@ -34,10 +34,10 @@ func TestWindowsTextIsReadAsSuch(t *testing.T) {
 				want = table
 			}
 			if !slices.Equal(table.keys, want.keys) || !slices.Equal(table.categories, want.categories) || !slices.Equal(train.Schema.Classes, []string{"gas", "öl"}) {
-				t.Errorf("a table that begins with %.40q is another one; classes %q", content, train.Schema.Classes)
+				t.Errorf("the table that starts with %.40q differs; classes %q", content, train.Schema.Classes)
 			}
 			if foreign != line {
-				t.Errorf("%.20q: the first foreign text is on line %d, want %d", content, foreign, line)
+				t.Errorf("%.20q: first non-UTF-8 line is %d, want %d", content, foreign, line)
 			}
 		}
 	}

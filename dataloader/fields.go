@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// firstChunkBytes is how much text is read at first. A chunk grows up to maxRecordBytes if a record needs it.
+// BufferBytes is the initial size of a read buffer. A buffer may grow if a record needs more.
 const firstChunkBytes = 64 << 10
 
 var (
@@ -16,38 +16,38 @@ var (
 	errLongLine   = fmt.Errorf("the line is longer than %d MiB", maxRecordBytes>>20)
 )
 
-// fieldReader divides CSV text into records and fields (RFC 4180). It returns what csv.Reader returns, with the same errors on
-// the same lines, several times as fast: it turns a large chunk into a string at once and its fields are parts of that, and
-// looks for quotes only where there are any.
+// scanner splits CSV text into records and fields (RFC 4180). It returns the same records and errors as encoding/csv,
+// on the same lines, but is several times faster: it converts a large chunk to a string once, returns substrings of it,
+// and parses quotes only in records that contain any.
 type fieldReader struct {
 	in        io.Reader
-	separator byte  // between fields
-	loose     bool  // Quotes may be used as in textWithQuotes.
-	err       error // of in, once it has ended
+	separator byte
+	loose     bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
+	err       error // the error that ended in
 	buffer    []byte
 
-	text  string // a chunk
-	valid bool   // it is in UTF-8 as a whole
-	at    int    // where the next record begins
-	quote int    // the first quote from there on, or the end of the text
+	text  string // the current chunk
+	valid bool   // The whole chunk is valid UTF-8.
+	at    int    // offset of the next record
+	quote int    // offset of the next quote, or len(text)
 
-	line   int // of the text so far
-	first  int // line of the last record
+	line   int // number of lines consumed
+	first  int // line on which the last record starts
 	fields []string
-	widest int // of the records below the first one, the most fields, as far as peek has looked
-	// Of a record with quotes.
-	second   int   // where the line behind its first one begins
-	lines    []int // on which its fields begin; nil if all begin on the first
+	widest int // most fields in a record after the first, among those that peek examined
+	// State for records that contain quotes.
+	second   int   // offset of the record's second line
+	lines    []int // starting line of each field; empty if the record has no quotes
 	unquoted []byte
-	ends     []int // of the fields there
+	ends     []int // end offsets of the fields in unquoted
 }
 
-// errMore says that the chunk ends within a record.
+// errMore reports that the chunk ends in the middle of a record.
 var errMore = errors.New("more text is needed")
 
-// read returns the fields of the next line that is not empty. They are valid until the next call, but their strings for good.
-// The error is io.EOF after the last record, a *csv.ParseError or errLongRecord, after which the next line is read, or final: one of
-// the file, or errLongLine.
+// read returns the fields of the next non-empty line. The slice is valid until the next call; its strings remain valid.
+// After the last record, the error is io.EOF. After a *csv.ParseError or errLongRecord, reading can continue with the
+// next line. Read errors and errLongLine are fatal.
 func (r *fieldReader) read() ([]string, error) {
 	for {
 		line := r.line
@@ -68,7 +68,7 @@ func (r *fieldReader) read() ([]string, error) {
 	}
 }
 
-// lineOf returns the line on which a field of the last record begins.
+// lineOf returns the line on which a field of the last record starts.
 func (r *fieldReader) lineOf(field int) int {
 	if field < len(r.lines) {
 		return r.lines[field]
@@ -76,7 +76,8 @@ func (r *fieldReader) lineOf(field int) int {
 	return r.first
 }
 
-// skipLine leaves out the line on which a broken record begins: the next one may be whole. It reports whether it was there.
+// skipLine skips the first line of a malformed record, because the next line may start a valid one. It reports whether
+// the whole line was in the chunk.
 func (r *fieldReader) skipLine() bool {
 	for {
 		line, size, err := r.next(r.text[r.at:])
@@ -87,11 +88,11 @@ func (r *fieldReader) skipLine() bool {
 	}
 }
 
-// fill reads a chunk that begins with the rest of the last one.
+// fill reads the next chunk, which starts with the unconsumed part of the current one.
 func (r *fieldReader) fill() error {
 	rest := len(r.text) - r.at
 	if r.err != nil {
-		return r.err // The file is broken in the middle of a record.
+		return r.err // The read failed in the middle of a record.
 	}
 	if rest == len(r.buffer) {
 		if rest >= maxRecordBytes {
@@ -100,7 +101,7 @@ func (r *fieldReader) fill() error {
 		r.buffer = make([]byte, max(2*rest, firstChunkBytes))
 	}
 	n := copy(r.buffer, r.text[r.at:])
-	for n < len(r.buffer) && r.err == nil { // Not io.ReadFull: its error for a short end is also that of a truncated archive.
+	for n < len(r.buffer) && r.err == nil { // io.ReadFull would make a short last chunk indistinguishable from a truncated archive.
 		var read int
 		read, r.err = r.in.Read(r.buffer[n:])
 		n += read
@@ -118,7 +119,7 @@ func (r *fieldReader) findQuote(from int) {
 	}
 }
 
-// next cuts the next line off a text, without its end. size counts that too.
+// nextLine returns the first line of text without its terminator. size includes the terminator.
 func (r *fieldReader) next(text string) (line string, size int, err error) {
 	end := strings.IndexByte(text, '\n')
 	switch {
@@ -135,6 +136,7 @@ func (r *fieldReader) next(text string) (line string, size int, err error) {
 	return strings.TrimSuffix(line, "\r"), size, nil
 }
 
+// parseRecord parses the next record of the chunk. It returns errMore if the record is incomplete.
 func (r *fieldReader) record() ([]string, error) {
 	at := r.at
 	line, size, err := r.next(r.text[at:])

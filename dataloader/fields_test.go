@@ -11,7 +11,7 @@ import (
 	"testing/iotest"
 )
 
-// FuzzFieldsAreThoseOfCSV compares with encoding/csv: records, lines and errors, with every separator.
+// FuzzScannerMatchesEncodingCSV compares records, lines and errors with encoding/csv, for every separator.
 func FuzzFieldsAreThoseOfCSV(f *testing.F) {
 	for _, seed := range []string{
 		"a,b\n1,2\n", "a,b\r\n\r\n1,\r\n,\r", "\"a\",\"b,c\"\n\"1\"\"2\",\"x\r\ny\"\n,z", "a\"b,c\n", "\"a\"b\n", "a\n\"b", "a\n\"b\n", "\"\"", "\n\n\"\n\n\",\n", "\r\r\n\r",
@@ -45,13 +45,13 @@ func compareFields(t *testing.T, content string, separator byte) {
 		}
 		for i := range wantFields {
 			if line, _ := want.FieldPos(i); got.lineOf(i) != line {
-				t.Fatalf("field %d of %q begins on line %d, encoding/csv says %d", i, gotFields, got.lineOf(i), line)
+				t.Fatalf("field %d of %q starts on line %d, encoding/csv has %d", i, gotFields, got.lineOf(i), line)
 			}
 		}
 	}
 }
 
-// compareLoose checks that what the standard allows means the same where quotes may be loose, and that any other text has an end.
+// compareLenient checks that lenient quoting parses valid CSV identically, and terminates on any other input.
 func compareLoose(t *testing.T, content string, separator byte) {
 	strict := fieldReader{separator: separator, in: strings.NewReader(content)}
 	loose := fieldReader{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), loose: true}
@@ -69,8 +69,8 @@ func compareLoose(t *testing.T, content string, separator byte) {
 	}
 }
 
-// sameEnd reports whether two errors say the same, except for the column, of which csv.Reader has another opinion at the end
-// of a file.
+// sameError reports whether two errors are equivalent. It ignores the column, which csv.Reader computes differently at
+// the end of a file.
 func sameEnd(a, b error) bool {
 	var x, y *csv.ParseError
 	if errors.As(a, &x) && errors.As(b, &y) {
@@ -79,7 +79,7 @@ func sameEnd(a, b error) bool {
 	return errors.Is(a, b)
 }
 
-// TestRecordsCrossChunks reads more than a chunk, with records that end anywhere in it and a few that are larger.
+// Records may straddle a chunk boundary at any offset, and a few are larger than a chunk.
 func TestRecordsCrossChunks(t *testing.T) {
 	var text strings.Builder
 	var want []string
@@ -107,14 +107,14 @@ func TestBrokenFileEndsWithItsError(t *testing.T) {
 	broken := errors.New("broken")
 	r := fieldReader{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(broken))}
 	if fields, err := r.read(); err != nil || len(fields) != 2 {
-		t.Errorf("what is whole: %q, %v", fields, err)
+		t.Errorf("complete record: %q, %v", fields, err)
 	}
 	if fields, err := r.read(); !errors.Is(err, broken) {
-		t.Errorf("what is not: %q, %v", fields, err)
+		t.Errorf("incomplete record: %q, %v", fields, err)
 	}
 }
 
-// BenchmarkFields only splits text into fields, as encoding/csv does beside it.
+// BenchmarkFields compares the scanner with encoding/csv, without parsing values.
 func BenchmarkFields(b *testing.B) {
 	content := table(100_000)
 	b.Run("here", func(b *testing.B) {

@@ -22,7 +22,7 @@ func sortFiles(files []File, e edition.Edition) ([]File, error) {
 	return joinLabels(files)
 }
 
-// oneFormat returns the format of all files, which must be the same.
+// commonFormat returns the format of the files, or an error if they differ.
 func oneFormat(files []File) (string, error) {
 	first, err := files[0].format()
 	if err != nil {

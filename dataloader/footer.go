@@ -13,29 +13,31 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// Bounds of a Parquet file. The decoder believes what a file says of itself and takes memory for it, so all sizes are compared
-// with the bytes that are there before it sees them.
+// Limits on a Parquet file. The library trusts the sizes that a file declares and allocates memory for them, so this
+// package checks every size against the available bytes first.
 const (
 	parquetMagic   = "PAR1"
 	maxFooterBytes = 64 << 20
-	// maxBlockBytes bounds what must be in memory of a row group at once, in a process that may use any amount.
+	// MaxLoadedBytes limits the part of a file that must be in memory at once, such as a Parquet row group, in a
+	// process without a memory limit.
 	maxBlockBytes = 1 << 30
 )
 
-// blockBytes is the bound for this process: three quarters of the memory that it may use (GOMEMLIMIT), rather than to be killed.
+// maxGroupBytes returns the memory limit for a row group: three quarters of GOMEMLIMIT if that is set, so that a large
+// group causes an error rather than an OOM kill.
 func blockBytes() int64 {
-	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 { // A negative limit only asks.
+	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 { // A negative argument only queries the limit.
 		return limit / 4 * 3
 	}
 	return maxBlockBytes
 }
 
-// openParquet reads the footer of a file, which describes all columns and row groups.
-// stored is the footer as it is in the file, while that of file is as the decoder needs it.
+// openFile reads the footer, which describes all columns and row groups. stored is the metadata as written; that of
+// file may have been rewritten for the library (see decodeFooter).
 func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err error) {
 	defer recoverDamage(&err)
 	size := in.Size()
-	tail := make([]byte, 8) // the length of the footer and the magic number
+	tail := make([]byte, 8) // footer length and magic number
 	if size < int64(len(parquetMagic)+len(tail)) {
 		return nil, nil, fmt.Errorf("the file is too short for a Parquet file (%d bytes)", size)
 	}
@@ -57,7 +59,7 @@ func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err
 	if err != nil {
 		return nil, nil, fmt.Errorf("the footer is damaged: %w", err)
 	}
-	if n := len(metadata.Schema); n > 4*maxColumns { // with the groups of nested columns
+	if n := len(metadata.Schema); n > 4*maxColumns { // The schema also lists the groups of nested columns.
 		return nil, nil, fmt.Errorf("too many columns and column groups: got %d, the limit is %d", n, 4*maxColumns)
 	}
 	var content io.ReaderAt = in
@@ -69,20 +71,20 @@ func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err
 	return file, metadata, err
 }
 
-// recoverDamage turns a panic of the Parquet decoder, which damaged files can cause, into an error.
+// recoverCorruption converts a panic, which the library can raise on a corrupt file, to an error. It must be deferred.
 func recoverDamage(err *error) {
 	if reason := recover(); reason != nil {
 		*err = fmt.Errorf("the file is damaged: %v", reason)
 	}
 }
 
-// chunk is the part of a column that belongs to a row group, as it is stored.
+// chunk holds the raw bytes of a column chunk: one column of one row group.
 type chunk struct {
-	first int64 // place in the file
+	first int64 // offset in the file
 	data  []byte
 }
 
-// ReadAt reads by places in the file.
+// ReadAt implements io.ReaderAt. offset is relative to the file, not to the chunk.
 func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
 	if offset < c.first || offset-c.first > int64(len(c.data)) {
 		return 0, errors.New("corrupt Parquet file: a page starts outside its column chunk")
@@ -94,7 +96,7 @@ func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
 	return n, nil
 }
 
-// locate returns where a chunk begins and how long it is.
+// chunkRange returns the offset and size of a column chunk, after checking that it is inside the file.
 func locate(column *format.ColumnMetaData, fileBytes int64) (first, size int64, err error) {
 	first, size = column.DataPageOffset, column.TotalCompressedSize
 	if column.DictionaryPageOffset != 0 {
@@ -106,10 +108,11 @@ func locate(column *format.ColumnMetaData, fileBytes int64) (first, size int64, 
 	return first, size, nil
 }
 
-// checkPages reads the headers of all pages in a chunk. It returns the number of values, and the memory that the largest page and the
-// dictionary take once they are decoded; each value of a dictionary takes entryBytes more. It mends what the decoder cannot read.
+// checkPages validates the headers of all pages in the chunk and fixes empty pages. It returns the number of values,
+// and the memory needed to decode the dictionary and the largest page. entryBytes is the caller's overhead per
+// dictionary entry.
 func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) {
-	const valueBytes = 8 // at least, however well a page is compressed
+	const valueBytes = 8 // minimum decoded size, however well the page compresses
 	var largest, dictionary int64
 	var empty []emptyPage
 	for rest := c.data; len(rest) > 0; {
@@ -129,7 +132,7 @@ func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) 
 		count := int64(0)
 		switch {
 		case header.DictionaryPageHeader.Valid:
-			if header.DictionaryPageHeader.V.NumValues > header.UncompressedPageSize { // each takes a byte at least
+			if header.DictionaryPageHeader.V.NumValues > header.UncompressedPageSize { // Each value takes at least one byte.
 				return 0, 0, fmt.Errorf("corrupt Parquet file: a dictionary page of %d bytes is too small for its %d declared values", header.UncompressedPageSize, header.DictionaryPageHeader.V.NumValues)
 			}
 			dictionary += int64(header.UncompressedPageSize) + (valueBytes+entryBytes)*int64(header.DictionaryPageHeader.V.NumValues)
@@ -148,7 +151,7 @@ func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) 
 	return values, largest + dictionary, c.mend(empty)
 }
 
-// decodeThrift decodes a structure at the beginning of b into target and returns its length.
+// decodeThrift decodes the struct at the start of b into target and returns its encoded length.
 func decodeThrift(b []byte, target any) (length int, err error) {
 	defer recoverDamage(&err)
 	if length, err = thriftLength(b, thriftStruct, 0); err != nil {
@@ -158,7 +161,7 @@ func decodeThrift(b []byte, target any) (length int, err error) {
 	return length, thrift.NewDecoder(protocol.NewReaderFromBytes(b[:length])).Decode(target)
 }
 
-// Types of the compact protocol of Apache Thrift, which Parquet files use for all that describes them.
+// Type codes of the Thrift compact protocol, in which Parquet encodes its metadata.
 const (
 	thriftTrue   = 1
 	thriftFalse  = 2
@@ -178,8 +181,8 @@ const (
 
 var errThrift = errors.New("a length field exceeds the remaining bytes")
 
-// thriftLength returns the number of bytes that a value at the beginning of b takes. It fails if a length or the number of items
-// in a list is greater than the bytes left: an item takes one byte at least.
+// thriftLength returns the encoded length of the value at the start of b. It fails if a declared length or element
+// count exceeds the remaining bytes, so that the Thrift decoder cannot be made to allocate much more than the input.
 func thriftLength(b []byte, kind byte, depth int) (int, error) {
 	if depth > maxThriftDepth {
 		return 0, fmt.Errorf("more than %d levels of nesting", maxThriftDepth)
@@ -205,7 +208,7 @@ func thriftLength(b []byte, kind byte, depth int) (int, error) {
 	}
 	n, known := fixed[kind]
 	if !known || n > len(b) {
-		return 0, errThrift // Parquet has no maps.
+		return 0, errThrift // Parquet metadata contains no maps.
 	}
 	return n, nil
 }
@@ -239,10 +242,10 @@ func thriftStructLength(b []byte, depth int) (int, error) {
 	for at := 0; at < len(b); {
 		head := b[at]
 		at++
-		if head == 0 { // the end of the fields
+		if head == 0 { // stop field
 			return at, nil
 		}
-		if head>>4 == 0 { // the number of the field follows
+		if head>>4 == 0 { // long form: the field id follows
 			_, n := binary.Uvarint(b[at:])
 			if n <= 0 {
 				return 0, errThrift
@@ -251,7 +254,7 @@ func thriftStructLength(b []byte, depth int) (int, error) {
 		}
 		kind := head & 0xf
 		if kind == thriftTrue || kind == thriftFalse {
-			continue // the type is the value
+			continue // A boolean's value is in its type code.
 		}
 		n, err := thriftLength(b[at:], kind, depth+1)
 		if err != nil {

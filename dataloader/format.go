@@ -14,21 +14,21 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
-// Formats of files.
+// Names of the file formats. They are stored in datasets.
 const (
-	formatCSV      = "csv" // with a header
+	formatCSV      = "csv"
 	formatJSON     = "jsonl"
 	formatLibSVM   = "libsvm"
 	formatTFRecord = "tfrecord"
 	formatNPY      = "npy"
 	formatNPZ      = "npz"
 	formatParquet  = "parquet"
-	formatIDX      = "idx" // for pairs of files, see idx.go
+	formatIDX      = "idx" // pairs of image and label files; see joinLabels
 	formatXLSX     = "xlsx"
-	formatZip      = "zip" // with one file of another format
+	formatZip      = "zip" // an archive with one table in another format
 )
 
-// tabbed is the ending of CSV files whose fields are separated by tabs.
+// TabExtension is the extension of tab-separated files.
 const tabbed = ".tsv"
 
 // formatsWithoutHeader are those whose records name their columns.
@@ -37,7 +37,7 @@ var formatsWithoutHeader = []string{formatJSON, formatLibSVM, formatTFRecord}
 // formatsWithHeader are those whose files each have their own list of named columns.
 var formatsWithHeader = []string{formatCSV, formatXLSX, formatParquet}
 
-// fallbackEndings are also common among files that are not tables, or are not meant to be read.
+// fallbackExtensions are also common for files that are not tables, or are not meant to be read.
 var fallbackEndings = []string{".txt", ".json", ".xlsx", ".zip"}
 
 // endings tells the formats by the ends of names. Those that are read from front to back may be compressed.
@@ -62,10 +62,11 @@ var endings = []struct {
 	{".zip", formatZip, false},
 }
 
-// shardNumber is what TensorFlow's tools put behind the ending of a file that is one of several.
+// shardSuffix matches the suffix that TensorFlow appends to the files of a sharded dataset.
 var shardNumber = regexp.MustCompile(`-\d{5}-of-\d{5}$`)
 
-// FormatOf returns the format of a file, which its name tells in capitals or small letters, or an error that lists the formats there are.
+// FormatOf returns the format that a file's name indicates, ignoring case. If there is none, the error lists the
+// supported extensions.
 func FormatOf(path string) (string, error) {
 	if idxName.MatchString(nameOf(path)) {
 		return formatIDX, nil
@@ -81,8 +82,9 @@ func FormatOf(path string) (string, error) {
 	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", nameOf(path), Endings())
 }
 
-// RankOf returns how likely a file in a directory is to hold records: 2 if its name ends like .csv, 1 if it ends like
-// .txt or .json, which count only in the absence of the former, and 0 for hidden files and other formats.
+// RankOf returns how likely a file in a directory is to hold records: 2 for an extension such as .csv; 1 for an
+// extension such as .txt or .json, which is read only if no file has rank 2; and 0 for hidden files and unsupported
+// formats.
 func RankOf(path string) int {
 	name := strings.ToLower(nameOf(path))
 	if _, err := FormatOf(path); err != nil || strings.HasPrefix(name, ".") {
@@ -99,13 +101,13 @@ func RankOf(path string) int {
 	return int(directory.Fallback)
 }
 
-// hasEnding reports whether a name has one of the endings, before any that indicates compression.
+// hasExtension reports whether name has one of the extensions, ignoring a compression or shard suffix.
 func hasEnding(name string, endings ...string) bool {
 	bare, _ := compressionOf(strings.ToLower(name))
 	return slices.Contains(endings, filepath.Ext(shardNumber.ReplaceAllString(bare, "")))
 }
 
-// Endings lists the names of files that can be read.
+// Endings lists the supported file extensions, for use in messages.
 func Endings() string {
 	var compressed, plain []string
 	for _, e := range endings {
@@ -118,7 +120,7 @@ func Endings() string {
 	return fmt.Sprintf("%s (each optionally followed by .gz or .zst), %s or -images-idx3-ubyte", strings.Join(compressed, ", "), strings.Join(plain, ", "))
 }
 
-// compressionOf cuts the ending off that tells how a file is compressed.
+// CutCompression splits a trailing .gz or .zst from a file name.
 func compressionOf(name string) (bare, compression string) {
 	for _, ending := range []string{".gz", ".zst"} {
 		if bare, found := strings.CutSuffix(name, ending); found {
@@ -128,7 +130,7 @@ func compressionOf(name string) (bare, compression string) {
 	return name, ""
 }
 
-// nameOf returns the last part of a path, or of an URL without its parameters.
+// baseName returns the last element of a path, or of a URL without its query.
 func nameOf(path string) string {
 	if strings.Contains(path, "://") {
 		path, _, _ = strings.Cut(path, "?")
@@ -136,7 +138,8 @@ func nameOf(path string) string {
 	return filepath.Base(path)
 }
 
-// Compressed returns a writer whose content is compressed as the name says. Its Close completes that and leaves w open.
+// Compressed returns a writer that compresses as the extension of name indicates. Closing it flushes the compressor,
+// but does not close w.
 func Compressed(name string, w io.Writer) (io.WriteCloser, error) {
 	switch _, compression := compressionOf(name); compression {
 	case ".gz":
@@ -151,5 +154,5 @@ type plainWriter struct{ io.Writer }
 
 func (plainWriter) Close() error { return nil }
 
-// maxWindowBytes bounds the memory of a zstd decoder. The tool zstd refuses more as well, unless it is told otherwise.
+// maxWindowBytes limits the memory of a zstd decoder. It equals the default limit of the zstd command.
 const maxWindowBytes = 128 << 20

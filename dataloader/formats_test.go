@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// loaded is all that a training sees of files.
+// loaded is everything that a training job gets from its files: the schema, and the training and test sets.
 type loaded struct {
 	schema model.Schema
 	halves [2]*Table
@@ -40,7 +40,7 @@ func load(t *testing.T, d Description) loaded {
 	return l
 }
 
-// firstTexts returns the columns of a file and its first records as text.
+// firstStrings returns the columns of a file, and its first records as strings.
 func firstTexts(t *testing.T, path string, records int) (columns []string, rows [][]string) {
 	t.Helper()
 	files, err := joinLabels([]File{{Path: path}})
@@ -65,8 +65,8 @@ func firstTexts(t *testing.T, path string, records int) (columns []string, rows 
 	return r.columns().header, rows
 }
 
-// testdata/types.* have the same records. numpy 2.4.6 wrote the arrays and tfrecord 1.14.6 the examples. Whichever a training reads,
-// it must see the same bits.
+// testdata/types.* contain the same records; numpy 2.4.6 wrote the arrays and tfrecord 1.14.6 the examples. All must
+// yield bit-identical tables.
 func TestFormatsAreOneTable(t *testing.T) {
 	content, err := os.ReadFile("testdata/types.csv")
 	if err != nil {
@@ -85,7 +85,7 @@ func TestFormatsAreOneTable(t *testing.T) {
 		d.Holdout, d.Seed = 0.3, 5
 		for path, same := range map[string]File{
 			compressed: inOrder, "testdata/types.jsonl": inOrder, "testdata/types.npz": inOrder, "testdata/types.npy.gz": inOrder,
-			"testdata/types.tfrecord.gz": byName, // A map has no order.
+			"testdata/types.tfrecord.gz": byName, // The features of an example are unordered.
 		} {
 			t.Run(name+"/"+filepath.Base(path), func(t *testing.T) {
 				d := d
@@ -109,7 +109,7 @@ func zstandard(t testing.TB, content []byte) []byte {
 	return w.EncodeAll(content, nil)
 }
 
-// sortedColumns returns a CSV file with its columns by name.
+// sortedColumns returns a CSV file with its columns sorted by name.
 func sortedColumns(t *testing.T, content []byte) string {
 	t.Helper()
 	records, err := csv.NewReader(bytes.NewReader(content)).ReadAll()
@@ -130,7 +130,7 @@ func sortedColumns(t *testing.T, content []byte) string {
 	return text.String()
 }
 
-// A list is the same in every format that has lists, and in one that writes them as text.
+// A list yields the same keys in formats with native lists as in its joined form in CSV.
 func TestListsAreCategories(t *testing.T) {
 	examples := frame(example(feature("x", 2, floats(1)), feature("genres", 1, slices.Concat(message(1, []byte("comedy")), message(1, []byte("drama")))))) +
 		frame(example(feature("x", 2, floats(2)), feature("genres", 1, message(1, []byte("drama"))))) +
@@ -176,7 +176,7 @@ func TestNamesAreInTheOrderOfPeople(t *testing.T) {
 	}
 }
 
-// wrongFile is a file that cannot be read, with what its error says.
+// invalidFile is a file that must be rejected, with a substring of the expected error.
 type wrongFile struct{ name, content, message string }
 
 func checkWrong(t *testing.T, files []wrongFile) {
@@ -189,8 +189,8 @@ func checkWrong(t *testing.T, files []wrongFile) {
 	}
 }
 
-// checkRows reads a file, which may be refused but never cause a panic, and never pass a value that is not finite. It returns the
-// number of records.
+// checkRows is the conformance check for row formats: a reader may reject its input with an error that names the file,
+// but must not panic or return a non-finite value. It returns the number of records.
 func checkRows(t *testing.T, open func() (*rowReader, error)) (records int) {
 	t.Helper()
 	named := func(err error) {
@@ -218,10 +218,10 @@ func checkRows(t *testing.T, open func() (*rowReader, error)) (records int) {
 		return records
 	}
 	if r, err = open(); err != nil {
-		t.Fatalf("the second time it is no file: %v", err)
+		t.Fatalf("reopening the file: %v", err)
 	}
 	if err := errors.Join(r.bind(columns[0], false, columns[1:]), r.bindCategories([]model.Category{{Terms: []model.Term{{Column: columns[1]}}}})); err != nil {
-		t.Fatalf("a column that is there was not found: %v", err)
+		t.Fatalf("binding an existing column: %v", err)
 	}
 	features := make([]float32, len(columns)-1)
 	for {
@@ -231,7 +231,7 @@ func checkRows(t *testing.T, open func() (*rowReader, error)) (records int) {
 			return records
 		}
 		if label == "" || !kernel.Finite(features) {
-			t.Errorf("%v of class %q passed", features, label)
+			t.Errorf("invalid record accepted: features %v, class %q", features, label)
 		}
 	}
 }

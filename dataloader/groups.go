@@ -6,15 +6,15 @@ import (
 	"sync"
 )
 
-// Groups has the records of a table by one of their categories, such as the user. A model that learns to rank within groups can only
-// compare records of a group that meet in a batch, so each group goes through an epoch as a whole. Groups keep their records in the
-// order of the files. They may be used from several goroutines at once.
+// Groups indexes the records of a table by one category, such as the user. A ranking model can only compare records of
+// a group that are in the same batch, so an epoch shuffles whole groups. Within a group, records keep their file order.
+// Groups is safe for concurrent use.
 type Groups struct {
-	records []uint32 // group after group, by the first record of each
-	begins  []uint32 // where each group begins in records, and the end of the last
+	records []uint32 // concatenated groups, ordered by their first record
+	begins  []uint32 // offset of each group in records, followed by len(records)
 
 	mu     sync.Mutex     // guards epochs
-	epochs [2]*groupOrder // used last: workers prepare the next training step, which may belong to the next epoch
+	epochs [2]*groupOrder // the two most recent orders, because workers prefetch the next step, which may be in the next epoch
 }
 
 // groupOrder is the order of the groups in an epoch.
@@ -22,10 +22,10 @@ type groupOrder struct {
 	plan   Plan
 	epoch  int
 	groups permutation
-	ends   []uint32 // places of the epoch that the first groups of the order take together
+	ends   []uint32 // cumulative record counts of the groups in this order
 }
 
-// GroupBy returns the groups that a category makes, which must give each record one value.
+// GroupBy groups the records by a category, which must have exactly one value per record.
 func (t *Table) GroupBy(category int) *Groups {
 	valueOf := func(record int) uint32 {
 		i := record*t.numCategories + category
@@ -34,7 +34,7 @@ func (t *Table) GroupBy(category int) *Groups {
 		}
 		return t.categories[i]
 	}
-	// Groups get their numbers in the order of their first records.
+	// Groups are numbered in the order of their first records.
 	const unseen = ^uint32(0)
 	numbers := slices.Repeat([]uint32{unseen}, len(t.keys))
 	var sizes []uint32
@@ -59,7 +59,7 @@ func (t *Table) GroupBy(category int) *Groups {
 	return g
 }
 
-// Draw does what Plan.Draw does, with an epoch that has the groups in an order of its own, or in that of their first records.
+// Draw is like Plan.Draw, but keeps groups contiguous. Each epoch permutes the groups, unless p.InOrder is set.
 func (g *Groups) Draw(p Plan, dst []int, t uint64, replica int) []int {
 	dst = dst[:0]
 	from, to := p.places(t, replica)
@@ -82,7 +82,7 @@ func (g *Groups) Draw(p Plan, dst []int, t uint64, replica int) []int {
 	return dst
 }
 
-// order returns that of an epoch.
+// order returns the group order of an epoch, from the cache if possible.
 func (g *Groups) order(p Plan, epoch int) *groupOrder {
 	g.mu.Lock()
 	defer g.mu.Unlock()

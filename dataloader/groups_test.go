@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Whatever the numbers, an epoch has every record once, the records of each group follow each other, and any process that asks for a
-// training step by itself gets the same ones.
+// For any sizes, an epoch uses every record once, groups are contiguous, and each step can be computed independently.
 func TestGroupsStayTogether(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -16,7 +15,7 @@ func TestGroupsStayTogether(t *testing.T) {
 		for i := range table.categories {
 			table.categories[i] = uint32(rng.IntN(values))
 		}
-		if seed%2 == 1 { // The same records, where other categories may be lists.
+		if seed%2 == 1 { // the same records, in the layout for list categories
 			for i := range 2*n + 1 {
 				table.bags = append(table.bags, uint32(i))
 			}
@@ -28,13 +27,13 @@ func TestGroupsStayTogether(t *testing.T) {
 			for replica := range plan.Replicas {
 				records := groups.Draw(plan, nil, step, replica)
 				if again := table.GroupBy(1).Draw(plan, nil, step, replica); !slices.Equal(records, again) {
-					t.Fatalf("seed %d: step %d has the records %v, and asked alone %v", seed, step, records, again)
+					t.Fatalf("seed %d: step %d has records %v, but %v when computed independently", seed, step, records, again)
 				}
 				epochs[plan.Epoch(step)] = append(epochs[plan.Epoch(step)], records...)
 			}
 		}
 		for epoch, records := range epochs {
-			left := make(map[uint32]bool) // groups that the epoch has left behind
+			left := make(map[uint32]bool) // groups that the epoch has finished
 			last := table.categories[2*records[0]+1]
 			for _, r := range records {
 				group := table.categories[2*r+1]
@@ -42,13 +41,13 @@ func TestGroupsStayTogether(t *testing.T) {
 					left[last], last = true, group
 				}
 				if left[group] {
-					t.Fatalf("seed %d: epoch %d comes back to group %d: %v", seed, epoch, group, records)
+					t.Fatalf("seed %d: epoch %d returns to group %d: %v", seed, epoch, group, records)
 				}
 			}
 			slices.Sort(records)
 			for i, r := range records {
 				if i != r || len(records) != n {
-					t.Fatalf("seed %d: epoch %d has %d records, and %d in place %d", seed, epoch, len(records), r, i)
+					t.Fatalf("seed %d: epoch %d has %d records, with record %d at position %d", seed, epoch, len(records), r, i)
 				}
 			}
 		}

@@ -8,11 +8,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// errEnough ends a scan before the end of its file.
+// errEnough stops a scan before the end of the file.
 var errEnough = errors.New("enough records")
 
-// Head returns the normalized features and the labels of the first n records of a dataset, or of all if it has fewer.
-// It reads only as far as it must, so unlike Open it does not verify the files.
+// Head returns the normalized features and the labels of at most the first n records of a dataset. It stops decoding
+// once it has them and, unlike Open, does not verify the remaining files.
 func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, error) {
 	b, err := newBuilder(d)
 	if err != nil {

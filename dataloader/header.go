@@ -12,7 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// newCSVReader finds out which columns a file has. Call bind next.
+// NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
+// The caller binds the layout next.
 func newCSVReader(name string, text io.Reader, rules rules, options FileOptions) (c *csvReader, err error) {
 	c = &csvReader{layout: layout{name: name}, text: fieldReader{in: options.lines(text)}, options: options}
 	isLoose := rules.edition.Has(edition.LooseText)
@@ -48,7 +49,7 @@ func newCSVReader(name string, text io.Reader, rules rules, options FileOptions)
 	return c, err
 }
 
-// readHeader returns the names in the first line.
+// readHeader returns the column names in the first line.
 func (c *csvReader) readHeader() ([]string, error) {
 	fields, err := c.read()
 	if errors.Is(err, io.EOF) {
@@ -64,7 +65,7 @@ func (c *csvReader) readHeader() ([]string, error) {
 	return columns, checkNames(c.name, columns)
 }
 
-// useHeader gives the columns their names. The first line is a record.
+// useHeader names the columns of a file whose first line is a record.
 func (c *csvReader) useHeader(columns []string) (err error) {
 	if c.text.separator, err = separatorFor(c.name, &c.text, columns, cmp.Or(c.options.Separator, separators)); err != nil {
 		return err
@@ -73,20 +74,20 @@ func (c *csvReader) useHeader(columns []string) (err error) {
 	return err
 }
 
-// withoutSurplus returns the columns of a header without those at its end that have neither a name nor a value in the record below:
-// spreadsheets write separators behind the last column, too.
+// trimTrailingColumns drops the trailing columns that have neither a name nor a value in the first record. Spreadsheets
+// write such trailing separators.
 func withoutSurplus(columns, below []string) []string {
 	end := len(columns)
 	for end > 1 && columns[end-1] == "" {
 		end--
 	}
 	if len(below) > end && slices.ContainsFunc(below[end:], holdsText) {
-		return columns // Is there a title above the names?
+		return columns // The first line may be a title above the header.
 	}
 	return columns[:end]
 }
 
-// checkNames finds headers that show that a file is not read as it is meant.
+// checkNames rejects a header that shows that the file is not plain CSV.
 func checkNames(file string, columns []string) error {
 	if strings.HasPrefix(columns[0], "sep=") {
 		return fmt.Errorf("%s:1: the line %s is a spreadsheet directive; delete it so that the header comes first", file, excerpt(columns[0]))

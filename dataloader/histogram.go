@@ -5,29 +5,30 @@ import (
 	"slices"
 )
 
-// Histogram says how numbers or times are spread, in intervals of equal width. It follows from some thousand values that are spread evenly
-// over all records, so a share is off by a percent or two.
+// Histogram describes the distribution of numbers or times in bins of equal width. It is computed from about a thousand
+// evenly spaced records, so a share may be off by a percent or two.
 type Histogram struct {
-	// From and To are the ends of the first and the last interval: numbers, or seconds since 1970.
+	// From and To are the outer edges of the first and last bins: numbers, or Unix times in seconds.
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
-	// Shares of all values add up to 1, less those beyond the ends: a few values that lie far out are left out, or the others would be
-	// one bar.
+	// Shares are the fractions of values in each bin. They may sum to less than 1: a few extreme values are excluded,
+	// because they would squeeze all others into one bin.
 	Shares []float64 `json:"shares"`
 }
 
 const (
-	maxSpread  = 1024 // values that a histogram follows from; fewer in wide tables
+	maxSpread  = 1024 // sample size of a histogram; smaller in wide tables
 	minSpread  = 64
 	maxBars    = 24
-	farOutside = 0.01 // share of the values at each end that may lie far out
+	farOutside = 0.01 // fraction of values at each end that may be excluded as extreme
 )
 
-// evenSample keeps some of the values that it gets, spread evenly over all.
+// evenSample keeps an evenly spaced sample of a stream of values. When it is full, it drops every second value and
+// doubles its stride.
 type evenSample struct {
 	values []float64
 	limit  int
-	stride int // between values that are kept
+	stride int // distance between kept values
 	seen   int
 }
 
@@ -50,7 +51,8 @@ func (s *evenSample) add(x float64) {
 	s.stride *= 2
 }
 
-// histogram returns nil without values. With few whole numbers there is a bar for each, or for each two.
+// histogram returns nil if the sample is empty. If the values are integers in a small range, each bin covers the same
+// number of integers.
 func (s *evenSample) histogram(whole bool) *Histogram {
 	if len(s.values) == 0 {
 		return nil
@@ -58,7 +60,7 @@ func (s *evenSample) histogram(whole bool) *Histogram {
 	sorted := slices.Sorted(slices.Values(s.values))
 	last := len(sorted) - 1
 	low, high := sorted[0], sorted[last]
-	// Ends that lie farther out than the rest is wide leave.
+	// Exclude a tail that extends farther than the inner range is wide.
 	cut := int(math.Ceil(farOutside * float64(last)))
 	if inner := sorted[last-cut] - sorted[cut]; inner > 0 {
 		if low < sorted[cut]-inner {
@@ -71,7 +73,7 @@ func (s *evenSample) histogram(whole bool) *Histogram {
 	h := &Histogram{From: low, To: high}
 	bars := maxBars
 	switch {
-	case whole && high-low < maxBars*maxBars: // Else it does not show that some bars have one number more.
+	case whole && high-low < maxBars*maxBars: // In a wider range, unequal numbers of integers per bin are not visible.
 		width := math.Ceil((high - low + 1) / maxBars)
 		bars = int(math.Ceil((high - low + 1) / width))
 		h.From, h.To = low-0.5, low-0.5+float64(float64(bars)*width)

@@ -20,11 +20,11 @@ func TestHistogram(t *testing.T) {
 		from, to float64
 		bars     int
 	}{
-		"a bar for each of few whole numbers":          {spreadOf(100_000, func(i int) float64 { return float64(i % 5) }), true, -0.5, 4.5, 5},
-		"the same number of whole numbers in each bar": {spreadOf(900, func(i int) float64 { return float64(20 + i%40) }), true, 19.5, 59.5, 20},
-		"many numbers": {spreadOf(1000, func(i int) float64 { return float64(i) }), true, 0, 999, maxBars},
-		"one value":    {spreadOf(10, func(int) float64 { return 2.5 }), false, 2.5, 2.5, 1},
-		"one value far out": {spreadOf(900, func(i int) float64 {
+		"one bin per integer in a small range": {spreadOf(100_000, func(i int) float64 { return float64(i % 5) }), true, -0.5, 4.5, 5},
+		"equal number of integers per bin":     {spreadOf(900, func(i int) float64 { return float64(20 + i%40) }), true, 19.5, 59.5, 20},
+		"many numbers":                         {spreadOf(1000, func(i int) float64 { return float64(i) }), true, 0, 999, maxBars},
+		"one value":                            {spreadOf(10, func(int) float64 { return 2.5 }), false, 2.5, 2.5, 1},
+		"one extreme value": {spreadOf(900, func(i int) float64 {
 			if i == 7 {
 				return 1e12
 			}
@@ -48,7 +48,7 @@ func TestHistogram(t *testing.T) {
 	}
 }
 
-// TestSpreadIsEven: half of a hundred thousand values are 1, in any order, and so are about half of those that are kept.
+// If half of the values are 1, so are about half of the sampled values.
 func TestSpreadIsEven(t *testing.T) {
 	s := spreadOf(100_000, func(i int) float64 { return float64(i / 50_000) })
 	ones := 0.0

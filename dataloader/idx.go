@@ -11,33 +11,22 @@ import (
 	"strings"
 )
 
-// An IDX file holds one array of bytes, as those of MNIST and its relatives do:
-//
-//	offset  size  what
-//	0       2     0
-//	2       1     type of the elements; 8 is an unsigned byte, and the only one that is read
-//	3       1     number of dimensions
-//	4       4     size of each dimension, big-endian; the first one counts the records
-//	…             the elements, last dimension first
-//
-// Images and labels are two files, whose names differ in one word: train-images-idx3-ubyte.gz and train-labels-idx1-ubyte.gz.
-// Together they are a table with the columns pixel0, pixel1 … and label.
 const (
 	idxUnsignedByte  = 8
 	maxIDXDimensions = 4
 	idxLabel         = "label"
 )
 
-// idxName finds the number of dimensions in the name of an IDX file.
+// idxName matches the name of an IDX file and captures its number of dimensions.
 var idxName = regexp.MustCompile(`idx([1-4])-ubyte(\.gz)?$`)
 
-// holdsLabels reports whether a file of this name has labels and no images.
+// isLabelFile reports whether path names an IDX label file rather than an image file.
 func holdsLabels(path string) bool {
 	match := idxName.FindStringSubmatch(nameOf(path))
 	return match != nil && match[1] == "1"
 }
 
-// labelsOf returns the path of the labels that belong to a file of images.
+// labelPath returns the path of the label file that belongs to an IDX image file.
 func labelsOf(path string) (string, error) {
 	name := nameOf(path)
 	at := strings.LastIndex(name, "images")
@@ -51,8 +40,8 @@ func labelsOf(path string) (string, error) {
 	return path[:folder] + labels + path[folder+len(name):], nil
 }
 
-// joinLabels gives every file of images that with its labels: from the list, where both were recorded with the run, or else the
-// one beside it. Files of other formats stay as they are.
+// joinLabels attaches a label file to every IDX image file: the one in files if the run recorded both, or else the one
+// in the same directory. Files of other formats are unchanged.
 func joinLabels(files []File) ([]File, error) {
 	labels := make(map[string]File)
 	var joined []File
@@ -86,12 +75,13 @@ func joinLabels(files []File) ([]File, error) {
 	return joined, nil
 }
 
-// idxArray is an IDX file that is read from front to back.
+// Array streams the records of one IDX file.
 type idxArray struct {
 	arrayFile
-	size int // bytes of a record
+	size int // bytes per record
 }
 
+// NewArray reads and validates the header of an IDX file. name is used in messages.
 func newIDXArray(name string, content io.Reader) (*idxArray, error) {
 	a := &idxArray{arrayFile: arrayFile{name: name, content: bufio.NewReader(content)}, size: 1}
 	var head [4]byte
@@ -114,7 +104,7 @@ func newIDXArray(name string, content io.Reader) (*idxArray, error) {
 			a.records = int(n)
 			continue
 		}
-		if n == 0 || n*int64(a.size) >= maxColumns { // One column is for the label.
+		if n == 0 || n*int64(a.size) >= maxColumns { // One column is reserved for the label.
 			return nil, fmt.Errorf("%s: invalid record size %d × %d: a record must have between 1 and %d values", name, a.size, n, maxColumns-1)
 		}
 		a.size *= int(n)
@@ -122,13 +112,14 @@ func newIDXArray(name string, content io.Reader) (*idxArray, error) {
 	return a, nil
 }
 
-// idxSource reads images with their labels. Its messages count records from 0, as other tools do.
+// source reads images together with their labels. Messages number records from 0, as other tools do.
 type idxSource struct {
 	images, labels *idxArray
-	record         int    // the next one
-	values         []byte // of the last record: a value for each column
+	record         int    // index of the next record
+	values         []byte // the current record, one byte per column
 }
 
+// NewReader returns a reader that pairs each image with its label.
 func newIDXReader(images, labels *idxArray) (*rowReader, error) {
 	if labels.size != 1 {
 		return nil, fmt.Errorf("%s has %d values per record; a label file must have 1", labels.name, labels.size)

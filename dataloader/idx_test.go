@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// idx returns an IDX file of bytes.
+// idxFile returns an IDX file of unsigned bytes.
 func idx(values []byte, dimensions ...uint32) string {
 	var b bytes.Buffer
 	b.Write([]byte{0, 0, idxUnsignedByte, byte(len(dimensions))})
@@ -23,7 +23,7 @@ func idx(values []byte, dimensions ...uint32) string {
 	return b.String()
 }
 
-// writeIDX writes images and their labels beside each other and returns the path of the images.
+// writeIDX writes an image file and its label file to one directory, and returns the path of the image file.
 func writeIDX(t testing.TB, part, images, labels string) string {
 	t.Helper()
 	path := write(t, part+"-images-idx3-ubyte.gz", images).Path
@@ -41,7 +41,7 @@ func TestImagesMeetTheirLabels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The labels are found beside the images, whether they are named or not.
+	// The label file is found whether or not it is listed.
 	for _, files := range [][]File{{{Path: images}}, {{Path: labels}, {Path: images}}} {
 		train, test, err := Describe(t.Context(), openFile, Description{
 			Files: files, Test: []File{{Path: held}}, Label: "label", Ignore: []string{"pixel1"}, Normalize: "none",
@@ -113,7 +113,7 @@ func TestWrongIDXFiles(t *testing.T) {
 	}
 }
 
-// Whatever bytes there are, a reader gives records of the right length or an error that names the file.
+// For any input, the reader returns records of the right length, or an error that names the file.
 func FuzzIDX(f *testing.F) {
 	images, labels := idx([]byte{1, 2, 3, 4}, 2, 1, 2), idx([]byte{0, 1}, 2)
 	f.Add(images, labels)

@@ -2,8 +2,8 @@ package dataloader
 
 import "slices"
 
-// Covered returns, for each file, the number of leading records that the dataset draws from. That is all of them,
-// unless the last records are held out. It needs File.Records.
+// Covered returns, for each file, the number of leading records from which the dataset draws. That is all of them,
+// unless the last records are held out. It requires File.Records.
 func (d Dataset) Covered() []int {
 	end := ^uint64(0)
 	if s := d.Selection; s != nil && !s.Test {
@@ -22,8 +22,8 @@ func (d Dataset) Covered() []int {
 	return covered
 }
 
-// Without returns the dataset without the first skip[i] records of each file i. The other records stay in their part
-// of the split. It needs File.Records.
+// Without returns the dataset without the first skip[i] records of each file i. The other records stay in the same set
+// of the split. It requires File.Records.
 func (d Dataset) Without(skip []int) Dataset {
 	d.Files, d.Records = slices.Clone(d.Files), 0
 	first := uint64(0)
@@ -40,7 +40,7 @@ func (d Dataset) Without(skip []int) Dataset {
 	return d
 }
 
-// HoldsOutAtRandom reports whether the split keeps records from the dataset by a hash of their number.
+// HoldsOutAtRandom reports whether the split holds out records by a hash of their index.
 func (d Dataset) HoldsOutAtRandom() bool {
 	s := d.Selection
 	return s != nil && s.From == 0 && s.Middle == 0 && s.Holdout+s.Validation > 0

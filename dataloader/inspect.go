@@ -15,98 +15,101 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Profile says what files hold.
+// Profile summarizes the content of a table's files.
 type Profile struct {
 	Format string `json:"format"`
-	// Records is the number of those that can be read.
+	// Records is the number of valid records.
 	Records int `json:"records"`
-	// Partial says that there may be more, since Inspect was told to stop.
+	// Partial means that Inspect stopped at a limit, so there may be more records.
 	Partial bool `json:"partial,omitempty"`
-	// Unreadable is the number of the others, and Errors says what is wrong with the first of them.
+	// Unreadable is the number of invalid records. Errors describes the first few.
 	Unreadable int      `json:"unreadable"`
 	Errors     []string `json:"errors,omitempty"`
-	// Empty are the files without any content, which are passed over.
+	// Empty lists the empty files, which are skipped.
 	Empty []string `json:"empty,omitempty"`
 	// Notes report what was skipped or inferred about the files.
 	Notes []string `json:"notes,omitempty"`
-	// Header has the names of the columns if the files have none.
+	// Header has the column names if the files have no header line.
 	Header []string `json:"header,omitempty"`
-	// MissingValues are the texts of the files that stand for missing values, such as NA. It is nil if there are none, or if one of them is
-	// a value in another column.
+	// MissingValues are the missing-value markers found in the files, such as NA. It is nil if there are none, or if
+	// one of them is an ordinary value in another column.
 	MissingValues []string `json:"missing_values,omitempty"`
 	Columns       []Column `json:"columns"`
 
-	first string // file with a header
+	first string // name of the first file with a header
 }
 
-// Column says what the values of a column are.
+// Column summarizes the values of a column.
 type Column struct {
 	Name string `json:"name"`
-	// Type is that of all values but a few odd ones: "integer", "number", "date", "time", "list", "text", "structure", or "" if all are
-	// missing. Whole numbers are integers, times without a clock are dates, and texts are lists if many of them have a | in them. A list
-	// counts as one value. Of a column with structures nothing more is said.
+	// Type is the type of nearly all values: "integer", "number", "date", "time", "list", "text", "structure", or "" if
+	// all are missing. Times without a time of day are dates, and strings are lists if many of them contain a |. A list
+	// counts as one value. No other statistics are computed for structures.
 	Type string `json:"type"`
-	// Odd is the number of values that are no numbers while most others are, or no times. With more than a tenth of them the column is
-	// one of text. FirstOdd says where the first one is and what is wrong with it.
+	// Odd is the number of values that are not numbers in a mostly numeric column, or not times in a column of mostly
+	// times. If they exceed a tenth of the values, the type is "text". FirstOdd has the position and error of the
+	// first.
 	Odd      int    `json:"odd,omitempty"`
 	FirstOdd string `json:"first_odd,omitempty"`
-	// Without is the first file whose header lacks the column, if there is one. Foreign says that this is the first file of all: the others
-	// are read as that one has it, so that nothing reads the column.
+	// Without is the first file whose header lacks the column, if any. Foreign means that this is the table's first
+	// file. That file determines the columns, so the column is never read.
 	Without string `json:"without,omitempty"`
 	Foreign bool   `json:"foreign,omitempty"`
 	// Missing is the number of records without a value.
 	Missing int `json:"missing"`
-	// MissingCodes is how many of them have NA in a column of words, where it may be a code.
+	// MissingCodes is the number of missing values that are NA in a string column, where NA may be a code.
 	MissingCodes int `json:"missing_codes,omitempty"`
-	// Distinct is the number of different values. With more than some thousands it is an estimate, off by 1 % as a rule.
+	// Distinct is the number of distinct values. Above a few thousand, it is an estimate with a typical error of 1%.
 	Distinct int `json:"distinct"`
-	// Estimated says that it is one, and that the most frequent values may be a little more frequent than they say.
+	// Estimated means that Distinct is an estimate, and that the counts in Frequent may be slightly too low.
 	Estimated bool `json:"estimated,omitempty"`
-	// Numbers describes the numbers of a column of numbers.
+	// Numbers has the statistics of a numeric column.
 	Numbers *Numbers `json:"numbers,omitempty"`
 	// Outlier is the most extreme of the numbers, if it distorts their mean and deviation.
 	Outlier *Outlier `json:"outlier,omitempty"`
 	// Appended marks a partition column, or one that only some files have. Its position does not make it the label.
 	Appended bool `json:"appended,omitempty"`
-	// Index and Categorical report what the data frame declared from which the file was written.
+	// Index and Categorical are copied from the pandas metadata of the file.
 	Index       bool `json:"index,omitempty"`
 	Categorical bool `json:"categorical,omitempty"`
-	// Histogram is that of the numbers or times, if the column has such.
+	// Histogram is set for columns of numbers or times.
 	Histogram *Histogram `json:"histogram,omitempty"`
-	// Padded says that some of the whole numbers begin with a 0, as 01067 does: these are codes, and no amounts.
+	// Padded means that some integers have a leading zero, as in 01067, which indicates codes rather than quantities.
 	Padded bool `json:"padded,omitempty"`
-	// Length is that of all lists of a column if they are vectors: lists of decimals. Unless a category reads them, each of their places is a
-	// column of numbers.
+	// Length is the common length of the column's lists if they are vectors, that is, lists of decimals. Each element
+	// is then a numeric column, unless a category reads the list.
 	Length int `json:"length,omitempty"`
-	// Stamps says that the numbers of a column look like seconds since 1970, or like milliseconds and so on. A function of time reads them.
+	// Stamps means that the numbers look like Unix timestamps, in seconds or a finer unit. Time functions accept them.
 	Stamps bool `json:"stamps,omitempty"`
-	// Thousands is one such as 18.866 in a column where all points may well separate thousands, which is read as a fraction.
+	// Thousands is an example, such as 18.866, from a column whose points are read as decimal points but may be
+	// thousands separators.
 	Thousands string `json:"thousands,omitempty"`
-	// Sorted reports whether the times of a column never go back.
+	// Sorted reports whether the column's times never decrease.
 	Sorted bool `json:"sorted,omitempty"`
 	// Offset is the first offset from UTC, other than zero, that a time of the column has, such as +09:00.
 	Offset string `json:"offset,omitempty"`
-	// Orders says in which order day, month and year come in the times of a column, if that must be told to a function of time: as in
-	// month(date, DMY), which TimeTerm writes. With several all values fit each of them, and only a person knows.
+	// Orders lists the possible orders of day, month and year if a time function needs one, as in month(date, DMY); see
+	// TimeTerm. If there are several, all values fit each of them and the user must choose.
 	Orders []string `json:"orders,omitempty"`
-	// Frequent has the most frequent values, the first one first.
+	// Frequent lists the most frequent values, in descending order of frequency.
 	Frequent []ValueCount `json:"frequent,omitempty"`
-	// Merged is the number of values that come in several spellings, such as 7 and 7.0, and count as one each. Spellings are two of one.
+	// Merged is the number of values with several spellings, such as 7 and 7.0; each counts as one value. Spellings has
+	// two spellings of one of them.
 	Merged    int      `json:"merged,omitempty"`
 	Spellings []string `json:"spellings,omitempty"`
-	// InCase are values that differ in case alone, such as Yes and yes, in a column with few values: they are not equal. InOneCase then has
-	// all values of the column, of such ones the most frequent.
+	// InCase lists values that differ only in case, such as Yes and yes, in a column with few distinct values. They are
+	// not treated as equal. InOneCase then lists all values, with each such group under its most frequent spelling.
 	InCase    []string     `json:"in_case,omitempty"`
 	InOneCase []ValueCount `json:"in_one_case,omitempty"`
-	// Words is the mean number of words in the texts of a column of text.
+	// Words is the mean number of words per value in a text column.
 	Words float64 `json:"words,omitempty"`
-	// Sample has the hashes of the values of some records, the same ones for all columns; 0 is a missing value.
+	// Sample has the value hashes of a sample of records, which is the same for all columns. 0 means missing.
 	Sample []uint64 `json:"-"`
 	// SampleNumbers has the values of the same records in a column of numbers; NaN stands for any other value.
 	SampleNumbers []float64 `json:"-"`
 }
 
-// Numbers describes the numbers of a column.
+// Numbers has the summary statistics of a numeric column.
 type Numbers struct {
 	Min       float64 `json:"min"`
 	Mean      float64 `json:"mean"`
@@ -114,15 +117,15 @@ type Numbers struct {
 	Deviation float64 `json:"deviation"`
 }
 
-// ValueCount says how many records have a value.
+// ValueCount is the number of records that have a value.
 type ValueCount struct {
-	// Value is the first of its spellings.
+	// Value is the lexicographically smallest spelling.
 	Value   string `json:"value"`
 	Records int    `json:"records"`
-	other   string // spelling, if there is one
+	other   string // another spelling, if any
 }
 
-// respell takes one more spelling of the value.
+// addSpelling records another spelling of the value.
 func (v *ValueCount) respell(text string) {
 	switch {
 	case text < v.Value:
@@ -132,7 +135,7 @@ func (v *ValueCount) respell(text string) {
 	}
 }
 
-// shortened returns as much of a value as is shown.
+// truncate shortens a value for display.
 func shortened(text string) string {
 	if len(text) <= maxShownBytes {
 		return text
@@ -140,7 +143,7 @@ func shortened(text string) string {
 	return strings.ToValidUTF8(text[:maxShownBytes], "") + "…"
 }
 
-// The types of a Column.
+// Values of Column.Type.
 const (
 	TypeInteger = "integer"
 	TypeNumber  = "number"
@@ -149,33 +152,34 @@ const (
 	TypeList    = "list"
 	TypeText    = "text"
 
-	TypeStructure = "structure" // or a map, or a list of lists
+	TypeStructure = "structure" // also a map or a list of lists
 )
 
-// Bounds of a Profile.
+// Limits on the lists in a Profile.
 const (
 	listedErrors = 5
 	listedValues = 5
 )
 
-// Inspect reads files of one format once, in memory that does not depend on their size, and says what they hold. It stops after
-// so many records, unless that is 0.
+// Inspect profiles files of one format in a single pass, using memory that does not depend on their size. It stops
+// after the given number of records, unless that is 0.
 func Inspect(ctx context.Context, open Opener, paths []string, records int) (*Profile, error) {
 	return Look{Records: records}.Inspect(ctx, open, paths)
 }
 
-// Look says how to look at files.
+// Look holds the options for profiling files.
 type Look struct {
-	// Records is how many to read; 0 for all.
+	// Records limits the number of records to read; 0 means no limit.
 	Records int
-	// Values bounds the time that it takes: so many values are read, those of all columns together, and the rest of their record. 0 for all.
+	// Values limits the running time: reading stops at the end of the record in which this many values, over all
+	// columns, have been read. 0 means no limit.
 	Values int
-	// Header names the columns of CSV files whose first line is a record. It is nil if that line has the names, and without any the columns
-	// are column1, column2 and so on.
+	// Header names the columns of CSV files whose first line is a record. It is nil if the files have a header line. If
+	// it is empty but not nil, the columns are named column1, column2 and so on.
 	Header []string
 }
 
-// Inspect does what the function of this name does.
+// Inspect is like the function Inspect, with the options in l.
 func (l Look) Inspect(ctx context.Context, open Opener, paths []string) (*Profile, error) {
 	files := make([]File, len(paths))
 	for i, path := range paths {
@@ -222,20 +226,20 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 	return &p.Profile, nil
 }
 
-// profiler makes a Profile while records pass by.
+// profiler builds a Profile from a stream of records.
 type profiler struct {
 	Profile
-	limit   int // of records; 0 for none
-	values  int // that may be read; 0 for any
+	limit   int // maximum number of records; 0 for no limit
+	values  int // maximum number of values; 0 for no limit
 	rules   rules
 	markers model.Markers
 	columns []columnProfiler
-	places  map[string]int // of columns
-	stride  int            // between records of the sample
+	places  map[string]int // index in columns, by name
+	stride  int            // distance between sampled records
 	pandas  pandasMetadata // of the first file
 }
 
-// enough reports whether the records so far are all that were asked for.
+// limitReached reports whether the requested number of records or values has been read.
 func (p *profiler) enough() bool {
 	return p.limit > 0 && p.Records == p.limit || p.values > 0 && p.Records*len(p.columns) >= p.values
 }
@@ -263,7 +267,7 @@ func (p *profiler) file(ctx context.Context, open Opener, f File) error {
 		p.compare(nameOf(f.Path), known, places)
 	}
 	for column, shape := range r.columns().shapes {
-		if column < len(places) { // It may be one of a record that cannot be read.
+		if column < len(places) { // Only an invalid record may have named the column.
 			c := &p.columns[places[column]]
 			c.shape = max(c.shape, shape)
 		}
@@ -271,7 +275,8 @@ func (p *profiler) file(ctx context.Context, open Opener, f File) error {
 	return err
 }
 
-// compare notes which columns are not in the header of a file, and which were not in that of the first one. So many were known before.
+// compareHeader records which columns a file lacks, and which of its columns the first file lacks. known is the number
+// of columns before this file was read.
 func (p *profiler) compare(file string, known int, places []int) {
 	if p.first == "" {
 		p.first = file
@@ -287,7 +292,7 @@ func (p *profiler) compare(file string, known int, places []int) {
 	}
 }
 
-// records takes those of a file. It returns the places of the file's columns.
+// addRecords profiles the records of a file. It returns the index in p.columns of each of the file's columns.
 func (p *profiler) records(ctx context.Context, r blockReader) (places []int, err error) {
 	places = p.extend(nil, r.columns())
 	totals, lastTotal := 0, -1
@@ -335,9 +340,10 @@ func isTotal(fields []string) bool {
 
 var totalCaptions = []string{"total", "totals", "grand total", "sum", "summe", "gesamt", "totale"}
 
+// IsNonBlank reports whether a field contains anything but white space.
 func holdsText(field string) bool { return strings.TrimSpace(field) != "" }
 
-// extend appends the places of columns that a file has shown since.
+// addColumns appends the indexes of the columns that the file has added to its header since the last call.
 func (p *profiler) extend(places []int, l *layout) []int {
 	for _, name := range l.header[len(places):] {
 		places = append(places, p.place(name, l))
@@ -345,7 +351,7 @@ func (p *profiler) extend(places []int, l *layout) []int {
 	return places
 }
 
-// place returns the place of a column, which a record may be the first to have.
+// columnIndex returns the index of a column in p.columns, adding the column if it is new.
 func (p *profiler) place(name string, l *layout) int {
 	if place, known := p.places[name]; known {
 		return place
@@ -357,7 +363,7 @@ func (p *profiler) place(name string, l *layout) int {
 	p.columns = append(p.columns, newColumnProfiler(name, len(l.header), &p.markers))
 	c := &p.columns[len(p.columns)-1]
 	c.decimalAdvice = l.decimalAdvice()
-	if l.sparse { // The records before have it too.
+	if l.sparse { // Earlier records have an implicit 0 in this column.
 		for range p.Records {
 			c.add(l.unnamed(), error.Error)
 		}
@@ -365,27 +371,27 @@ func (p *profiler) place(name string, l *layout) int {
 	return len(p.columns) - 1
 }
 
-// errEmptyRecord is wrong with the lines that spreadsheets put below a table.
+// errEmptyRecord marks the blank rows that spreadsheets write below a table.
 var errEmptyRecord = errors.New("all values of the record are missing")
 
-// Bounds of a valueCounter.
+// Limits of a valueCounter.
 const (
 	maxCountedValues = 4096
 	minCountedValues = 32
 	maxCountedInAll  = 1 << 20
-	maxShownBytes    = 40 // of a value
+	maxShownBytes    = 40 // per value
 )
 
-// valueCounter counts different values and finds the most frequent ones. Up to a limit it knows every value. Beyond that it
-// keeps the values whose hashes end in so many zeros and concludes from their number on that of all (adaptive sampling, Wegman
-// 1984, described by Flajolet 1990), and counts frequent values as Misra and Gries do (1982): when there is no room for one more,
-// every count falls by one, and those at zero leave.
+// valueCounter counts distinct values and finds the most frequent ones. It is exact up to a limit. Beyond that, it
+// estimates the distinct count by adaptive sampling (Wegman 1984, described by Flajolet 1990): it keeps only the hashes
+// with a given number of trailing zero bits. It finds frequent values with the Misra-Gries algorithm (1982): when the
+// map is full, all counts are decremented and those at zero are evicted.
 type valueCounter struct {
 	limit  int
 	counts map[uint64]*ValueCount // by hash
-	sample map[uint64]struct{}    // of hashes; nil while counts has all values
-	zeros  uint                   // at the end of every hash in sample
-	fallen int                    // how often all counts fell
+	sample map[uint64]struct{}    // sampled hashes; nil while counts is exact
+	zeros  uint                   // trailing zero bits of every hash in sample
+	fallen int                    // how often all counts were decremented
 }
 
 func newValueCounter(columns int) valueCounter {
@@ -425,7 +431,7 @@ func (c *valueCounter) addMany(text string, records int) {
 	}
 }
 
-// draw puts a hash into the sample if it belongs there, and halves a sample that is too large.
+// sampleHash adds a hash to the sample if it qualifies, and halves the sample if it is too large.
 func (c *valueCounter) draw(hash uint64) {
 	if hash&(1<<c.zeros-1) != 0 {
 		return
@@ -441,10 +447,11 @@ func (c *valueCounter) draw(hash uint64) {
 	}
 }
 
-// summary returns the number of different values, whether it is estimated, and up to so many of the most frequent values.
+// summary returns the number of distinct values, whether that is an estimate, and at most listed of the most frequent
+// values.
 func (c *valueCounter) summary(listed int) (distinct int, estimated bool, frequent []ValueCount) {
 	for _, value := range c.counts {
-		if value.Records > c.fallen { // Others may just have come last.
+		if value.Records > c.fallen { // A lower count may only mean that the value arrived late.
 			frequent = append(frequent, *value)
 		}
 	}
@@ -461,7 +468,7 @@ func (c *valueCounter) summary(listed int) (distinct int, estimated bool, freque
 	return len(c.sample) << c.zeros, true, frequent
 }
 
-// Names returns the names of the columns, or nil if the first line of the files seems to be a record.
+// Names returns the column names, or nil if the first line of the files appears to be a record.
 func (p *Profile) Names() (names []string) {
 	for _, column := range p.Columns {
 		if _, err := strconv.ParseFloat(column.Name, 64); err == nil {

@@ -20,7 +20,7 @@ func TestInspect(t *testing.T) {
 	for i := range 10_000 {
 		fmt.Fprintf(&text, "%d,2001-01-%02d 10:00,%.1f,%s,\n", i, 1+i/1000, float64(i%5)/2, []string{"Oslo", "Rome", "Oslo", ""}[i%4])
 		if i%4000 == 1 {
-			text.WriteString("1,2,3\nshort\n") // two lines that are no records
+			text.WriteString("1,2,3\nshort\n") // two invalid records
 		}
 	}
 	p, err := Inspect(t.Context(), openFile, []string{write(t, "a.csv.gz", text.String()).Path}, 0)
@@ -47,11 +47,11 @@ func TestInspect(t *testing.T) {
 		t.Errorf("cities: %+v", city)
 	}
 	if empty.Type != "" || empty.Missing != 10_000 {
-		t.Errorf("nothing: %+v", empty)
+		t.Errorf("empty column: %+v", empty)
 	}
 }
 
-// Every format says the same of the same records.
+// All formats yield the same profile for the same records.
 func TestInspectFormats(t *testing.T) {
 	for _, file := range []string{"types.csv", "types.parquet", "types.jsonl", "types.npz", "types.npy.gz", "types.tfrecord.gz"} {
 		p, err := Inspect(t.Context(), openFile, []string{"testdata/" + file}, 0)
@@ -76,7 +76,7 @@ func TestInspectFormats(t *testing.T) {
 	}
 }
 
-// The text of a list with one number is that number, and a structure has none: the files themselves say what these are.
+// As a string, a one-element list looks like a number and a struct is empty, so the reader must report their types.
 func TestInspectKnowsListsAndStructures(t *testing.T) {
 	type place struct{ X int64 }
 	type record struct {
@@ -106,7 +106,7 @@ func TestInspectKnowsListsAndStructures(t *testing.T) {
 	}
 }
 
-// A few values that do not fit leave a column what it is, wherever they are, and the first one is named as a split would.
+// A few mismatching values do not change a column's type, wherever they are. The first is reported as in a split.
 func TestInspectOddValues(t *testing.T) {
 	var text, lines strings.Builder
 	text.WriteString("x;day;mixed;price\n")
@@ -133,7 +133,7 @@ func TestInspectOddValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.Records != 2000 || p.Unreadable != 1 || !strings.Contains(p.Errors[0], "all values of the record are missing") {
-			t.Errorf("%d records and %d others: %q", p.Records, p.Unreadable, p.Errors)
+			t.Errorf("%d valid and %d invalid records: %q", p.Records, p.Unreadable, p.Errors)
 		}
 		for i, want := range []Column{
 			{Name: "x", Type: TypeInteger, Odd: 2, FirstOdd: `column x: "hello" is not a number`},
@@ -154,7 +154,7 @@ func TestInspectOddValues(t *testing.T) {
 	}
 }
 
-// Rows of a Parquet file are read in blocks, and counted from 0.
+// Parquet rows are read in blocks, and numbered from 0 across them.
 func TestInspectNamesRowsOfParquet(t *testing.T) {
 	type record struct{ X string }
 	records := make([]record, 2*blockRows+9)
@@ -172,7 +172,7 @@ func TestInspectNamesRowsOfParquet(t *testing.T) {
 	}
 }
 
-// A file without records still says which columns it has.
+// A file without records still reports its columns.
 func TestInspectNoRecords(t *testing.T) {
 	for name, content := range map[string]string{
 		"a.csv": "x,y\n", "b.csv": "x,y\n1\n", "a.npy": npy("[('x', '<f4'), ('y', '|u1')]", "0", false, ""), "a.jsonl": "{\n", "a.svm": "", "a.tfrecord": "",
@@ -188,7 +188,7 @@ func TestInspectNoRecords(t *testing.T) {
 	}
 }
 
-// A value that stands out is found among many others, and columns may begin late.
+// A frequent value is found among many distinct ones, and a column may first appear late in the file.
 func TestInspectManyValues(t *testing.T) {
 	var text strings.Builder
 	for i := range 20_000 {
@@ -203,7 +203,7 @@ func TestInspectManyValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c := p.Columns[2]; c.Name != "f2" || c.Missing != 0 || math.Abs(c.Numbers.Mean-0.5) > 1e-9 {
-		t.Errorf("a feature that begins late: %+v %+v", c, c.Numbers)
+		t.Errorf("late feature: %+v %+v", c, c.Numbers)
 	}
 	counter := newValueCounter(1)
 	for line := range strings.Lines(text.String()) {
@@ -225,7 +225,7 @@ func BenchmarkInspect(b *testing.B) {
 	}
 }
 
-// A single 1/5/2023 does not tell day from month, but the other values of its column may.
+// 1/5/2023 alone is ambiguous, but other values in its column may determine the order.
 func TestInspectTimes(t *testing.T) {
 	forms := []struct {
 		column, layout string
@@ -282,7 +282,7 @@ func TestInspectTimes(t *testing.T) {
 	}
 }
 
-// Files may have other columns than the first one, whose columns a training reads.
+// Later files may have other columns than the first, which determines the columns of a training job.
 func TestInspectFilesWithOtherColumns(t *testing.T) {
 	contents := map[string]string{"1.csv": "x,y,label\n1,2,a\n", "2.csv": "label,X,x\nb,3,4\n", "3.csv": "label,x,y\na,5,6\n"}
 	open := func(ctx context.Context, path string) (Input, error) {

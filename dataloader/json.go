@@ -13,24 +13,26 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// jsonSource reads JSON lines: an object in each line, whose fields are the columns. A field that a record does not have, or
-// that is null, is a missing value. A list is the text that each(column) reads.
+// source decodes one JSON object per record.
 type jsonSource struct {
 	lineReader
-	at     int // of what is read next in the line
-	column int // where the line is wrong, from 1, or 0
-	// loose takes NaN for a missing value, and Infinity for a text that is no finite number: many programs write them. See edition.MissingMarkers.
+	at     int // offset of the next byte to parse in the line
+	column int // 1-based position of the syntax error in the line, or 0
+	// lenient accepts NaN as a missing value, and Infinity as a string that is not a finite number. Many programs write
+	// both. See edition.MissingMarkers.
 	loose bool
-	array *jsonarray.Scanner // finds the records in place of lineReader, unless it is nil
+	array *jsonarray.Scanner // if not nil, splits the records instead of LineReader
 }
 
-// startsArray matches the start of a JSON array of objects.
+// ArrayStart matches the start of a JSON array of objects.
 var startsArray = regexp.MustCompile(`^\x{feff}?\s*\[\s*\{`)
 
+// NewArrayReader returns a reader for a JSON array of objects, or for a sequence of objects that may span lines.
 func newJSONArrayReader(name string, content io.Reader) *rowReader {
 	return newNamedReader(name, &jsonSource{lineReader: lineReader{name: name}, array: jsonarray.New(content, maxRecordBytes)})
 }
 
+// NewReader returns a reader for JSON Lines. name is used in messages.
 func newJSONReader(name string, content io.Reader) *rowReader {
 	return newNamedReader(name, &jsonSource{lineReader: newLineReader(name, content)})
 }
@@ -57,7 +59,7 @@ func (s *jsonSource) next() error {
 	return err
 }
 
-// wrong remembers the place of a mistake.
+// errorf returns a syntax error and records its column for Position.
 func (s *jsonSource) wrong(format string, args ...any) error {
 	s.column = s.at + 1
 	return fmt.Errorf(format, args...)
@@ -114,13 +116,13 @@ func (s *jsonSource) skipSpace() {
 	}
 }
 
-// is reports whether c comes next, behind space.
+// nextIs skips white space and reports whether the next byte is c.
 func (s *jsonSource) is(c byte) bool {
 	s.skipSpace()
 	return s.at < len(s.line) && s.line[s.at] == c
 }
 
-// take skips c if it comes next.
+// accept skips white space and consumes the next byte if it is c.
 func (s *jsonSource) take(c byte) bool {
 	if !s.is(c) {
 		return false
@@ -163,7 +165,7 @@ func (s *jsonSource) value() (field, error) {
 	return value, nil
 }
 
-// text reads a string. Most are part of the line as they are.
+// parseString parses a string. If it has no escapes, the result is a substring of the line.
 func (s *jsonSource) text() (string, error) {
 	rest := s.line[s.at:]
 	plain, end := true, 1
@@ -189,7 +191,7 @@ func (s *jsonSource) text() (string, error) {
 	return text, nil
 }
 
-// list reads a list of single values.
+// parseList parses an array of scalars. An array that contains arrays or objects is skipped as nested.
 func (s *jsonSource) list() (field, error) {
 	begin := s.at
 	s.take('[')
@@ -211,7 +213,7 @@ func (s *jsonSource) list() (field, error) {
 	return listField(texts), nil
 }
 
-// nested skips a list or an object with others in it.
+// skipNested skips an object or a nested array.
 func (s *jsonSource) nested() (field, error) {
 	var value json.RawMessage
 	decoder := json.NewDecoder(strings.NewReader(s.line[s.at:]))
@@ -225,7 +227,7 @@ func (s *jsonSource) nested() (field, error) {
 	return field{kind: nested}, nil
 }
 
-// isJSONNumber reports whether a text is a number of JSON (RFC 8259, section 6).
+// IsJSONNumber reports whether text is a JSON number (RFC 8259, section 6).
 func isJSONNumber(text string) bool {
 	text = strings.TrimPrefix(text, "-")
 	digits := func() (n int) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A field may be missing in some records and in whole files, and appear late.
+// A field may be missing from some records or whole files, and may first appear late.
 func TestJSONFieldsMayBeMissing(t *testing.T) {
 	first := write(t, "a.jsonl", `{"x": 1, "y": "a", "tags": ["p", {"q": 1}]}`+"\n\n"+`{"y": "b", "x": -2.5e0, "city": "Oslo"}`+"\n")
 	second := write(t, "b.ndjson.gz", `{"x":3,"y":"a"}`)
@@ -27,7 +27,8 @@ func TestJSONFieldsMayBeMissing(t *testing.T) {
 	}
 }
 
-// A record may lack a column, but not because its field is written in another case: then all of them would pass for missing.
+// A field that differs from a requested column only in case is an error. Otherwise all its values would be read as
+// missing.
 func TestFieldsInAnotherCaseAreNotMissing(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"city": "Oslo"}` + "\n" + `{"size": "L", "late": 1}`: "",
@@ -41,7 +42,7 @@ func TestFieldsInAnotherCaseAreNotMissing(t *testing.T) {
 	}
 }
 
-// Some programs write numbers that JSON does not have.
+// Some programs write NaN and Infinity, which are not valid JSON.
 func TestNotANumberIsMissingInJSON(t *testing.T) {
 	content := `{"x": NaN, "n": 1}` + "\n" + `{"x": -Infinity, "n": 2}` + "\n" + `{"x": [NaN, 1.5], "n": 3}`
 	var got []string
@@ -54,7 +55,7 @@ func TestNotANumberIsMissingInJSON(t *testing.T) {
 	}
 	released := newJSONReader("a.jsonl", strings.NewReader(content))
 	if _, err := released.texts(); err == nil || !strings.Contains(err.Error(), `"NaN" is not a JSON value`) {
-		t.Errorf("the first edition takes NaN: %v", err)
+		t.Errorf("edition 1 must reject NaN, got error %v", err)
 	}
 }
 
@@ -78,7 +79,7 @@ func TestWrongJSONLines(t *testing.T) {
 	})
 }
 
-// FuzzJSON compares with encoding/json: what is valid, and every value.
+// FuzzJSON compares validity and all values with encoding/json.
 func FuzzJSON(f *testing.F) {
 	for _, seed := range []string{
 		`{"a": 1, "b": "x\n\u00e9", "c": null}`, `{"a":-0.5e+3,"b":[1,{"c":"]"}],"":true}`, "{}", `{"a":"` + "\x80" + `"}`, `{"a":1} 2`, `{"a":1,}`, "{\"a\":\t false }", `{"a":"\"}`,
@@ -118,7 +119,7 @@ func FuzzJSON(f *testing.F) {
 				if (texts[i] == "true") != value {
 					t.Errorf("%q, %s: %q", line, column, texts[i])
 				}
-			case []any: // TestListsAreCategories has these.
+			case []any: // covered by TestListsAreCategories
 			default:
 				if texts[i] != "" {
 					t.Errorf("%q, %s: %q for %v", line, column, texts[i], value)

@@ -13,7 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// withFooter returns a file with another description of what it holds.
+// withFooter returns a Parquet file with its metadata replaced.
 func withFooter(t *testing.T, content []byte, metadata *format.FileMetaData) []byte {
 	t.Helper()
 	footer, err := thrift.Marshal(new(thrift.CompactProtocol), metadata)
@@ -25,7 +25,7 @@ func withFooter(t *testing.T, content []byte, metadata *format.FileMetaData) []b
 	return append(binary.LittleEndian.AppendUint32(content, uint32(len(footer))), parquetMagic...)
 }
 
-// A map may have keys alone: then it is a list of them.
+// A map with keys but no values is read as a list.
 func TestMapsWithoutValues(t *testing.T) {
 	type record struct {
 		Genres []string `parquet:",list"`

@@ -10,17 +10,18 @@ import (
 	"unicode/utf8"
 )
 
-// MinDistinctNumbers is how many different numbers a label holds at least before it is taken for more than the names of classes.
+// MinDistinctNumbers is the fewest distinct numbers for which a label is considered numeric rather than a set of class
+// names.
 const MinDistinctNumbers = 20
 
-// HoldsNumbers tells a label to predict as a number from one that has classes, by its different numbers and whether all are whole:
-// classes are few numbers, or whole ones most of which repeat.
+// HoldsNumbers reports whether a label looks like a regression target, given its number of distinct values and whether
+// all are integers. A label looks like a class if it has few distinct values, or integers that mostly repeat.
 func HoldsNumbers(distinct, records int, whole bool) bool {
-	const manyRecords = 1000 // More of them have no more classes.
+	const manyRecords = 1000 // Beyond this, more records do not imply more classes.
 	return distinct >= MinDistinctNumbers && (!whole || distinct >= min(records, manyRecords)/3)
 }
 
-// validateClasses checks the classes that are given.
+// validateClasses validates Classes.
 func (d Description) validateClasses() error {
 	switch {
 	case d.Classes == nil:
@@ -41,8 +42,8 @@ func (d Description) validateClasses() error {
 	return nil
 }
 
-// classify numbers the classes as they are given, or else their spellings in the order in which they come: which of them are one class is
-// known when all records were read, and some of these left out.
+// classify returns the index of a label in Classes if that is set. Otherwise it numbers each spelling in order of
+// appearance: spellings can only be merged into classes after all records have been read and the invalid ones skipped.
 func (s *survey) classify(class string) (int32, error) {
 	if number, known := s.classes.find(class); known {
 		return number, nil
@@ -54,7 +55,7 @@ func (s *survey) classify(class string) (int32, error) {
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &classError{errManyClasses}
 	}
-	if !s.classes.joinsSpellings() && !utf8.ValidString(class) { // The schema could not name it.
+	if !s.classes.joinsSpellings() && !utf8.ValidString(class) { // The schema could not store the name.
 		return 0, &classError{fmt.Errorf("the label %s is not valid UTF-8; save the file as UTF-8", excerpt(class))}
 	}
 	return s.addClass(class), nil
@@ -62,7 +63,7 @@ func (s *survey) classify(class string) (int32, error) {
 
 var errManyClasses = fmt.Errorf("the label has more than %d distinct values; check that it is the right column; if the label is numeric, set 'predict: number' or 'threshold'", maxClasses)
 
-// maxSpellings bounds the texts that name classes.
+// maxSpellings returns the limit on distinct label strings.
 func (s *survey) maxSpellings() int {
 	if s.classes.joinsSpellings() {
 		return maxSpellings
@@ -76,7 +77,7 @@ func (s *survey) addClass(class string) int32 {
 	return number
 }
 
-// nameClasses returns the classes of all records that were not left out, in the order of the model's outputs.
+// collectClasses returns the classes of all valid records, in the order of the model's outputs.
 func (s *survey) nameClasses() []string {
 	var texts []string
 	if s.Classes != nil {
@@ -99,7 +100,7 @@ func (s *survey) nameClasses() []string {
 	return names
 }
 
-// classRecords returns how many records of the training half each class has.
+// classRecords returns the number of training records in each class.
 func (s *survey) classRecords() []int {
 	if s.Classes != nil {
 		return s.perClass
@@ -113,7 +114,7 @@ func (s *survey) classRecords() []int {
 	return records
 }
 
-// checkClasses refuses classes that are hardly meant, unless somebody has said that they are classes.
+// checkClasses rejects labels that are unlikely to be meant as classes, unless Predict or Classes is set.
 func (s *survey) checkClasses() error {
 	if len(s.names) > maxClasses {
 		return fmt.Errorf("column %q: %w", s.Label, errManyClasses)

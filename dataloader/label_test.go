@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// labels returns a file of so many records with these labels.
+// labelCSV returns CSV text with the given number of records and generated labels.
 func labels(records int, label func(i int) string) string {
 	var text strings.Builder
 	text.WriteString("x,y\n")
@@ -42,12 +42,12 @@ func TestManyNumbersAreNoClassesByThemselves(t *testing.T) {
 		}
 		d.Predict = "class"
 		if _, _, err := Describe(t.Context(), openBytes(content), d); err != nil {
-			t.Errorf("%s: that they are classes is known, but %v", name, err)
+			t.Errorf("%s: with 'predict: class': %v", name, err)
 		}
 	}
 }
 
-// A label outside the given classes makes a record that cannot be read, in the survey and when the table is made.
+// A label that is not in Classes makes the record invalid, both in Describe and in Open.
 func TestGivenClasses(t *testing.T) {
 	for name, content := range map[string]string{
 		"a.csv":     "x,y\n1,0\n2,1\n3,7\n4,1\n5,1\n6,0\n",
@@ -89,7 +89,7 @@ func TestGivenClassesThatCannotBe(t *testing.T) {
 	}
 }
 
-// parquetLabels returns a file whose x counts from 1 and whose y has these values.
+// parquetLabels returns a file in which x counts from 1 and y has the given values.
 func parquetLabels(t *testing.T, labels ...int64) string {
 	t.Helper()
 	type row struct {
@@ -134,16 +134,16 @@ func TestClassesThatDifferInCaseAlone(t *testing.T) {
 		records[label]++
 	}
 	if !slices.Equal(records, train.Schema.ClassRecords) || records[0] == 0 || records[0] > records[1] {
-		t.Errorf("%d records of the classes, described were %d", records, train.Schema.ClassRecords)
+		t.Errorf("got %d records per class, want %d", records, train.Schema.ClassRecords)
 	}
-	// The first edition has no opinion.
+	// Edition 1 does not check for case variants.
 	d.Edition, d.Classes = edition.First, nil
 	if train, _, err := Describe(t.Context(), openBytes(content), d); err != nil || len(train.Schema.Classes) != 5 {
 		t.Errorf("edition 1: %q, %v", train.Schema.Classes, err)
 	}
 }
 
-// Classes are in the order of their values, however these are written, and their records are counted together.
+// Classes are ordered by value regardless of spelling, and the records of all spellings are counted together.
 func TestSpellingsOfAClassAreCountedTogether(t *testing.T) {
 	spellings := []string{"10.0", "2", "2.0", "1.00", "10", "1"}
 	content := []byte(labels(600, func(i int) string { return spellings[i%len(spellings)] }))

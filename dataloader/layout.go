@@ -10,57 +10,62 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// layout knows the columns of a file by name, and which of them its reader gives.
+// Layout holds the columns of a file and the caller's choice of which to decode. A reader fills in the header; the
+// caller then binds the label, the features and the categories before it reads the first record.
 type layout struct {
 	rules
-	name   string // of the file, for messages
+	name   string // file name, for messages
 	header []string
-	// constants are the last columns of the header, which the file does not store. Where records name their columns,
-	// they are added to each record.
+	// Constants are the trailing columns of Header, which the file does not store. If records name their columns, the
+	// constants are added to each record instead.
 	constants []Constant
-	places    map[string]int // of the header's columns, as far as somebody has asked
-	// open is set while there is no header: the records name their columns, so whatever is asked for may be there.
+	places    map[string]int // index in Header, by name; built lazily
+	// OpenEnded is set while there is no fixed header: records name their columns, so any requested column may exist.
 	open bool
-	// collect adds every column that a record names to the header.
+	// Collect adds every column that a record names to Header.
 	collect bool
-	// sparse is set if what a record does not name is 0, and not missing.
+	// Sparse means that a column that a record omits is 0 rather than missing.
 	sparse bool
 
-	// shapes says which columns hold lists or structures, as far as a reader of texts knows: the texts may not tell.
+	// Shapes records the columns in which ReadStrings has found lists or nested values, because the strings do not show
+	// that.
 	shapes map[int]kind
-	worded map[int]bool // columns that hold texts where the format tells them from numbers, as far as an exact reader knows
+	worded map[int]bool // columns in which an exact read has found a string, in formats that distinguish strings from numbers
 
-	lists map[int]*vectorLists // what the lists of columns are, while collect is set
-	// vectorLength returns how many columns of numbers a column of lists is, or 0. It is nil for formats that have none in their header.
+	lists map[int]*vectorLists // statistics of list columns, gathered while Collect is set
+	// VectorLength returns the number of numeric columns into which a list column expands, or 0. It is nil for formats
+	// whose header has no lists.
 	vectorLength func(column int) (int, error)
-	parts        map[int]vectorPart // columns behind those of the file, which are parts of these
+	parts        map[int]vectorPart // the columns after the file's own, each of which is one element of a vector
 
-	wanted    []int        // columns that a reader of texts may confine itself to; nil for all
-	foreign   *foreignText // nil for formats that tell how texts are written
-	label     int          // column of the label; -1 if that is a number
-	threshold *float32     // makes classes of a label that is a number, unless nil
-	below     string       // the class of numbers below the threshold, once it is needed
-	reaches   string       // and that of others
-	// classify gives numbers to the classes of labels, and refuses classes that cannot be: for a record alone, or for all of them by a
-	// classError. It is called at least once for each class that a record has, and not for others.
+	wanted    []int        // columns that ReadStrings must return; nil for all
+	foreign   *foreignText // nil for formats that define their text encoding
+	label     int          // index of the label column; -1 if the label is numeric
+	threshold *float32     // if not nil, turns a numeric label into two classes
+	below     string       // class name for numbers below the threshold; set lazily
+	reaches   string       // class name for the other numbers
+	// Classify returns the index of a class. It can reject a single record with an ordinary error, or the whole read
+	// with a ClassError. It is called at least once for each class that a record has, and for no others.
 	classify   func(class string) (int32, error)
-	bad        *badRecords // what to do with records that cannot be read; nil ends the reading
-	features   []int       // column of each feature
-	optional   []bool      // features that may be missing: then they are NaN; nil for none
+	bad        *badRecords // policy for invalid records; nil makes them fatal
+	features   []int       // column index of each feature
+	optional   []bool      // features that may be missing, and are then NaN; nil for none
 	categories *model.Keys
-	keys       []uint64 // of the last record's categories
-	lately     []*memo  // what the fields of each column of categories gave; nil for columns that are read as fast as that
-	// markers are the texts that stand for missing values. quantities are the columns of categories with more of them, and countsLabels says
-	// that the label is one of these, unless a text is one of classes.
+	keys       []uint64 // category keys of the last record
+	lately     []*memo  // for each categorical column; nil where parsing is as fast as a lookup
+	// Markers are the strings that denote a missing value. Quantities are the categorical columns that hold only
+	// numbers or times, in which placeholders such as "?" are missing too. NumericLabels means that the same applies to
+	// the label, except for the strings in Classes.
 	markers      model.Markers
 	quantities   []string
 	countsLabels bool
 	classes      []string
-	sightings    []*sighting // of each column of categories; nil unless somebody wants to know
-	naming       []bool      // columns of categories whose values are names to one of them, and so no numbers with a fraction
-	separable    []bool      // columns of categories of whose lists each value counts by itself, in one way
+	sightings    []*sighting // for each categorical column; nil unless the caller collects them
+	naming       []bool      // categorical columns whose values a term uses as names, so that numbers must be valid names
+	separable    []bool      // categorical columns whose list elements can be converted to keys independently
 }
 
+// NewLayout returns the layout of a file with the given header. It rejects duplicate names and too many columns.
 func newLayout(name string, columns []string) (layout, error) {
 	if len(columns) > maxColumns {
 		return layout{}, fmt.Errorf("%s has too many columns: got %d, the limit is %d", name, len(columns), maxColumns)
@@ -80,7 +85,8 @@ func newLayout(name string, columns []string) (layout, error) {
 	return layout{name: name, header: columns, label: -1, categories: new(model.Keys)}, nil
 }
 
-// numeric returns the names of all columns but the label, those to ignore and those of categories, in the order of the file.
+// NumericColumns returns, in file order, the names of all columns except the label, the ignored columns and the
+// categorical columns.
 func (l *layout) numeric(label string, ignore []string, categories []model.Category) ([]string, error) {
 	if err := l.bindCategories(categories); err != nil {
 		return nil, err
@@ -105,8 +111,7 @@ func (l *layout) numeric(label string, ignore []string, categories []model.Categ
 	return names, nil
 }
 
-// bind says which columns to read. They may be in any order and among others. A label that is a number comes as one more
-// feature behind the others, and not as a text.
+// Bind selects the label and the features by name. A numeric label is read as an extra feature after the others.
 func (l *layout) bind(label string, isNumber bool, features []string) (err error) {
 	if l.label, err = l.column(label); err != nil {
 		return err
@@ -123,7 +128,7 @@ func (l *layout) bind(label string, isNumber bool, features []string) (err error
 	return nil
 }
 
-// bindCategories says which categories to read.
+// BindCategories selects the categories to read.
 func (l *layout) bindCategories(categories []model.Category) (err error) {
 	if l.categories, err = model.BindCategories(categories, l.column); err != nil {
 		return err
@@ -143,20 +148,20 @@ func (l *layout) bindCategories(categories []model.Category) (err error) {
 	return nil
 }
 
-// anyTerm reports whether a term that reads a column is one of some kind.
+// anyTerm reports whether a term that reads the column satisfies a predicate.
 func anyTerm(categories []model.Category, column string, is func(model.Term) bool) bool {
 	return slices.ContainsFunc(categories, func(c model.Category) bool {
 		return slices.ContainsFunc(c.Terms, func(t model.Term) bool { return t.Column == column && is(t) })
 	})
 }
 
-// isParsed reports whether a term needs the time or the number that a field means.
+// needsParsing reports whether a term parses its field as a time or a number.
 func isParsed(t model.Term) bool { return t.Function != "" }
 
-// isWhole reports whether a term needs more than the values of a list one by one, as listSeparator separates them.
+// needsWholeField reports whether a term needs the whole field, rather than the elements between each ListSeparator.
 func isWhole(t model.Term) bool { return t.Separator != listSeparator }
 
-// setField gives the categories the field of column i of those that they depend on.
+// SetCategoryCached is SetCategory with a cache, for columns that are expensive to parse.
 func (l *layout) setField(i int, field string) error {
 	m := l.lately[i]
 	if m == nil {
@@ -176,19 +181,20 @@ func (l *layout) setField(i int, field string) error {
 	return nil
 }
 
-// placeOf finds a column that the header has by now.
+// lookup returns the index of a column that is already in the header.
 func (l *layout) placeOf(name string) (place int, known bool) {
 	if l.places == nil {
 		l.places = make(map[string]int, len(l.header))
 	}
-	for i := len(l.places); i < len(l.header); i++ { // Each name is another one.
+	for i := len(l.places); i < len(l.header); i++ { // Names are unique, so the map's size is the number of columns indexed.
 		l.places[l.header[i]] = i
 	}
 	place, known = l.places[name]
 	return place, known
 }
 
-// column returns the place of a column, or an error that helps to find the right name.
+// Column returns the index of the named column. It adds the column to the header if the layout is open-ended or the
+// name refers to a vector element. Otherwise the error suggests similar names.
 func (l *layout) column(name string) (int, error) {
 	if i, known := l.placeOf(name); known {
 		return i, nil
@@ -205,7 +211,7 @@ func (l *layout) column(name string) (int, error) {
 	return 0, fmt.Errorf("%s has no column %q%s", l.name, name, suggest(name, l.header))
 }
 
-// vectorColumn adds the column that a name means as a place of a vector.
+// vectorColumn adds a column for a name that refers to a vector element, such as embedding3.
 func (l *layout) vectorColumn(name string) (column int, ok bool, err error) {
 	for vector, header := range l.header {
 		place, ok := placeIn(header, name)
@@ -228,7 +234,8 @@ func (l *layout) vectorColumn(name string) (column int, ok bool, err error) {
 	return 0, false, nil
 }
 
-// noteShape says that a column holds lists, or something nested. The latter cannot be used, so it is what counts.
+// NoteShape records that a column holds lists or nested values. Nested takes precedence, because such a column is
+// unusable.
 func (l *layout) noteShape(column int, shape kind) {
 	if l.shapes[column] >= shape {
 		return
@@ -239,7 +246,7 @@ func (l *layout) noteShape(column int, shape kind) {
 	l.shapes[column] = shape
 }
 
-// noteWord says that a column has a text, and not a number, whatever that looks like.
+// noteString records that a column has a value of type string, even if it looks like a number.
 func (l *layout) noteWord(column int) {
 	if l.worded[column] {
 		return
@@ -250,7 +257,7 @@ func (l *layout) noteWord(column int) {
 	l.worded[column] = true
 }
 
-// unnamed returns the text of a column that a record does not name.
+// AbsentText returns the string for a column that a record omits.
 func (l *layout) unnamed() string {
 	if l.sparse {
 		return "0"
@@ -258,17 +265,17 @@ func (l *layout) unnamed() string {
 	return ""
 }
 
-// predicts reports whether a column is the label. One that is a number comes behind the features.
+// IsLabel reports whether a column is the label. A numeric label is the last feature.
 func (l *layout) predicts(column int) bool {
 	return column == l.label || l.label < 0 && len(l.features) > 0 && column == l.features[len(l.features)-1]
 }
 
-// isMissing reports whether feature i has no value, which NaN says, and needs none.
+// IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.
 func (l *layout) isMissing(i int, value float32) bool {
 	return value != value && i < len(l.optional) && l.optional[i]
 }
 
-// class returns the class that the text of a label means.
+// Class validates a label and returns its class name, applying the threshold if there is one.
 func (l *layout) class(text string) (string, error) {
 	if err := l.checkLabel(text); err != nil {
 		return "", err
@@ -289,7 +296,7 @@ func (l *layout) class(text string) (string, error) {
 	return l.reaches, err
 }
 
-// suggest returns " (did you mean …?)" with the most similar name, and the names there are.
+// Suggest returns a suffix for an error about an unknown name: the closest match, if any, and the available names.
 func suggest(name string, names []string) string {
 	const listed = 8
 	best, distance := "", len(name)/2+1

@@ -10,33 +10,27 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// libsvmSource reads the text format of LibSVM, SVMlight and XGBoost:
-//
-//	label index:value index:value …
-//
-// Its columns are label and f1, f2 … up to the highest index; f0 is there too if the indexes begin at 0. Features that a record does
-// not name are 0. What follows a # is ignored.
-//
-// Two columns are there only for categories that ask for them. One is the query (qid:3). The other one has the indexes of a record as a
-// list, for each(features): there may be millions of different ones, since they are no columns then.
+// source decodes one line per record.
 type libsvmSource struct {
 	lineReader
-	places  []int // of the columns f0, f1 …, or unasked
-	begun   bool  // what follows is known
-	query   int   // place of its column, or -1
-	list    int   // the same for that of indexes
+	places  []int // column index of f0, f1, …, or unresolved
+	begun   bool  // query, list and bits are set.
+	query   int   // index of the qid column, or -1
+	list    int   // index of the features column, or -1
 	indexes []byte
-	bits    int // of an index, see edition.WideIndexes
+	bits    int // width of a feature index; see edition.WideIndexes
 }
 
+// Names of the columns other than f0, f1, ….
 const (
 	libsvmLabel   = "label"
 	libsvmQuery   = "qid"
 	libsvmIndexes = "features"
-	// unasked marks an index that was not looked up yet.
+	// unresolved marks a feature whose column has not been looked up yet.
 	unasked = -2
 )
 
+// NewReader returns a reader for LibSVM text. name is used in messages.
 func newLibSVMReader(name string, content io.Reader) *rowReader {
 	r := newNamedReader(name, &libsvmSource{lineReader: newLineReader(name, content)})
 	r.sparse = true
@@ -97,7 +91,7 @@ func (s *libsvmSource) decode(r *rowReader) error {
 		}
 		first = false
 	}
-	// Otherwise these would pass for 0.
+	// In a sparse layout, an omitted label or query id would be read as 0.
 	if label >= 0 && r.fields[label].kind == absent {
 		return errors.New("the label is missing")
 	}
@@ -107,7 +101,7 @@ func (s *libsvmSource) decode(r *rowReader) error {
 	return r.fill(s.list, field{kind: list, string: string(s.indexes)})
 }
 
-// addIndex appends an index to the list of the record, unless its value says that it does not belong there.
+// addIndex appends a feature index to the record's list if its value is 1. It ignores 0 and rejects other values.
 func (s *libsvmSource) addIndex(text, value string) error {
 	index, err := s.parseIndex(text)
 	if err != nil {
@@ -138,13 +132,13 @@ func (s *libsvmSource) parseIndex(text string) (uint64, error) {
 	return index, nil
 }
 
-// find returns the place of the column for an index, or -1 if nobody asked for it.
+// findColumn returns the column of a feature index, or -1 if the caller did not request it.
 func (s *libsvmSource) find(r *rowReader, text string) (int, error) {
 	index, err := s.parseIndex(text)
 	if err != nil {
 		return 0, err
 	}
-	if index >= maxColumns { // As many columns as there can be have lower ones.
+	if index >= maxColumns { // No column can have such a high index.
 		if r.collect {
 			return 0, fmt.Errorf("feature %d exceeds the limit of %d columns (every index becomes a column); for binary indicator features, set categories: [each(features)]", index, maxColumns-1)
 		}
@@ -152,7 +146,7 @@ func (s *libsvmSource) find(r *rowReader, text string) (int, error) {
 	}
 	for from := len(s.places); from <= int(index); from++ {
 		s.places = append(s.places, unasked)
-		if from > 0 { // So the columns are in order, and those that no record names are there too.
+		if from > 0 { // Add all lower features too, so that the columns are dense and in order.
 			if s.places[from], err = r.find("f" + strconv.Itoa(from)); err != nil {
 				return 0, err
 			}

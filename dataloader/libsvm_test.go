@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// The highest index differs from file to file, as it does in the well-known data sets.
+// The highest index differs between files, as it does in the well-known LibSVM datasets.
 func TestLibSVMFeaturesAreDense(t *testing.T) {
 	a := write(t, "a.libsvm", "+1 1:0.5 3:-2 # a comment\n# nothing else\n-1 qid:7 2:1\n")
 	b := write(t, "b.svm", "1 5:4\n")
@@ -41,7 +41,7 @@ func TestLibSVMFeaturesAreDense(t *testing.T) {
 	}
 }
 
-// Indexes that no table has columns for are the values of a list, as a CSV file would write it.
+// each(features) reads indexes of any size as a list, equal to the same list in a CSV file.
 func TestLibSVMIndexesAreAList(t *testing.T) {
 	const sparse = "1 qid:7 20000:1 9999999999:1.0 3:0\n0 qid:7\n1 qid:8 3:1 # a comment\n0 qid:9 20000:1\n"
 	d := Description{Label: "label", HoldOut: "last", Holdout: 0.25, Categories: []string{"each(features)", "qid", "hash(each(features), 100) * qid"}}
@@ -64,7 +64,7 @@ func TestLibSVMIndexesAreAList(t *testing.T) {
 	}
 }
 
-// Hashes have 64 bits.
+// Feature indexes may be 64-bit hashes.
 func TestLibSVMIndexesHave64Bits(t *testing.T) {
 	file := write(t, "a.svm", "0 18446744073709551615:1\n1 9223372036854775808:1\n0 18446744073709551615:1\n1 9223372036854775808:1\n")
 	d := Description{Files: []File{file}, Label: "label", HoldOut: "last", Holdout: 0.3, Categories: []string{"each(features)"}}
@@ -77,7 +77,7 @@ func TestLibSVMIndexesHave64Bits(t *testing.T) {
 	}
 }
 
-// The query may also stand beside columns of numbers.
+// qid can be a category alongside numeric columns.
 func TestLibSVMQueryIsACategory(t *testing.T) {
 	d := Description{Files: []File{write(t, "a.svm", "1 qid:7 1:5\n0 qid:7 2:1\n1 qid:8 1:1\n")}, Label: "label", HoldOut: "last", Holdout: 0.3, Categories: []string{"qid"}, Normalize: "none"}
 	got := load(t, d)
@@ -86,7 +86,8 @@ func TestLibSVMQueryIsACategory(t *testing.T) {
 	}
 }
 
-// Records to ask about may name less than a model knows, or more. Where they count from 0 and it does not, each value would be another one's.
+// Prediction input may have fewer or more features than the model. Zero-based input for a one-based model is an error,
+// because every value would be shifted.
 func TestLibSVMCountsAsTheModelDoes(t *testing.T) {
 	for content, want := range map[string]string{
 		"1:5 7:1\n": "", "1 2:5\n": "", "1 1:5\n1 0:5 1:1\n": "a.svm:2: feature indexes must start at 1, but this record has feature 0",

@@ -8,8 +8,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// DescribeLike describes all records of some files as those of a schema, which a model has from its training: they need not have been a part
-// of that split. It reads them once, to count them, and refuses what the model could not take.
+// DescribeLike returns a dataset of all records in files, using the schema of a trained model. The files need not be
+// part of the model's split. It reads them once to count the records, and fails on any record that the model could not
+// accept.
 func DescribeLike(ctx context.Context, open Opener, files []File, schema model.Schema) (Dataset, error) {
 	if len(files) == 0 {
 		return Dataset{}, errors.New("data: no files to read")

@@ -8,22 +8,24 @@ import (
 	"strings"
 )
 
-// lineReader reads text that has one record in each line.
+// LineReader reads text with one record per line. It implements RowSource.
 type lineReader struct {
-	name   string // of the file
+	name   string // file name, for messages
 	in     *bufio.Reader
-	number int    // of the last line, from 1
-	line   string // the last one that is not empty
-	long   []byte // a line that is longer than the buffer of in
+	number int    // 1-based number of the current line
+	line   string // the current line, trimmed and not empty
+	long   []byte // buffer for a line that does not fit in the buffer of in
 }
 
+// NewLineReader returns a reader that is positioned before the first line.
 func newLineReader(name string, content io.Reader) lineReader {
 	return lineReader{name: name, in: bufio.NewReaderSize(content, firstChunkBytes)}
 }
 
+// Position returns the file name and the current line number.
 func (l *lineReader) place() string { return fmt.Sprintf("%s:%d", l.name, l.number) }
 
-// next goes to the next line that is not empty.
+// Next advances to the next non-empty line.
 func (l *lineReader) next() error {
 	for {
 		line, err := l.read()
@@ -40,7 +42,7 @@ func (l *lineReader) next() error {
 	}
 }
 
-// read returns a line with its end, valid until the next call. The last one comes with io.EOF.
+// read returns a line with its terminator, valid until the next call. It returns the last line together with io.EOF.
 func (l *lineReader) read() ([]byte, error) {
 	line, err := l.in.ReadSlice('\n')
 	if !errors.Is(err, bufio.ErrBufferFull) {

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// sighting is what a survey has seen of the values of a column of categories: words, or nothing but numbers and times. Then texts such as
-// "?" stand for missing values, which elsewhere may be values of their own.
+// ColumnTraits records what kinds of values a categorical column contains. If it has only numbers and times,
+// placeholders such as "?" denote missing values; among words they are ordinary values.
 type sighting struct {
 	words       bool
-	code, empty bool // It has seen model.AmbiguousMarker, and a field without a value.
+	code, empty bool // The column contains model.AmbiguousMarker; it contains an empty field.
 }
 
 func (s *sighting) add(text string, markers *model.Markers) {
@@ -27,7 +27,7 @@ func (s *sighting) add(text string, markers *model.Markers) {
 	s.words = !markers.Missing(text, true) && !model.IsQuantity(text)
 }
 
-// watch makes a file tell what it has in the columns of categories, if that decides on what is missing there.
+// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers depend on them.
 func (s *survey) watch(l *layout) {
 	if markers := s.rules().markers(); !markers.HavePlaceholders() {
 		return
@@ -45,7 +45,7 @@ func (s *survey) watch(l *layout) {
 	}
 }
 
-// tellCodes reports the columns of words in which NA and empty fields become one category.
+// reportCodes reports the string columns in which NA and empty fields become the same category.
 func (s *survey) tellCodes() {
 	for _, column := range slices.Sorted(maps.Keys(s.sightings)) {
 		if seen := s.sightings[column]; seen.words && seen.code && seen.empty && s.Code != nil {
@@ -54,7 +54,7 @@ func (s *survey) tellCodes() {
 	}
 }
 
-// quantities returns the columns of categories that hold nothing but numbers or times, and the label if it does.
+// quantities returns the categorical columns that hold only numbers or times, followed by the label if it does too.
 func (s *survey) quantities() []string {
 	markers := s.rules().markers()
 	if !markers.HavePlaceholders() {
@@ -74,11 +74,10 @@ func (s *survey) quantities() []string {
 
 var (
 	errCountedLabels = errors.New("all labels are numbers or times")
-	errPlaceholder   = fmt.Errorf("%w", errUnlabelled) // among labels that are numbers or times
+	errPlaceholder   = fmt.Errorf("%w", errUnlabelled) // a placeholder among numeric or time labels
 )
 
-// labelsAreQuantities reports whether all classes that the labels have are numbers or times, except for texts that then stand for a missing
-// label.
+// labelsAreQuantities reports whether all labels are numbers or times, apart from placeholders.
 func (s *survey) labelsAreQuantities() bool {
 	markers := s.rules().markers()
 	if s.Classes != nil || s.Threshold != nil || s.Predict == "number" || !markers.HavePlaceholders() {
@@ -96,7 +95,8 @@ func (s *survey) labelsAreQuantities() bool {
 	return found
 }
 
-// mistakesLabels reports whether a text has passed for a class that stands for a missing label.
+// hasPlaceholderClass reports whether a placeholder was taken for a class although the other labels are numbers or
+// times.
 func (s *survey) mistakesLabels() bool {
 	markers := s.rules().markers()
 	for class := range s.classes.numbers {
@@ -107,7 +107,7 @@ func (s *survey) mistakesLabels() bool {
 	return false
 }
 
-// number does what parseNumber does, and knows amounts of money and the texts that stand for missing values.
+// Number is like ParseNumber, but also accepts currency amounts and recognizes missing-value markers.
 func (l *layout) number(field string) (float32, error) {
 	v, err := parseNumber(field)
 	if err != nil && err != errMissing && l.markers.Missing(strings.TrimSpace(field), true) {
@@ -124,16 +124,17 @@ func (l *layout) number(field string) (float32, error) {
 	return v, err
 }
 
-// decimalAdvice continues model.NumberAdvice with the setting that reads such numbers, if the file's format has one.
+// DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's
+// format has one.
 func (l *layout) decimalAdvice() string {
-	if l.foreign == nil || !l.edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have foreign.
+	if l.foreign == nil || !l.edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
 		return ""
 	}
 	return `, or set read: {decimal: ","} for 1.234,5 or read: {thousands: ","} for 1,234.5`
 }
 
-// missNumbers makes those of a record that stand for missing values, such as -999, missing. It returns the place of the first one that the
-// record needs, or -1.
+// MaskSentinels replaces numeric missing-value markers, such as -999, with NaN. It returns the index of the first such
+// feature that is not optional, or -1.
 func (l *layout) missNumbers(numbers []float32) int {
 	if !l.markers.HasNumbers() {
 		return -1
@@ -149,7 +150,7 @@ func (l *layout) missNumbers(numbers []float32) int {
 	return -1
 }
 
-// set gives the categories the field of column i of those that they depend on.
+// SetCategory passes the field of categorical column i to the categories.
 func (l *layout) set(i int, field string) error {
 	if l.sightings != nil {
 		l.sightings[i].add(field, &l.markers)
@@ -157,7 +158,7 @@ func (l *layout) set(i int, field string) error {
 	return l.categories.Set(i, field)
 }
 
-// checkLabel refuses a text that stands for a missing label. What is known as a class is one.
+// checkLabel rejects a label that denotes a missing value, unless it is one of Classes.
 func (l *layout) checkLabel(text string) error {
 	if l.markers.Ordinary(text) {
 		return nil
@@ -178,8 +179,8 @@ func (l *layout) checkLabel(text string) error {
 	return fmt.Errorf("%s is read as a missing value: %w", excerpt(text), reason)
 }
 
-// errUnlabelled is wrong with a record without a label.
+// ErrUnlabeled is the error for a record without a label.
 var errUnlabelled error = &valueError{"the label is empty", ""}
 
-// IsUnlabelled reports whether a record was left out since it has no label.
+// IsUnlabelled reports whether err means that a record has no label.
 func IsUnlabelled(err error) bool { return errors.Is(err, errUnlabelled) }

@@ -13,7 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// marked returns records in which a marker stands for every missing value: of numbers, of numbers that are names, of words and of the label.
+// markedCSV returns records with missing values in each column. They are written as word in the string column, and as
+// marker in the numeric, numeric categorical and label columns.
 func marked(marker, word string) string {
 	var text strings.Builder
 	text.WriteString("x,zip,city,y\n")
@@ -41,13 +42,13 @@ func markedDescription(file File) Description {
 	}
 }
 
-// A missing value is the same, whatever stands for it.
+// All default markers are equivalent to an empty field.
 func TestMarkersOfMissingValues(t *testing.T) {
 	want := load(t, markedDescription(write(t, "a.csv", marked("", ""))))
 	for _, marker := range []string{"NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL", " NA ", "None", "?", "-", "."} {
 		word := marker
 		if slices.Contains([]string{"None", "?", "-", "."}, marker) {
-			word = "" // It is a value among words.
+			word = "" // In a string column, these are ordinary values.
 		}
 		unlabelled := 0
 		d := markedDescription(write(t, "a.csv", marked(marker, word)))
@@ -61,11 +62,11 @@ func TestMarkersOfMissingValues(t *testing.T) {
 		}
 	}
 	if got := load(t, markedDescription(write(t, "a.csv", marked("", "?")))); len(got.halves[0].Keys()) != len(want.halves[0].Keys()) || reflect.DeepEqual(got, want) {
-		t.Errorf("? among words is no value of its own: %d keys", len(got.halves[0].Keys()))
+		t.Errorf("? in a string column is not a separate value: %d keys", len(got.halves[0].Keys()))
 	}
 }
 
-// What the user lists replaces the usual markers, for numbers as for words.
+// MissingValues replaces the default markers in both numeric and string columns.
 func TestMarkersOfTheUser(t *testing.T) {
 	want := load(t, markedDescription(write(t, "a.csv", marked("", ""))))
 	want.schema.MissingValues = []string{"-999", "none"}
@@ -80,7 +81,7 @@ func TestMarkersOfTheUser(t *testing.T) {
 	d := markedDescription(write(t, "a.csv", marked("", "NA")))
 	d.MissingValues = []string{}
 	if got := load(t, d); len(got.schema.Classes) != 3 || reflect.DeepEqual(got.halves, want.halves) {
-		t.Errorf("NA is missing, though nothing but an empty text is to be: %+v", got.schema)
+		t.Errorf("NA is missing although MissingValues is empty: %+v", got.schema)
 	}
 }
 
@@ -117,7 +118,7 @@ func TestMarkersInAllFormats(t *testing.T) {
 	}
 }
 
-// Data sets from before keep their meaning.
+// Datasets of edition 1 keep their interpretation.
 func TestFirstEditionHasNoMarkers(t *testing.T) {
 	d := markedDescription(write(t, "a.csv", marked("NA", "NA")))
 	d.Edition, d.BadRecords, d.Ignore, d.Missing = 0, 0, []string{"x"}, nil

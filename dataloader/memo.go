@@ -7,43 +7,47 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// memo remembers the words of the values that a column had lately: most columns repeat some thousands. Two values that meet in
-// one entry replace each other, so it has a fixed size and no order to keep.
+// Cache is a direct-mapped cache from a column's recent values to their decoded 64-bit words. Most columns repeat a few
+// thousand values. Values that map to the same slot evict each other, so the size is fixed and there is no eviction
+// order to maintain.
 type memo struct {
 	width   int
-	numbers *[memoEntries]uint64 // the number that an entry has, or the hash of its text
+	numbers *[memoEntries]uint64 // each slot's number, or the hash of its string
 	texts   []string
-	words   []uint64 // width for each entry
+	words   []uint64 // width words per slot
 }
 
-// memoEntries is a power of two.
+// CacheSlots is the number of slots in a Cache. It must match the shift in SlotOf.
 const memoEntries = 1 << 12
 
+// NewCache returns an empty cache that stores width words per value.
 func newMemo(width int) memo {
 	m := memo{width: width, numbers: new([memoEntries]uint64), texts: make([]string, memoEntries), words: make([]uint64, memoEntries*width)}
-	// An entry is free while it has a number that belongs elsewhere. That is so for 0 in all but its own.
+	// A slot is empty if its key maps to another slot. The zero key does so in every slot but its own.
 	m.numbers[entryOf(0)] = 1
 	return m
 }
 
-// entryOf returns where a number belongs.
+// SlotOf returns the slot of a key, by Fibonacci hashing.
 func entryOf(number uint64) uint64 {
 	const golden = 0x9e3779b97f4a7c15
 	return number * golden >> 52
 }
 
-// find returns the words of a value, or memory for them if it is not known. Then the caller writes them there and keeps them.
+// Find returns the words in the value's slot, and whether they belong to that value. On a miss, the caller fills them
+// in and calls Store, or calls Invalidate if that fails.
 func (m *memo) find(number uint64, text []byte) (words []uint64, known bool) {
 	entry := entryOf(number)
 	return m.words[int(entry)*m.width:][:m.width], m.numbers[entry] == number && m.texts[entry] == string(text)
 }
 
+// Store assigns the value's slot to it.
 func (m *memo) keep(number uint64, text []byte) {
 	entry := entryOf(number)
 	m.numbers[entry], m.texts[entry] = number, string(text)
 }
 
-// forget frees the entry where the words of a number would be: they were spoiled.
+// Invalidate empties the slot of a key, after its words were partly overwritten.
 func (m *memo) forget(number uint64) {
 	entry := entryOf(number)
 	m.numbers[entry], m.texts[entry] = 0, ""
@@ -52,7 +56,7 @@ func (m *memo) forget(number uint64) {
 	}
 }
 
-// identify returns what find wants to know of a value; ok is false for kinds of values that are rare.
+// cacheKey returns the arguments of Cache.Find for a value. ok is false for kinds that are not cached.
 func identify(v *parquet.Value) (number uint64, text []byte, ok bool) {
 	switch v.Kind() {
 	case parquet.ByteArray, parquet.FixedLenByteArray, parquet.Int96:
@@ -62,7 +66,7 @@ func identify(v *parquet.Value) (number uint64, text []byte, ok bool) {
 	return number, nil, ok
 }
 
-// numberBits returns the bits of a number as they are stored; within a column all values are of one kind.
+// numberBits returns the raw bits of a number. They identify it, because all values of a column have the same kind.
 func numberBits(v *parquet.Value) (bits uint64, ok bool) {
 	switch v.Kind() {
 	case parquet.Int64:
@@ -77,7 +81,7 @@ func numberBits(v *parquet.Value) (bits uint64, ok bool) {
 	return 0, false
 }
 
-// numberValue does the reverse.
+// numberValue is the inverse of numberBits.
 func numberValue(kind parquet.Kind, bits uint64) parquet.Value {
 	switch kind {
 	case parquet.Int64:

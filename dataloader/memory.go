@@ -5,20 +5,21 @@ import (
 	"unsafe"
 )
 
-// number is a value in a column of a table. On the machines for which package wire builds, its memory is as in a file.
+// number is the element type of a table column. On the little-endian machines that package wire supports, its
+// representation in memory equals that in a table file.
 type number interface {
 	float32 | int32 | uint32 | uint64
 }
 
-// bytesOf returns the memory of values, without a copy.
+// bytesOf returns the memory of values without copying it.
 func bytesOf[T number](values []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(values))), sizeOf[T]()*len(values))
 }
 
-// bytesIn returns the memory of a text, without a copy. It must not be changed.
+// stringBytes returns the memory of a string without copying it. The caller must not modify it.
 func bytesIn(text string) []byte { return unsafe.Slice(unsafe.StringData(text), len(text)) }
 
-// valuesIn is the reverse of bytesOf. The memory must begin at a multiple of a value's size and hold whole ones.
+// valuesIn is the inverse of bytesOf. It panics unless memory is an aligned array of T.
 func valuesIn[T number](memory []byte) []T {
 	first, size := unsafe.Pointer(unsafe.SliceData(memory)), sizeOf[T]()
 	if uintptr(first)%uintptr(size) != 0 || len(memory)%size != 0 {

@@ -8,18 +8,18 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// AllColumns stands for all columns that Description.Missing does not name.
+// AllColumns is the key in Description.Missing that applies to all columns that are not listed.
 const AllColumns = "*"
 
-// Ways to treat missing numbers, besides a number of the user's.
+// Values of Description.Missing other than a number.
 const (
 	missingFails = "fail"
 	missingMean  = "mean"
 )
 
-// replacement is what takes the place of a feature's missing values.
+// imputation specifies how a feature's missing values are filled in.
 type replacement struct {
-	allowed bool // A record may lack the value.
+	allowed bool // The value may be missing.
 	isMean  bool
 	number  float32
 }
@@ -38,7 +38,7 @@ func parseReplacement(text string) (r replacement, err error) {
 	return r, nil
 }
 
-// CheckMissing reports the first value that Description.Missing cannot have, with its column.
+// CheckMissing validates a value for Description.Missing. It returns the first invalid column and its error.
 func CheckMissing(missing map[string]string) (column string, err error) {
 	for _, column := range slices.Sorted(maps.Keys(missing)) {
 		if _, err := parseReplacement(missing[column]); err != nil {
@@ -48,7 +48,7 @@ func CheckMissing(missing map[string]string) (column string, err error) {
 	return "", nil
 }
 
-// replace finds out for every feature what to do with missing values.
+// planImputation determines the imputation of every feature.
 func (s *survey) replace(l *layout) error {
 	if column, err := CheckMissing(s.Missing); err != nil {
 		return fmt.Errorf("missing: column %s: %w", column, err)
@@ -69,15 +69,15 @@ func (s *survey) replace(l *layout) error {
 			text = s.Missing[AllColumns]
 		}
 		if text != "" {
-			s.replacements[i], _ = parseReplacement(text) // It was checked.
+			s.replacements[i], _ = parseReplacement(text) // validated above
 		}
 		s.optional[i] = s.replacements[i].allowed
 	}
 	return nil
 }
 
-// settle fills in the means, and makes the moments of features with missing values those of a whole column with the same mean and
-// deviation. It fails for a feature whose mean is wanted and that no record has.
+// finishImputation fills in the means. It also scales the moments of features with missing values to those of a
+// complete column with the same mean and deviation. It fails if a feature needs a mean but has no values.
 func (s *survey) settle() error {
 	for i, r := range s.replacements {
 		m := &s.columns[i]
@@ -95,7 +95,7 @@ func (s *survey) settle() error {
 	return nil
 }
 
-// addFeatures appends those of a column to the schema.
+// addFeatures appends a column's feature, and its missing indicator if any, to the schema.
 func (s *survey) addFeatures(schema *model.Schema, column int) {
 	f := s.feature(s.features[column], column)
 	if r := s.replacements[column]; r.allowed {

@@ -38,7 +38,7 @@ func missingFiles(t *testing.T) map[string][]byte {
 	}
 }
 
-// The last record is the test half, so the means are those of the first four.
+// The last record is the test set, so the means are over the first four.
 func TestMissingNumbersAreReplaced(t *testing.T) {
 	for name, content := range missingFiles(t) {
 		d := Description{
@@ -74,7 +74,7 @@ func TestMissingNumbersAreReplaced(t *testing.T) {
 	}
 }
 
-// Mean and deviation are those of the values that are there, and a missing value is the mean.
+// The mean and deviation are computed over the present values, and a missing value becomes the mean.
 func TestMissingNumbersAreNormalized(t *testing.T) {
 	for _, normalize := range []string{standard, together} {
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.2, HoldOut: "last", Normalize: normalize, Missing: map[string]string{"x": "mean"}}

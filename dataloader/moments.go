@@ -2,21 +2,21 @@ package dataloader
 
 import "math"
 
-// moments holds mean and variance of a column while its values pass by, in record order.
-// Source: Welford 1962. The product is rounded explicitly, so that no compiler fuses it with the sum (rule N1).
+// moments computes the running mean and sum of squared deviations of a column, in record order (Welford 1962). The
+// product is rounded explicitly to prevent the compiler from fusing it with the addition (rule N1).
 type moments struct {
 	mean, squares float64
-	missing       int // values that are not in them
+	missing       int // number of missing values, which are excluded
 }
 
-// add takes value number n, counted from 1.
+// add adds the nth value, counting from 1.
 func (m *moments) add(v, n float64) {
 	d := v - m.mean
 	m.mean += d / n
 	m.squares += float64(d * (v - m.mean))
 }
 
-// standard returns what turns n values into ones with mean 0 and deviation 1. A constant column becomes 0.
+// standardize returns the offset and scale that give n values mean 0 and deviation 1. A constant column maps to 0.
 func (m *moments) standard(n float64) (offset, scale float32) {
 	scale = float32(1 / math.Sqrt(m.squares/n))
 	if m.squares <= 0 || math.IsInf(float64(scale), 0) {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// nameColumns finds the columns of files without a header.
+// discoverColumns determines the columns of headerless files.
 func (s *survey) nameColumns(ctx context.Context, open Opener, files []File, format string) (err error) {
 	if format == formatLibSVM {
 		for _, column := range model.Columns(s.categories) {
@@ -17,7 +17,7 @@ func (s *survey) nameColumns(ctx context.Context, open Opener, files []File, for
 				s.named = append(s.named, column)
 			}
 		}
-		if slices.Contains(s.named, libsvmIndexes) { // Then these are all but the label.
+		if slices.Contains(s.named, libsvmIndexes) { // The list replaces the numeric columns, so only the label remains.
 			s.named = append(s.named, libsvmLabel)
 			return nil
 		}
@@ -33,14 +33,14 @@ func (s *survey) nameColumns(ctx context.Context, open Opener, files []File, for
 		}
 		return lists[slices.Index(names, name)].vectorLength(), nil
 	})
-	if format != formatJSON { // Others have no order that a person would see.
+	if format != formatJSON { // Only JSON has a field order that is visible to the user.
 		slices.SortFunc(names, compareNames)
 	}
 	s.named = append(names, s.named...)
 	return err
 }
 
-// namedColumns returns the columns that the records of files without a header name, all together.
+// collectColumns reads headerless files and returns the union of the columns that their records name.
 func namedColumns(ctx context.Context, open Opener, files []File, rules rules, allowed int) (names []string, lists map[int]*vectorLists, err error) {
 	bad := &badRecords{allowed: allowed}
 	for _, f := range files {
@@ -53,7 +53,7 @@ func namedColumns(ctx context.Context, open Opener, files []File, rules rules, a
 		if _, err := scan(ctx, open, f, rules, begin, func(*block) error { return nil }); err != nil {
 			return nil, nil, err
 		}
-		if l != nil { // The file has content.
+		if l != nil { // The file is not empty.
 			names, lists = l.header, l.lists
 		}
 	}
@@ -63,7 +63,7 @@ func namedColumns(ctx context.Context, open Opener, files []File, rules rules, a
 	return names, lists, nil
 }
 
-// compareNames orders names with numbers in them as people do: f9 comes before f10.
+// compareNames compares names in natural order, so that f9 sorts before f10.
 func compareNames(a, b string) int {
 	isDigit := func(r rune) bool { return r >= '0' && r <= '9' }
 	for a != "" && b != "" {

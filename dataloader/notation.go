@@ -6,14 +6,15 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// minGrouped is how many numbers must look as if their points separated thousands: by chance, fractions seldom all have three digits.
+// minGrouped is the number of values that must look like grouped thousands. That many fractions rarely all have three
+// digits by chance.
 const minGrouped = 20
 
-// notation notes how the numbers of a column are written. That tells points of thousands from those of fractions, which their values do not.
+// notation tracks how a column writes its numbers, to distinguish thousands separators from decimal points.
 type notation struct {
-	grouped            string // the first with one point and three digits behind it
-	groups             int    // how many there are
-	short, contradicts bool   // There are whole numbers below 1000, or some that nobody would write if points separate thousands.
+	grouped            string // the first number with one point followed by three digits
+	groups             int    // count of such numbers
+	short, contradicts bool   // There is an integer below 1000; there is a number that rules out points as thousands separators.
 }
 
 func (n *notation) add(text string) {
@@ -35,7 +36,7 @@ func (n *notation) add(text string) {
 	}
 }
 
-// thousands returns a number of the column whose point may well separate thousands, or nothing.
+// thousands returns an example number if the column's points are probably thousands separators, or else "".
 func (n *notation) thousands() string {
 	if n.contradicts || !n.short || n.groups < minGrouped {
 		return ""

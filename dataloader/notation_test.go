@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// How numbers are written tells thousands from fractions.
+// The notation of a column distinguishes thousands separators from decimal points.
 func TestNotationOfNumbers(t *testing.T) {
 	for name, c := range map[string]struct {
 		write     func(i int) string

@@ -16,47 +16,38 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// An NPY file holds one array of NumPy:
-//
-//	offset  size    what
-//	0       6       "\x93NUMPY"
-//	6       2       version: 1.0, 2.0 or 3.0
-//	8       2 or 4  length of the header, little-endian; 4 bytes since version 2.0
-//	…               header: {'descr': '<f4', 'fortran_order': False, 'shape': (3, 4), }
-//	…               the elements
-//
-// Its first dimension counts the records. Source: numpy/lib/_format_impl.py.
+// Constants of the file format.
 const (
 	npyMagic          = "\x93NUMPY"
 	maxNPYHeaderBytes = 1 << 20
 	maxNPYItemBytes   = 1 << 16
-	// npyColumn names the columns of an array that stands for itself: f0, f1 … as XGBoost does.
+	// defaultPrefix names the columns of a standalone array f0, f1, …, as XGBoost does.
 	npyColumn = "f"
 )
 
-// npyArray gives the records of an array.
+// array streams the records of one NumPy array.
 type npyArray struct {
-	arrayFile           // its name is that of the file, and of the array in it
-	items     []npyItem // of a record, without what only fills it
-	size      int       // bytes of a record
-	buffer    []byte    // the last record; all of them if columns is set
-	columns   bool      // the array is stored column after column
+	arrayFile           // Name includes the name of the array within an archive.
+	items     []npyItem // elements of a record, excluding padding
+	size      int       // bytes per record
+	buffer    []byte    // the current record, or the whole array if columnMajor is set
+	columns   bool      // Fortran order
 }
 
-// npyItem is an element of a record.
+// item describes one element of a record.
 type npyItem struct {
 	column string
-	at     int // its first byte
+	at     int // byte offset in the record
 	npyType
 }
 
-// npyType says how to read elements.
+// dtype describes the encoding of an element.
 type npyType struct {
 	size   int
-	decode func(element []byte) field // nil for bytes that only fill a structure, so that the next element is aligned
+	decode func(element []byte) field // nil for the alignment padding of a structured type
 }
 
-// newNPYArray reads the header. Columns are called by prefix if the array does not name them.
+// newArray reads the header of an array. Columns without a name are named after prefix.
 func newNPYArray(name, prefix string, content io.Reader) (*npyArray, error) {
 	a := &npyArray{arrayFile: arrayFile{name: name, content: bufio.NewReaderSize(content, firstChunkBytes)}}
 	header, err := a.readHeader()
@@ -122,7 +113,7 @@ var (
 	npyItemDescr = regexp.MustCompile(`\('([^']*)', *'([^']*)'\)`)
 )
 
-// parseNPYHeader returns the elements of a record, the number of records and whether the array is stored column after column.
+// parseHeader returns the elements of a record, the number of records, and whether the array is in column-major order.
 func parseNPYHeader(header, prefix string) (items []npyItem, records int, columns bool, err error) {
 	descr, shape := npyDescr.FindStringSubmatch(header), npyShape.FindStringSubmatch(header)
 	if descr == nil || shape == nil {
@@ -171,10 +162,10 @@ func parseNPYHeader(header, prefix string) (items []npyItem, records int, column
 	return items, records, columns, nil
 }
 
-// errNoDimension is why a single number is no column.
+// errScalar rejects a zero-dimensional array.
 var errNoDimension = errors.New("the array is a scalar; expected at least one dimension, with one row per record")
 
-// structItems reads the type of a structure: ('x', '<f4'), ('y', '<i8').
+// parseStructType parses the fields of a structured type, such as ('x', '<f4'), ('y', '<i8').
 func structItems(descr string) (items []npyItem, err error) {
 	described := npyItemDescr.FindAllStringSubmatch(descr, maxColumns+1)
 	if len(described) != strings.Count(descr, "(") || len(described) == 0 {
@@ -184,7 +175,7 @@ func structItems(descr string) (items []npyItem, err error) {
 	for _, d := range described {
 		descr, isPadding := d[2], d[1] == "" && strings.HasPrefix(d[2], "|V")
 		if isPadding {
-			descr = "|S" + descr[2:] // of as many bytes
+			descr = "|S" + descr[2:] // a byte string of the same size
 		}
 		element, err := npyTypeOf(descr)
 		if err != nil {
@@ -203,7 +194,7 @@ func structItems(descr string) (items []npyItem, err error) {
 	return items, nil
 }
 
-// npyTypeOf reads the type of an element: its byte order, its kind and its bytes, such as <f4.
+// parseDtype parses an element type such as <f4: byte order, kind and size.
 func npyTypeOf(descr string) (npyType, error) {
 	wrong := fmt.Errorf("element type %s is not supported; use numbers, booleans or strings", excerpt(descr))
 	if len(descr) < 3 {
@@ -270,7 +261,7 @@ func utf32Text(b []byte, order binary.ByteOrder) string {
 	return strings.TrimRight(string(text), "\x00")
 }
 
-// read goes to a record, or returns io.EOF behind the last one.
+// read advances to the given record. It returns io.EOF after the last one.
 func (a *npyArray) read(record int) error {
 	if a.columns && record < a.records {
 		return nil
@@ -278,12 +269,12 @@ func (a *npyArray) read(record int) error {
 	return a.readInto(a.buffer, record)
 }
 
-// elements says where the elements of a record are.
+// elements returns an accessor for each element of a record.
 func (a *npyArray) elements() []npyElement {
 	elements := make([]npyElement, len(a.items))
 	for i, item := range a.items {
 		elements[i] = npyElement{array: a, at: item.at, npyType: item.npyType}
-		if a.columns { // whose elements are all of one size
+		if a.columns { // All elements have the same size.
 			elements[i].at *= a.records
 			elements[i].step = item.size
 		}
@@ -291,11 +282,11 @@ func (a *npyArray) elements() []npyElement {
 	return elements
 }
 
-// npyElement finds an element of every record in the buffer of its array.
+// element locates one column's values in the buffer of its array.
 type npyElement struct {
 	npyType
 	array    *npyArray
-	at, step int // for record 0, and from one record to the next
+	at, step int // offset for record 0, and stride between records
 }
 
 func (e *npyElement) field(record int) field {

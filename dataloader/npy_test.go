@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// npy returns an array as numpy.save writes it.
+// npyFile returns an array as numpy.save writes it.
 func npy(descr, shape string, columns bool, elements string) string {
 	order := "False"
 	if columns {
@@ -21,7 +21,7 @@ func npy(descr, shape string, columns bool, elements string) string {
 	return string(binary.LittleEndian.AppendUint16([]byte(npyMagic+"\x01\x00"), uint16(len(header)))) + header + elements
 }
 
-// npz returns an archive of arrays, each with its name before it.
+// npzFile returns an archive. arrays alternates names and contents.
 func npz(t testing.TB, arrays ...string) string {
 	t.Helper()
 	var b bytes.Buffer

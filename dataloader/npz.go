@@ -10,19 +10,19 @@ import (
 	"strings"
 )
 
-// maxArrays bounds an archive: each of its arrays needs a buffer.
+// maxArrays limits the arrays in an archive, because each needs a buffer.
 const maxArrays = 256
 
-// npySource reads the arrays of a file side by side: one of NPY, or all of an archive (NPZ), which numpy.savez writes. An array with
-// one value for each record is a column, such as y; another one is a column for each of its values: X0, X1 … Its messages count
+// source reads arrays in parallel: the single array of an NPY file, or all arrays of an NPZ archive. Messages number
 // records from 0.
 type npySource struct {
 	name     string
 	arrays   []*npyArray
-	elements []npyElement // of all columns
-	record   int          // the next one
+	elements []npyElement // one per column
+	record   int          // index of the next record
 }
 
+// NewReader returns a reader for an NPY file. name is used in messages.
 func newNPYReader(name string, content io.Reader) (*rowReader, error) {
 	a, err := newNPYArray(name, npyColumn, content)
 	if err != nil {
@@ -31,7 +31,7 @@ func newNPYReader(name string, content io.Reader) (*rowReader, error) {
 	return newNPYRows(name, []*npyArray{a})
 }
 
-// newNPZReader opens every array of an archive. What has no dimension belongs to no record and is left out.
+// NewArchiveReader returns a reader for all arrays of an NPZ archive. It ignores scalars, which belong to no record.
 func newNPZReader(name string, in Input) (*rowReader, error) {
 	archive, err := zip.NewReader(in, in.Size())
 	if err != nil {
@@ -40,7 +40,7 @@ func newNPZReader(name string, in Input) (*rowReader, error) {
 	if len(archive.File) > maxArrays {
 		return nil, fmt.Errorf("%s has too many arrays: got %d, the limit is %d", name, len(archive.File), maxArrays)
 	}
-	// Files may be far away, so every request reads much.
+	// The file may be in a bucket, so use large reads.
 	archive.RegisterDecompressor(zip.Deflate, func(r io.Reader) io.ReadCloser {
 		return flate.NewReader(bufio.NewReaderSize(r, (64<<20)/maxArrays))
 	})
@@ -89,7 +89,7 @@ func newNPYRows(name string, arrays []*npyArray) (*rowReader, error) {
 func (s *npySource) place() string { return fmt.Sprintf("%s, record %d", s.name, s.record-1) }
 
 func (s *npySource) next() error {
-	var end error // All end together.
+	var end error // All arrays have the same length.
 	for _, a := range s.arrays {
 		if end = a.read(s.record); end != nil && !errors.Is(end, io.EOF) {
 			return end

@@ -40,7 +40,7 @@ func (o ReadOptions) Validate() error {
 	return nil
 }
 
-// applyTo refuses options that a format would ignore.
+// checkApplicable rejects options that the format would ignore.
 func (o ReadOptions) applyTo(name, format string) error {
 	switch {
 	case o.Sheet != "" && format != formatXLSX:
@@ -53,6 +53,7 @@ func (o ReadOptions) applyTo(name, format string) error {
 	return nil
 }
 
+// decimalMark returns the decimal mark that the options specify, or 0.
 func (o ReadOptions) mark() byte {
 	return cmp.Or(o.Decimal, map[string]string{".": ",", ",": "."}[o.Thousands], "\x00")[0]
 }
@@ -101,7 +102,7 @@ func (f File) format() (string, error) {
 	return FormatOf(f.Path)
 }
 
-// addConstants appends constant columns to the header.
+// AddConstants appends to the header the constant columns that the file does not store.
 func (l *layout) addConstants(constants []Constant) {
 	for _, c := range constants {
 		if _, stored := l.placeOf(c.Name); !stored {
@@ -110,7 +111,7 @@ func (l *layout) addConstants(constants []Constant) {
 	}
 }
 
-// constantAt returns the constant in a column of a Parquet file, or nil.
+// constantAt returns the constant at a column index, or nil if the file stores that column.
 func (r *parquetReader) constantAt(place int) *Constant {
 	if i := place - len(r.file.Root().Columns()); i >= 0 && i < len(r.constants) {
 		return &r.constants[i]
@@ -118,7 +119,7 @@ func (r *parquetReader) constantAt(place int) *Constant {
 	return nil
 }
 
-// fillConstants completes a record that names its columns.
+// fillConstants adds the constants that the current record does not name.
 func (r *rowReader) fillConstants() error {
 	for _, c := range r.constants {
 		place, err := r.find(c.Name)

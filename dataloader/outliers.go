@@ -21,15 +21,15 @@ const (
 	// maxOutlierShare is the share of a column's values that can be outliers at each end. More are part of the data,
 	// as the zeros of a sparse column are.
 	maxOutlierShare = 0.05
-	// maxSketchSlots bounds the sketch of a column, and maxSketchValues those of all columns together.
+	// maxSketchSlots limits the sketch of one column, and maxSketchValues the sketches of all columns together.
 	maxSketchSlots, maxSketchValues = 512, 1 << 22
 )
 
 // rangeSketch finds the usual range of a column in constant memory. It samples distinct values, not records, so that
 // the zeros of a sparse column do not make all other values extreme. The order of the values does not matter.
 type rangeSketch struct {
-	slots    []float32 // of the values whose hashes select a slot, that with the least hash; NaN if there is none
-	shift    int       // from a hash to its slot
+	slots    []float32 // per slot, the value with the smallest hash; NaN if empty
+	shift    int       // maps a hash to its slot
 	min, max float32
 	// count is the number of values, of which atMin equal min and atMax equal max.
 	count, atMin, atMax int
@@ -43,7 +43,7 @@ func newRangeSketch(columns int) rangeSketch {
 	}
 }
 
-// hashFloat is a bijection. Source: the finalizer of MurmurHash3.
+// hashFloat is the finalizer of MurmurHash3, which is a bijection.
 func hashFloat(x float32) uint32 {
 	h := math.Float32bits(x)
 	h = (h ^ h>>16) * 0x85ebca6b
@@ -51,7 +51,7 @@ func hashFloat(x float32) uint32 {
 	return h ^ h>>16
 }
 
-// add takes a finite value.
+// add adds a finite value.
 func (r *rangeSketch) add(x float32) {
 	r.count++
 	if x < r.min {
@@ -70,19 +70,19 @@ func (r *rangeSketch) add(x float32) {
 	}
 }
 
-// areFew reports whether so many values can be outliers.
+// areFew reports whether the given number of values is small enough for them to be outliers.
 func (r *rangeSketch) areFew(values float64) bool {
 	return values <= max(1, maxOutlierShare*float64(r.count))
 }
 
-// usualRange is that of a column's distinct values without the outer 2 % at each end. Beyond the fences a value is
+// usualRange is the range of a column's distinct values without the outer 2% at each end. Values beyond the fences are
 // extreme.
 type usualRange struct {
 	low, high           float64
 	lowFence, highFence float64
 }
 
-// usual returns infinite fences for a column with fewer than three distinct values.
+// usual returns the usual range. Its fences are infinite if the column has fewer than three distinct values.
 func (r *rangeSketch) usual() usualRange {
 	values := slices.DeleteFunc(slices.Clone(r.slots), func(x float32) bool { return x != x })
 	if len(values) > 0 {
@@ -96,15 +96,15 @@ func (r *rangeSketch) usual() usualRange {
 	cut := max(len(values)/50, min(last/3, 3), 1)
 	u := usualRange{low: float64(values[cut]), high: float64(values[last-cut])}
 	below, above := u.high-u.low, u.high-u.low
-	if below == 0 { // Of three values, each end is measured against the other two.
+	if below == 0 { // With three values, each end is measured against the other two.
 		below, above = float64(r.max)-u.low, u.high-float64(r.min)
 	}
 	u.lowFence, u.highFence = u.low-float64(fenceWidths*below), u.high+float64(fenceWidths*above)
 	return u
 }
 
-// outlier returns the one of two extremes that lies farther beyond a fence, or nil. The tail of a distribution crosses
-// the fences too; it counts only if it inflates the deviation of the records, or would do so by itself.
+// outlier returns whichever of the two extremes is farther beyond its fence, or nil. The tail of a distribution can
+// cross the fences too, so a value counts only if the deviation is inflated, or if the value alone would inflate it.
 func (r *rangeSketch) outlier(least, greatest float32, deviation float64, records int) *Outlier {
 	u := r.usual()
 	if least == r.min && !r.areFew(float64(r.atMin)) {

@@ -14,57 +14,57 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// parquetColumn reads the values of one column as words: the bits of a feature, the number of a class, or what the terms of
-// categories make of a value. A value of a dictionary is translated once for its row group, however many records have it.
+// columnReader decodes the values of one column to 64-bit words: the bits of a feature, a class index, or the values of
+// a category's terms. Each dictionary entry is converted once per row group, however many records use it.
 type parquetColumn struct {
-	place     int // in the header
+	place     int // index in the header
 	leaf      *parquet.Column
-	logical   format.LogicalTypeValue // nil for a plain number or bytes
+	logical   format.LogicalTypeValue // nil for plain numbers and bytes
 	edition   edition.Edition
-	width     int  // words of a value
-	isFeature bool // its words are the bits of a float32
-	isVector  bool // the same for each place of a list
-	// isOptional says that a value may be missing, whose bits are those of NaN.
+	width     int  // words per value
+	isFeature bool // The word holds the bits of a float32.
+	isVector  bool // Each word holds the float32 bits of one list element.
+	// isOptional means that a value may be missing. Its word then holds the bits of NaN.
 	isOptional bool
-	layout     *layout // of the file; nil where nothing depends on it
-	// translate makes the words of a value. An error is one of the value.
+	layout     *layout // nil if the conversion does not depend on it
+	// convert computes the words of a value. An error means that the value is invalid.
 	translate func(v *parquet.Value, words []uint64) error
-	lists     [][]uint64 // that words name, if values make any number of them
-	texts     []string   // that words name, if it is used for texts
-	words     []uint64   // of the records that readWords has read
+	lists     [][]uint64 // indexed by the word, if values convert to a variable number of words
+	texts     []string   // indexed by the word, if the column is read as strings
+	words     []uint64   // output of the last readWords
 	wrong     []wrongValue
 	done      int // rows of words that are complete
 
-	constant *Constant     // of a column that the file does not store, which has no leaf
-	elements *listElements // of a column of lists, which reads no pages by itself
+	constant *Constant     // set instead of leaf for a column that the file does not store
+	elements *listElements // set for a list column, whose pages it reads
 
-	stored chunk // the column's part of the row group
+	stored chunk // the column chunk of the current row group
 	pages  *parquet.FilePages
-	page   parquet.Page // nil before the first one
-	left   int          // values of the page that were not read yet
-	unread int64        // values of the pages after it
-	// What is left of the page is in one of three forms.
-	entries []int32 // places in the dictionary
-	numbers []byte  // numbers, little-endian, without gaps
+	page   parquet.Page // nil before the first page
+	left   int          // unread values in the current page
+	unread int64        // values in later pages
+	// The rest of the current page is in one of three forms.
+	entries []int32 // dictionary indexes
+	numbers []byte  // packed little-endian numbers
 	others  parquet.ValueReader
 
 	dictionary parquet.Dictionary
-	translated []uint64 // words of each of its entries
-	known      []bool   // entries that were translated
-	lately     memo     // other values
+	translated []uint64 // words of each dictionary entry
+	known      []bool   // which entries have been converted
+	lately     memo     // for values that are not in a dictionary
 	bits       [blockRows]uint64
 
 	values  []parquet.Value
 	scratch []byte
 }
 
-// wrongValue is a value without words, in a row of those that readWords has read.
+// invalidValue is a value that could not be converted, with its row in the output of readWords.
 type wrongValue struct {
 	row int
 	err error
 }
 
-// setLeaf says where the values are, and what they mean.
+// setLeaf sets the leaf column to read and determines its logical type.
 func (c *parquetColumn) setLeaf(r *parquetReader, leaf *parquet.Column) {
 	c.layout, c.leaf, c.edition = &r.layout, leaf, r.edition
 	if logical := leaf.Type().LogicalType(); logical != nil {
@@ -74,8 +74,8 @@ func (c *parquetColumn) setLeaf(r *parquetReader, leaf *parquet.Column) {
 	}
 }
 
-// halfFloats returns the type of numbers of 16 bits if a column has them. The library does not tell (parquet-go v0.32,
-// schemaElementTypeOf).
+// float16Type returns the logical type of a leaf column if it is Float16, or else nil. The library does not report that
+// type (parquet-go v0.32, schemaElementTypeOf).
 func (r *parquetReader) halfFloats(leaf int) format.LogicalTypeValue {
 	for _, element := range r.file.Metadata().Schema {
 		if !element.Type.Valid { // a group
@@ -93,7 +93,8 @@ func (c *parquetColumn) metadata(r *parquetReader) *format.ColumnMetaData {
 	return &r.stored.RowGroups[r.group].Columns[c.leaf.Index()].MetaData
 }
 
-// load reads the column's part of the row group and checks what its pages claim. It returns the memory that decoding takes.
+// load reads the column chunk of the current row group and validates its page headers. It returns the memory needed to
+// decode it.
 func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
 	defer recoverDamage(&err)
 	if c.elements != nil {
@@ -115,7 +116,7 @@ func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
 	c.unread, decoded, err = c.stored.checkPages(entryBytes)
 	if err != nil && c.stored.omittedBytes() > 0 {
 		rest := make([]byte, c.stored.omittedBytes())
-		if n, _ := r.in.ReadAt(rest, first+size); n == len(rest) { // Otherwise the first error stands.
+		if n, _ := r.in.ReadAt(rest, first+size); n == len(rest) { // Otherwise keep the first error.
 			c.stored.data = append(c.stored.data, rest...)
 			c.unread, decoded, err = c.stored.checkPages(entryBytes)
 		}
@@ -129,8 +130,8 @@ func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
 		}
 		decoded += int64(len(c.stored.data))
 	}
-	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.stored.data)) // It may have grown.
-	// A list has a value for each element, and one if it is empty.
+	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.stored.data)) // Repairs may have enlarged the chunk.
+	// A list column has one value per element, and one for each empty list.
 	if isList := c.leaf.MaxRepetitionLevel() > 0; c.unread != r.left && !(isList && c.unread > r.left) {
 		return 0, fmt.Errorf("corrupt Parquet file: the row group has %d rows, but the column has %d values", r.left, c.unread)
 	}
@@ -144,13 +145,14 @@ func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
 	return decoded, nil
 }
 
-// listBytes is about what a short list takes in memory that a word names.
+// listBytes is the approximate memory of a short entry in columnReader.lists.
 const listBytes = 48
 
-// maxKept is how many lists or texts of a column are kept for values that come again, besides those of a dictionary.
+// maxRetained limits the lists or strings that a column retains for repeated values, in addition to those of its
+// dictionary.
 const maxKept = 1 << 16
 
-// forget drops what values gave, if words only name it.
+// clearRetained drops the retained lists or strings, and the cached words that index them.
 func (c *parquetColumn) forget() {
 	if c.lists != nil || c.texts != nil {
 		c.lists, c.texts, c.lately = c.lists[:0], c.texts[:0], memo{}
@@ -158,7 +160,7 @@ func (c *parquetColumn) forget() {
 	}
 }
 
-// release gives the memory of the page in hand back to the decoder.
+// release returns the memory of the current page to the library.
 func (c *parquetColumn) release() {
 	if c.page != nil {
 		parquet.Release(c.page)
@@ -166,8 +168,8 @@ func (c *parquetColumn) release() {
 	c.page, c.left, c.entries, c.numbers, c.others = nil, 0, nil, nil, nil
 }
 
-// readWords makes the words of the next rows, and lists the values that have none. An error means that the file is damaged behind
-// the rows that are done.
+// readWords decodes the next rows into c.words and lists invalid values in c.invalid. An error means that the file is
+// corrupt after the first c.done rows.
 func (c *parquetColumn) readWords(rows int) (err error) {
 	defer recoverDamage(&err)
 	if c.elements != nil {
@@ -208,7 +210,7 @@ func (c *parquetColumn) readWords(rows int) (err error) {
 	return nil
 }
 
-// reject lists a value, by its place behind the rows that are done.
+// reject marks the value at an offset from c.done as invalid.
 func (c *parquetColumn) reject(place int, err error) {
 	c.wrong = append(c.wrong, wrongValue{c.done + place, err})
 	clear(c.words[(c.done+place)*c.width:][:c.width])
@@ -239,7 +241,7 @@ func (c *parquetColumn) nextPage() error {
 	return nil
 }
 
-// useDictionary makes room for the words of its entries and of the missing value, which comes behind them.
+// useDictionary allocates words for the entries of a dictionary, plus a final entry for null.
 func (c *parquetColumn) useDictionary(dictionary parquet.Dictionary) {
 	if c.dictionary == dictionary {
 		return
@@ -250,7 +252,7 @@ func (c *parquetColumn) useDictionary(dictionary parquet.Dictionary) {
 	clear(c.known)
 }
 
-// withNulls returns an entry for each level: missing where the level says that there is none.
+// withNulls expands entries to one per definition level, inserting missing for each null.
 func withNulls(entries []int32, levels []byte, present byte, missing int32) []int32 {
 	all := make([]int32, len(levels))
 	for i, level := range levels {
@@ -262,6 +264,7 @@ func withNulls(entries []int32, levels []byte, present byte, missing int32) []in
 	return all
 }
 
+// readEntries decodes dictionary indexes, converting each entry on first use.
 func (c *parquetColumn) readEntries(words []uint64, entries []int32) {
 	for i, entry := range entries {
 		if !c.known[entry] {
@@ -287,7 +290,7 @@ func (c *parquetColumn) readEntries(words []uint64, entries []int32) {
 	}
 }
 
-// numberBytes is the size of a number as it is stored, or 0 for other kinds.
+// numberBytes returns the stored size of a numeric kind, or 0 for other kinds.
 func numberBytes(kind parquet.Kind) int {
 	switch kind {
 	case parquet.Int32, parquet.Float:
@@ -298,7 +301,7 @@ func numberBytes(kind parquet.Kind) int {
 	return 0
 }
 
-// readNumbers reads rows of a page that stores numbers one by one.
+// readNumbers decodes rows of a page of packed numbers.
 func (c *parquetColumn) readNumbers(words []uint64, rows int) {
 	kind := c.leaf.Type().Kind()
 	size := numberBytes(kind)
@@ -324,7 +327,7 @@ func (c *parquetColumn) readNumbers(words []uint64, rows int) {
 		}
 	}
 	seen := c.lately.numbers
-	var single *[memoEntries]uint64 // its words, in the usual case that there is one for each
+	var single *[memoEntries]uint64 // the cache's words, in the common case of one word per value
 	if c.width == 1 {
 		single = (*[memoEntries]uint64)(c.lately.words)
 	}
@@ -347,7 +350,8 @@ func (c *parquetColumn) readNumbers(words []uint64, rows int) {
 	}
 }
 
-// plainFeatures does what parquetColumn.number does with numbers that mean nothing but themselves, up to the first that is wrong.
+// plainFeatures is the fast path of columnReader.number for numbers without a logical type other than integer. It stops
+// at the first invalid value and returns its index.
 func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool) (read int, err error) {
 	for i := range words {
 		var x float32
@@ -376,12 +380,12 @@ func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool
 	return len(words), nil
 }
 
-// isMissing reports whether a word is that of a number that is missing and may be.
+// isAllowedMissing reports whether word is a missing number in an optional column.
 func (c *parquetColumn) isMissing(word uint64) bool {
 	return c.isOptional && math.IsNaN(float64(math.Float32frombits(uint32(word))))
 }
 
-// readOthers reads rows of a page with texts, with missing values or of a rare type.
+// readOthers decodes rows of a page that has strings, nulls or an uncommon type.
 func (c *parquetColumn) readOthers(words []uint64, rows int) error {
 	c.values = sparse.Resize(c.values, rows)
 	for read := 0; read < rows; {
@@ -392,14 +396,14 @@ func (c *parquetColumn) readOthers(words []uint64, rows int) error {
 			}
 			read++
 		}
-		if end != nil && read < rows { // The last values come with io.EOF.
+		if end != nil && read < rows { // The last values are returned together with io.EOF.
 			return fmt.Errorf("the file is damaged: %w", end)
 		}
 	}
 	return nil
 }
 
-// translateOther makes the words of a value unless they are known.
+// convertCached is convert with a cache.
 func (c *parquetColumn) translateOther(v *parquet.Value, words []uint64) error {
 	number, text, common := identify(v)
 	if !common {

@@ -17,7 +17,7 @@ type pandasMetadata struct {
 	} `json:"columns"`
 }
 
-// readPandas returns the metadata of a file, or none.
+// readPandas returns the pandas metadata of a Parquet file, or the zero value.
 func readPandas(r blockReader) (metadata pandasMetadata) {
 	if p, ok := r.(*parquetReader); ok {
 		text, _ := p.file.Lookup("pandas")
@@ -26,7 +26,7 @@ func readPandas(r blockReader) (metadata pandasMetadata) {
 	return metadata
 }
 
-// describe marks the index and the categorical columns.
+// annotate marks the index and the categorical columns.
 func (m *pandasMetadata) describe(columns []Column) {
 	categorical := make(map[string]bool)
 	for _, c := range m.Columns {
@@ -39,11 +39,11 @@ func (m *pandasMetadata) describe(columns []Column) {
 	}
 }
 
-// unnamedIndex matches what pandas calls an index without a name: in CSV, in CSV that was read and written again, and
-// in Parquet.
+// unnamedIndex matches the names that pandas gives an unnamed index: in CSV, in CSV that was read and written again,
+// and in Parquet.
 var unnamedIndex = regexp.MustCompile(`^(|Unnamed: 0(\.[0-9]+)*|__index_level_[0-9]+__)$`)
 
-// IsRowNumber reports whether the column is an index of pandas that has no name and numbers the rows.
+// IsRowNumber reports whether the column is an unnamed pandas index that numbers the rows.
 func (c *Column) IsRowNumber() bool {
 	return unnamedIndex.MatchString(c.Name) && (c.Type == TypeInteger || c.Name != "" && c.Name[0] == '_')
 }

@@ -13,34 +13,34 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// parquetReader reads records from the columns of a Parquet file, one row group after the other. Its messages count rows of the
-// file and row groups from 0, as other tools do.
+// Reader reads a Parquet file one row group at a time. It implements tabular.Reader. Messages number rows and row
+// groups from 0, as other tools do.
 type parquetReader struct {
 	layout
 	in       Input
 	file     *parquet.File
-	stored   *format.FileMetaData // see openParquet
-	maxBytes int64                // of a row group in memory
+	stored   *format.FileMetaData // see openFile
+	maxBytes int64                // memory limit for a row group
 
-	numbers []*parquetColumn // of the features; several may be parts of a vector
-	sources []numberSource   // of each feature
-	terms   []*parquetColumn // that categories depend on, as model.Keys has them
-	classes *parquetColumn   // nil if the label is a number
-	values  [][]uint64       // words of each column of terms
-	texted  *textRows        // nil unless the reader is used for texts
+	numbers []*parquetColumn // feature columns; a vector column provides several features
+	sources []numberSource   // one per feature
+	terms   []*parquetColumn // categorical columns, in the order of model.Keys
+	classes *parquetColumn   // nil if the label is numeric
+	values  [][]uint64       // words of each column in terms
+	texted  *textRows        // nil unless ReadStrings is used
 
-	group int   // row group of the last record
-	row   int64 // of the next record
-	left  int64 // rows of the row group that were not read yet
+	group int   // index of the current row group
+	row   int64 // index in the file of the next row
+	left  int64 // unread rows in the current row group
 }
 
-// numberSource is where a feature comes from: a word of each row of a column.
+// featureSource locates a feature: a column, and the index of a word in each of its rows.
 type numberSource struct {
 	*parquetColumn
 	word int
 }
 
-// newParquetReader reads the footer. What to read is told by the layout.
+// NewReader reads the footer of a file. name is used in messages. The caller binds the layout next.
 func newParquetReader(name string, in Input) (*parquetReader, error) {
 	file, stored, err := openParquet(in)
 	if err != nil {
@@ -56,14 +56,15 @@ func newParquetReader(name string, in Input) (*parquetReader, error) {
 	return r, err
 }
 
+// Columns implements tabular.Reader.
 func (r *parquetReader) columns() *layout { return &r.layout }
 
-// errorAt puts the row and the column of a value before an error about it.
+// errorAt prefixes err with the row and the column of a value.
 func (r *parquetReader) errorAt(column int, row int64, err error) error {
 	return fmt.Errorf("%s, row %d (row group %d): column %s: %w", r.name, row, r.group, r.header[column], err)
 }
 
-// read decodes column by column. Blocks end with their row group.
+// ReadBlock implements tabular.Reader. It decodes column by column, and a block never spans row groups.
 func (r *parquetReader) read(b *block) error {
 	for r.left == 0 {
 		if err := r.nextGroup(); err != nil {
@@ -83,7 +84,7 @@ func (r *parquetReader) read(b *block) error {
 	return err
 }
 
-// leaveOut removes the records with a value that cannot be read.
+// dropInvalid removes the records that have an invalid value, as far as the bad-record limit allows.
 func (r *parquetReader) leaveOut(b *block) error {
 	var wrong map[int]error
 	for _, c := range r.chosen() {
@@ -108,7 +109,7 @@ func (r *parquetReader) leaveOut(b *block) error {
 	return nil
 }
 
-// makeBlock puts what the columns have read into a block.
+// fillBlock transposes the words of the columns into a block.
 func (r *parquetReader) makeBlock(b *block, rows int) {
 	b.rows = rows
 	b.features = sparse.Resize(b.features, rows*len(r.sources))
@@ -140,7 +141,7 @@ func (r *parquetReader) makeBlock(b *block, rows int) {
 	b.keys = r.categories.AppendRows(b.keys, rows, r.values)
 }
 
-// appendLists makes the keys of a block whose categories may be lists.
+// appendListKeys computes the keys of a block whose categories may be lists.
 func (r *parquetReader) appendLists(b *block) {
 	for row := range b.rows {
 		for i, c := range r.terms {
@@ -151,7 +152,7 @@ func (r *parquetReader) appendLists(b *block) {
 	}
 }
 
-// nextGroup goes to the beginning of the next row group, and returns io.EOF after the last one.
+// nextGroup loads the next row group. It returns io.EOF after the last one.
 func (r *parquetReader) nextGroup() error {
 	if r.group < 0 {
 		if err := r.choose(); err != nil {
@@ -162,7 +163,7 @@ func (r *parquetReader) nextGroup() error {
 	if r.group++; r.group == len(groups) {
 		return io.EOF
 	}
-	if r.left = groups[r.group].NumRows; r.left == 0 { // Its chunks may have no valid offsets.
+	if r.left = groups[r.group].NumRows; r.left == 0 { // The chunks of an empty group may have invalid offsets.
 		return nil
 	}
 	columns := slices.DeleteFunc(slices.Clone(r.chosen()), func(c *parquetColumn) bool { return c.constant != nil })
@@ -199,7 +200,7 @@ func (r *parquetReader) checkMemory(needed int64) error {
 	return nil
 }
 
-// choose makes a reader for each column that the layout wants.
+// initColumns creates a columnReader for each column that the layout selects.
 func (r *parquetReader) choose() error {
 	for i, place := range r.features {
 		if part, ok := r.parts[place]; ok {
@@ -238,7 +239,7 @@ func (r *parquetReader) choose() error {
 	return nil
 }
 
-// translateNumber makes the bits of a number.
+// convertNumber converts a value to the bits of a float32.
 func (c *parquetColumn) translateNumber(v *parquet.Value, words []uint64) error {
 	number, err := c.number(v)
 	if v.Kind() == parquet.ByteArray && err != nil && err != errMissing {
@@ -253,7 +254,7 @@ func (c *parquetColumn) translateNumber(v *parquet.Value, words []uint64) error 
 	return err
 }
 
-// setTerms gives the terms of categories a value of column i of those that they depend on.
+// setTerms passes a value of categorical column i to the categories.
 func (r *parquetReader) setTerms(c *parquetColumn, i int, v *parquet.Value) error {
 	if r.naming[i] {
 		if err := c.checkName(v); err != nil {
@@ -263,9 +264,9 @@ func (r *parquetReader) setTerms(c *parquetColumn, i int, v *parquet.Value) erro
 	return r.set(i, c.text(v))
 }
 
-// toTerms makes a column's words what the terms of categories make of column i.
+// decodeAsTerms makes c convert values to the term values of categorical column i.
 func (r *parquetReader) toTerms(c *parquetColumn, i int) {
-	if r.categories.HasLists() { // Then a value makes any number of words, and one says where they are.
+	if r.categories.HasLists() { // A value has a variable number of term values, so its word indexes c.lists.
 		c.width = 1
 		c.translate = func(v *parquet.Value, words []uint64) error {
 			err := r.setTerms(c, i, v)
@@ -283,7 +284,7 @@ func (r *parquetReader) toTerms(c *parquetColumn, i int) {
 	}
 }
 
-// toClasses makes a column's words the numbers of classes.
+// decodeAsClasses makes c convert values to class indexes.
 func (r *parquetReader) toClasses(c *parquetColumn) {
 	c.translate = func(v *parquet.Value, words []uint64) error {
 		text, err := r.class(c.text(v))
@@ -296,7 +297,7 @@ func (r *parquetReader) toClasses(c *parquetColumn) {
 	}
 }
 
-// locateValues finds the values of a column in the schema, or says why it cannot be used.
+// resolveColumn finds the leaf that holds a column's values, or returns an error if its type is unsupported.
 func (r *parquetReader) locateValues(c *parquetColumn) error {
 	if c.constant = r.constantAt(c.place); c.constant != nil {
 		c.layout, c.edition = &r.layout, r.edition
@@ -321,7 +322,7 @@ func (r *parquetReader) locateValues(c *parquetColumn) error {
 	return nil
 }
 
-// chosen returns the readers of all columns.
+// activeColumns returns the readers of all selected columns.
 func (r *parquetReader) chosen() []*parquetColumn {
 	all := append(r.numbers[:len(r.numbers):len(r.numbers)], r.terms...)
 	if r.classes != nil {

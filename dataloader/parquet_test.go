@@ -29,8 +29,8 @@ func openBytes(content []byte) Opener {
 	return func(context.Context, string) (Input, error) { return memoryFile{bytes.NewReader(content)}, nil }
 }
 
-// testdata/types.parquet was written by pyarrow 26.0.1 with three row groups, zstd, dictionaries and checksums; types.csv has the same
-// records. Whichever a training reads, it must see the same bits.
+// testdata/types.parquet was written by pyarrow 26.0.1 with three row groups, zstd, dictionaries and checksums.
+// types.csv contains the same records, and both must yield bit-identical tables.
 func TestParquetAndCSVAreOneTable(t *testing.T) {
 	for name, d := range map[string]Description{
 		"classes":             {Label: "label", Categories: []string{"city", "hour(when) * city", "month(day)", "bin(double, 10)"}, Ignore: []string{"int8"}},
@@ -137,7 +137,7 @@ type numberRow struct {
 	Label string   `parquet:"label,dict"`
 }
 
-// numbers returns a Parquet file with row groups of 30 rows. The value of x is missing in one row.
+// numbersFile returns a Parquet file with row groups of 30 rows, in which x is null in the row missing.
 func numbers(t testing.TB, rows, missing int) []byte {
 	t.Helper()
 	return numbersInGroups(t, rows, missing, 30)
@@ -164,7 +164,7 @@ func numbersInGroups(t testing.TB, rows, missing int, group int64, options ...pa
 	return b.Bytes()
 }
 
-// FuzzParquet holds checkParquet for whatever bytes.
+// FuzzParquet runs checkParquet on arbitrary input.
 func FuzzParquet(f *testing.F) {
 	for _, seed := range parquetFiles(f) {
 		f.Add(seed)
@@ -172,8 +172,7 @@ func FuzzParquet(f *testing.F) {
 	f.Fuzz(checkParquet)
 }
 
-// TestDamagedParquetFiles changes some bytes of a whole file, many times over. The pages of these files have checksums, as most
-// writers make them.
+// The test corrupts random bytes of valid files. Their pages have checksums, as those of most writers do.
 func TestDamagedParquetFiles(t *testing.T) {
 	for i, whole := range parquetFiles(t) {
 		rng := rand.New(rand.NewPCG(uint64(i), 1))
@@ -222,8 +221,8 @@ func parquetFiles(t testing.TB) [][]byte {
 	return files
 }
 
-// checkParquet reads a file, which may be refused but never cause a panic, and never pass a value that is not finite. Lists are
-// categories, in turn by each value and as a whole.
+// checkParquet reads a file, which may be rejected but must not cause a panic or yield a non-finite value. List columns
+// become categories, alternately by element and as a whole.
 func checkParquet(t *testing.T, content []byte) {
 	r, err := newParquetReader("fuzz.parquet", memoryFile{bytes.NewReader(content)})
 	if err != nil {
@@ -251,7 +250,7 @@ func checkParquet(t *testing.T, content []byte) {
 	}
 	r.classify = func(class string) (int32, error) {
 		if class == "" {
-			t.Error("an empty class passed")
+			t.Error("empty class accepted")
 		}
 		return 0, nil
 	}
@@ -265,17 +264,17 @@ func checkParquet(t *testing.T, content []byte) {
 			return
 		}
 		if !kernel.Finite(b.features) || len(b.features) != b.rows*len(names) || len(b.classes) != b.rows {
-			t.Errorf("%d records passed with %d classes and the features %v", b.rows, len(b.classes), b.features)
+			t.Errorf("invalid block: %d records, %d classes, features %v", b.rows, len(b.classes), b.features)
 		}
 		keys := b.rows * len(categories)
-		if len(categories) > 0 { // The first one is a list.
+		if len(categories) > 0 { // The first category is a list.
 			keys = 0
 			for _, n := range b.counts {
 				keys += int(n)
 			}
 		}
 		if len(b.keys) != keys {
-			t.Errorf("%d records passed with %d keys, want %d", b.rows, len(b.keys), keys)
+			t.Errorf("block of %d records has %d keys, want %d", b.rows, len(b.keys), keys)
 		}
 	}
 }

@@ -12,34 +12,35 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A Parquet file stores a column of lists as the elements of all rows behind each other, and two levels for each of these entries. A
-// repetition level of 0 begins the next row. The definition level says how much there is: an element, one that is missing, or no
-// element at all, since an empty list has an entry too. A list may go on in the next page.
-// Source: Melnik et al. 2010 (Dremel), and LogicalTypes.md of the format for the schemas that writers have for lists.
+// Parquet stores a list column as the concatenated elements of all rows, with two levels per entry. A repetition level
+// of 0 starts a new row. The definition level distinguishes an element, a null element and an empty list, which also
+// has an entry. A list may continue on the next page. See Melnik et al. 2010 (Dremel), and the format's LogicalTypes.md
+// for the list schemas that writers use.
 
-// listElements reads the elements of a column of lists as its words. The column itself has words for whole lists.
+// listElements decodes the elements of a list column. The enclosing columnReader assembles them into words for whole
+// lists.
 type listElements struct {
 	parquetColumn
-	present int   // definition level from which on an entry is an element, perhaps a missing one
-	rows    int64 // of the row group that were not read yet
-	// separate is set if each element tells its part of what categories make of a list. Otherwise the elements are texts, and the
-	// list is the one that a CSV file would have.
+	present int   // lowest definition level at which an entry is an element, possibly null
+	rows    int64 // unread rows in the current row group
+	// separate means that each element is converted to term values independently. Otherwise the elements are strings,
+	// which are joined as in a CSV file.
 	separate bool
 
-	// The list that is being read, if there is one.
+	// State of the list that is being read, if any.
 	begun    bool
-	first    bool     // no element has come yet
-	joined   []byte   // its text
-	values   []uint64 // those of the lists that are whole, then its own, which begin with their number
-	begin    int      // of its own
-	unusable error    // why it has no words
+	first    bool     // The list has no element yet.
+	joined   []byte   // the list as a string
+	values   []uint64 // words of the finished lists and then of this one, each preceded by its length
+	begin    int      // offset of this list in values
+	unusable error    // set if the list is invalid
 }
 
-// listShape returns the part of a column that repeats, and the elements in it. Both are nil for a column of single values; an error says
-// that it holds neither those nor lists of them.
+// listShape returns the repeated node of a list column and its element leaf. Both are nil for a scalar column. It
+// returns an error for any other nested type.
 func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err error) {
 	if column.Leaf() {
-		if column.Repeated() { // as Protocol Buffers are written
+		if column.Repeated() { // a repeated field, as in Protocol Buffers
 			return column, column, nil
 		}
 		return nil, nil, nil
@@ -61,10 +62,10 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 		return nil, nil, nestedError("lists with an unknown layout")
 	}
 	repeated = column.Columns()[0]
-	if repeated.Leaf() { // two levels, from before the format had a rule
+	if repeated.Leaf() { // the legacy two-level layout
 		return repeated, repeated, nil
 	}
-	// Structures with one field look like the third level of a list. Old writers tell them by these names.
+	// A struct with one field looks like the third level of a list. Legacy writers distinguish it by these names.
 	isElement := repeated.Name() == "array" || repeated.Name() == column.Name()+"_tuple"
 	if fields := repeated.Columns(); !isElement && len(fields) == 1 && fields[0].Leaf() && !fields[0].Repeated() {
 		return repeated, fields[0], nil
@@ -72,7 +73,7 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 	return nil, nil, nestedError("lists of lists or structs")
 }
 
-// holdsKeys reports whether a map has keys and no values: then it is a list of them.
+// hasOnlyKeys reports whether a map has keys but no values, which makes it a list.
 func holdsKeys(column *parquet.Column) bool {
 	fields := column.Columns()
 	return len(fields) == 1 && len(fields[0].Columns()) == 1
@@ -82,7 +83,7 @@ func nestedError(what string) error {
 	return fmt.Errorf("contains %s, but only scalars and lists of scalars are supported; list the column under 'ignore'", what)
 }
 
-// newListElements makes a reader for the elements of a column, which then only reads them through it.
+// newListElements returns a reader for the elements of a list column.
 func newListElements(r *parquetReader, place int, repeated, leaf *parquet.Column) *listElements {
 	l := &listElements{parquetColumn: parquetColumn{place: place, width: 1}, present: repeated.MaxDefinitionLevel()}
 	l.setLeaf(r, leaf)
@@ -90,7 +91,8 @@ func newListElements(r *parquetReader, place int, repeated, leaf *parquet.Column
 	return l
 }
 
-// rowsAhead returns how many entries come before the row that would be one too many, and how many rows begin with them.
+// rowsAhead returns the number of leading entries that start at most rows new rows, and the number of rows that they
+// start.
 func rowsAhead(repetition []byte, rows int) (entries, begun int) {
 	for i, level := range repetition {
 		if level == 0 {
@@ -103,7 +105,7 @@ func rowsAhead(repetition []byte, rows int) (entries, begun int) {
 	return len(repetition), begun
 }
 
-// readLists does what readWords does, for a column of lists.
+// readLists implements readWords for a list column.
 func (c *parquetColumn) readLists(rows int) error {
 	l := c.elements
 	c.words, c.wrong, c.done = sparse.Resize(c.words, rows*c.width), c.wrong[:0], 0
@@ -121,7 +123,7 @@ func (c *parquetColumn) readLists(rows int) error {
 			repetition = repetition[len(repetition)-l.left:]
 			entries, begun = rowsAhead(repetition[:min(l.left, blockRows)], missing)
 		}
-		if entries == 0 { // The next list belongs to the next rows, or there is none.
+		if entries == 0 { // The next list belongs to the next block, or there is none.
 			break
 		}
 		if err := c.readElements(entries); err != nil {
@@ -168,7 +170,7 @@ func (l *listElements) beginList() {
 	l.values = append(l.values, 0)
 }
 
-// add puts an element behind the others of its list, unless that becomes larger than those of other formats can be.
+// add appends an element to the current list. It enforces the same size limits as the other formats.
 func (l *listElements) add(word uint64) {
 	if l.isFeature {
 		if len(l.values)-l.begin > maxColumns {
@@ -199,7 +201,7 @@ func (l *listElements) add(word uint64) {
 	l.first = false
 }
 
-// endList makes the words of the list that has been read.
+// endList computes the words of the current list, if there is one.
 func (c *parquetColumn) endList() {
 	l := c.elements
 	if !l.begun {
@@ -216,7 +218,7 @@ func (c *parquetColumn) endList() {
 		words[0] = uint64(len(c.lists))
 		c.lists = append(c.lists, own)
 	} else {
-		if err != nil { // Its words are not used, but must be there until the record is left out.
+		if err != nil { // The words are unused, but must be valid until the record is dropped.
 			l.joined = l.joined[:0]
 		}
 		text := parquet.ByteArrayValue(l.joined)

@@ -18,8 +18,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// testdata/lists.parquet was written by pyarrow 12.0.1, whose pages end within lists, with three row groups, zstd, and dictionaries for
-// texts and days. lists.jsonl has the same records: lists that are missing, empty, or lack some of their values.
+// testdata/lists.parquet was written by pyarrow 12.0.1, which splits lists across pages. It has three row groups, zstd,
+// and dictionaries for strings and dates. lists.jsonl contains the same records, including null lists, empty lists and
+// null elements.
 func TestListsOfParquetAreThoseOfText(t *testing.T) {
 	columns, rows := firstTexts(t, "testdata/lists.jsonl", 100)
 	var text bytes.Buffer
@@ -57,13 +58,13 @@ func TestListsOfParquetAreThoseOfText(t *testing.T) {
 	}
 }
 
-// annotated is a group that says it is a list, whatever it holds.
+// annotated is a group with the LIST annotation, regardless of its structure.
 type annotated struct{ parquet.Group }
 
 func (annotated) Type() parquet.Type { return parquet.List(parquet.String()).Type() }
 
-// listFile returns a Parquet file with the columns label and tags, in pages of some hundred bytes and row groups of 400 rows. The labels
-// are the numbers of the rows.
+// listFile returns a Parquet file with the columns label and tags, in pages of a few hundred bytes and row groups of
+// 400 rows. The label is the row index.
 func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parquet.WriterOption) []byte {
 	t.Helper()
 	schema := parquet.NewSchema("lists", parquet.Group{"tags": tags, "label": parquet.Leaf(parquet.DoubleType)})
@@ -93,7 +94,7 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 	return content.Bytes()
 }
 
-// someLists returns lists of 0 to 4 texts, now and then a long one.
+// randomLists returns deterministic lists of 0 to 4 strings, with an occasional long one.
 func someLists(records int) [][]string {
 	lists := make([][]string, records)
 	for i := range lists {
@@ -171,7 +172,7 @@ func TestWhatIsNoListIsNamed(t *testing.T) {
 	}
 }
 
-// A list that is too long is one record that cannot be read, as in other formats.
+// An oversized list invalidates only its record, as in the other formats.
 func TestListsAreBounded(t *testing.T) {
 	long := func(values int, text string) []string { return slices.Repeat([]string{text}, values) }
 	lists := [][]string{
@@ -200,7 +201,7 @@ func TestListsAreBounded(t *testing.T) {
 	}
 }
 
-// BenchmarkReadParquetLists reads two tags for each record, on average.
+// BenchmarkReadParquetLists reads lists with an average of two elements.
 func BenchmarkReadParquetLists(b *testing.B) {
 	const records = 50_000
 	lists := make([][]string, records)

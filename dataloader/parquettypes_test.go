@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// typedFile returns a file with types that the library writes as mere bytes.
+// typedFile returns a file with logical types that the library writes as plain bytes.
 func typedFile(t *testing.T, records int) []byte {
 	t.Helper()
 	type record struct {

@@ -7,23 +7,24 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-// Plan says which records each replica uses in each training step. It is a pure function of its fields, which are all at
-// least 1 (Seed may be anything): any process can ask for any step at any time, and there is no position to save.
+// Plan determines which records each replica uses in each training step. It is a pure function of its fields, so any
+// process can compute any step at any time, and there is no position to checkpoint. Records, Replicas, Batch and Epochs
+// must be at least 1.
 //
-// An epoch has ⌈Records/(Replicas·Batch)⌉ steps and uses every record exactly once, as a rule in an order of its own (D1). Its
-// last step is short if the numbers do not divide; what is left is then spread over the replicas as evenly as it goes.
+// An epoch has ⌈Records/(Replicas·Batch)⌉ steps and uses every record exactly once, by default in a new random order
+// (D1). Its last step may be short; the remaining records are then spread as evenly as possible over the replicas.
 type Plan struct {
 	Records  int
 	Replicas int
-	// Batch is the number of records of one replica in one step.
+	// Batch is the number of records per replica and step.
 	Batch  int
 	Epochs int
 	Seed   uint64
-	// InOrder keeps the order of the files instead of one that is drawn for each epoch.
+	// InOrder disables shuffling: records are used in file order.
 	InOrder bool
-	// Chunk, unless it is 0, is how many records that follow each other are also used at about the same time. An epoch then has its
-	// chunks in an order of its own, and shuffles the records of windowChunks chunks with each other. So a disk reads a window in
-	// large pieces and once.
+	// Chunk, if not 0, enables two-level shuffling with this many consecutive records per chunk. Each epoch permutes
+	// the chunks, and then the records within each window of windowChunks chunks. The disk thus reads each window once,
+	// in large pieces.
 	Chunk int
 	// EarlierEpochs is the number of epochs before a warm start. Shuffling continues after them.
 	EarlierEpochs uint64
@@ -31,7 +32,7 @@ type Plan struct {
 
 const windowChunks = 1024
 
-// Validate refuses a plan that has no training step.
+// Validate returns an error if the plan has no training steps.
 func (p Plan) Validate() error {
 	if min(p.Records, p.Replicas, p.Batch, p.Epochs) < 1 {
 		return fmt.Errorf("records, replicas, epochs and batch size must all be at least 1, got %+v", p)
@@ -39,21 +40,21 @@ func (p Plan) Validate() error {
 	return nil
 }
 
-// Steps is the number of training steps of all epochs.
+// Steps returns the total number of training steps in all epochs.
 func (p Plan) Steps() uint64 { return uint64(p.Epochs) * p.stepsPerEpoch() }
 
 // Epoch returns the epoch of training step t, counted from 0.
 func (p Plan) Epoch(t uint64) int { return int(t / p.stepsPerEpoch()) }
 
-// Count is the number of records that all replicas use together in training step t. The sum of their gradients is
-// divided by it.
+// Count returns the number of records that all replicas together use in training step t. It is the divisor of their
+// summed gradients.
 func (p Plan) Count(t uint64) int {
 	first, end := p.window(t)
 	return end - first
 }
 
-// Draw returns the records of a replica in training step t, possibly none. It overwrites dst from its beginning and
-// makes a longer slice only if dst is too short.
+// Draw returns the indexes of a replica's records in training step t, possibly none. It reuses dst if that is large
+// enough.
 func (p Plan) Draw(dst []int, t uint64, replica int) []int {
 	from, to := p.places(t, replica)
 	dst = dst[:0]
@@ -73,7 +74,7 @@ func (p Plan) Draw(dst []int, t uint64, replica int) []int {
 	return dst
 }
 
-// places returns those in the order of an epoch whose records a replica uses in training step t: [from, to).
+// replicaRange returns the positions [from, to), in the epoch's order, that a replica uses in training step t.
 func (p Plan) places(t uint64, replica int) (from, to int) {
 	first, end := p.window(t)
 	count := end - first
@@ -85,8 +86,8 @@ func (p Plan) shuffleKey(stream uint64) random.Key {
 	return random.Key{Seed: p.Seed, Purpose: random.Shuffle, Stream: stream + p.EarlierEpochs}
 }
 
-// drawChunks appends the records in the places [from, to) of an epoch that shuffles chunks. Records behind the last whole chunk are in
-// its last window.
+// drawChunks appends the records at positions [from, to) of an epoch with two-level shuffling. Records after the last
+// full chunk are in the last window.
 func (p Plan) drawChunks(dst []int, epoch uint64, from, to int) []int {
 	size, whole := windowChunks*p.Chunk, p.Records/p.Chunk
 	var chunks permutation
@@ -97,7 +98,7 @@ func (p Plan) drawChunks(dst []int, epoch uint64, from, to int) []int {
 		window := i / size
 		first := window * size
 		end := min(first+size, p.Records)
-		order := newPermutation(end-first, p.shuffleKey(epoch|uint64(window+1)<<32)) // An epoch has a number below 2^32.
+		order := newPermutation(end-first, p.shuffleKey(epoch|uint64(window+1)<<32)) // Epoch numbers are below 2^32.
 		for ; i < min(to, end); i++ {
 			place := first + order.at(i-first)
 			chunk := place / p.Chunk
@@ -115,16 +116,16 @@ func (p Plan) stepsPerEpoch() uint64 {
 	return uint64((p.Records-1)/perStep + 1)
 }
 
-// window returns the places of training step t in the order of its epoch: [first, end).
+// stepRange returns the positions [first, end) of training step t in the epoch's order.
 func (p Plan) window(t uint64) (first, end int) {
 	perStep := p.Replicas * p.Batch
 	first = int(t%p.stepsPerEpoch()) * perStep
 	return first, first + min(perStep, p.Records-first)
 }
 
-// permutation is a keyed one-to-one map of [0, n) onto itself that can be asked for any place. It is a Feistel network
-// over the smallest power of two that is not below n: two halves of a number in turn change each other. What it maps to n
-// or beyond is mapped again until it falls below, which keeps the map one-to-one.
+// permutation is a keyed bijection on [0, n) with random access. It is a Feistel network over the smallest power of two
+// that is at least n. A result outside the range is mapped again until it is inside (cycle walking), which preserves
+// the bijection.
 type permutation struct {
 	n                  uint64
 	lowBits            uint
@@ -132,7 +133,8 @@ type permutation struct {
 	keys               [feistelRounds]uint64
 }
 
-// With fewer bits than these, a network of six rounds prefers some orders. Small data sets walk a little longer instead.
+// With fewer than minFeistelBits, a six-round network is biased toward some orders. Small datasets cycle-walk longer
+// instead.
 const (
 	feistelRounds  = 6
 	minFeistelBits = 8
@@ -148,7 +150,7 @@ func newPermutation(n int, key random.Key) permutation {
 	return p
 }
 
-// at returns the record in place i.
+// at returns the element at position i.
 func (p *permutation) at(i int) int {
 	x := uint64(i)
 	for {
@@ -164,7 +166,7 @@ func (p *permutation) at(i int) int {
 	}
 }
 
-// mix spreads every bit of x over the whole word: the finalizer of MurmurHash3 (Austin Appleby, public domain).
+// mix is the 64-bit finalizer of MurmurHash3 (Austin Appleby, public domain).
 func mix(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd

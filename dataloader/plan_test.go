@@ -32,7 +32,7 @@ func TestEveryRecordOncePerEpoch(t *testing.T) {
 				least, most, count = min(least, len(records)), max(most, len(records)), count+len(records)
 			}
 			if count != p.Count(step) || count == 0 || most > p.Batch || most-least > 1 {
-				t.Fatalf("step %d: %d records, Count says %d; replicas have %d to %d", step, count, p.Count(step), least, most)
+				t.Fatalf("step %d: %d records, Count returns %d; replicas have %d to %d", step, count, p.Count(step), least, most)
 			}
 			if last := step+1 == p.Steps() || p.Epoch(step+1) != p.Epoch(step); !last {
 				continue
@@ -49,17 +49,17 @@ func TestEveryRecordOncePerEpoch(t *testing.T) {
 	})
 }
 
-// A window has the records of some whole chunks, from all over the data.
+// A shuffle window consists of whole chunks from all over the data.
 func TestWindowsAreMadeOfChunks(t *testing.T) {
 	const chunk, windows = 4, 5
 	p := Plan{Records: windows*windowChunks*chunk + 3, Replicas: 1, Batch: windowChunks * chunk, Epochs: 2, Seed: 1, Chunk: chunk}
 	for step := range p.Steps() {
 		if p.Count(step) < p.Batch {
-			continue // the rest behind the last window
+			continue // the remainder after the last full window
 		}
 		drawn := p.Draw(nil, step, 0)
 		if slices.IsSorted(drawn) {
-			t.Errorf("step %d has its records in the order of the files", step)
+			t.Errorf("step %d is not shuffled", step)
 		}
 		slices.Sort(drawn)
 		for i, r := range drawn {
@@ -73,7 +73,7 @@ func TestWindowsAreMadeOfChunks(t *testing.T) {
 	}
 }
 
-// What a replica gets is part of a run's result: the numbers must never change.
+// The records that a replica draws affect a run's result, so these values must never change.
 func TestDrawIsPinned(t *testing.T) {
 	p := Plan{Records: 1000, Replicas: 4, Batch: 3, Epochs: 2, Seed: 7}
 	for _, c := range []struct {
@@ -87,7 +87,7 @@ func TestDrawIsPinned(t *testing.T) {
 	}
 }
 
-// All orders of a few records come up about equally often. This is the hardest case for a Feistel network.
+// All permutations of a few records are about equally likely. This is the hardest case for a Feistel network.
 func TestPermutationsAreUniform(t *testing.T) {
 	for n, orders := range map[int]int{2: 2, 3: 6, 4: 24, 5: 120} {
 		const each = 50

@@ -14,10 +14,10 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Preparation is what the user has specified about the files of a table.
+// Preparation holds the user's settings for reading the files of a table.
 type Preparation struct {
 	ReadOptions
-	// Header is as in Look.
+	// Header has the same meaning as Look.Header.
 	Header []string
 	// Verbatim names columns whose values are never rewritten.
 	Verbatim []string
@@ -68,19 +68,20 @@ func (l *noteLog) add(format string, args ...any) {
 	}
 }
 
-// fileSample is what the start of a file shows.
+// fileSample holds what is inferred from the start of one file.
 type fileSample struct {
 	Preparation
 	name      string
 	options   FileOptions
 	header    []string // nil for an empty file, and for formats without a header
 	separator byte
-	columns   []dialect.Column // of a text file
+	columns   []dialect.Column // set for text files
 	log       *noteLog
-	sampled   int  // records in columns
+	sampled   int  // number of records added to columns
 	budget    *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
 }
 
+// read samples a file, if its format needs that, and validates the user's options against the format.
 func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings bool) error {
 	format, err := f.format()
 	if err != nil {
@@ -120,16 +121,16 @@ func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings 
 	return s.applyTo(s.name, format)
 }
 
-// Bounds of the sample of a text file.
+// Limits on the sample of a text file.
 const (
 	sampleBytes   = 256 << 10
 	sampleRecords = 5000
-	// searchBytes bounds how much of a table is searched for a decimal mark that the samples lack.
+	// searchBytes limits how much of a table is searched for a decimal mark if the samples contain none.
 	searchBytes = 64 << 20
 )
 
-// searchMark extends the sample until a value shows the decimal mark. Otherwise a late 1.200 would pass for a fraction
-// in a file that starts with integers.
+// searchMark extends the sample until a value reveals the decimal mark. Otherwise a late 1.200 would be read as a
+// fraction in a file that starts with integers.
 func (s *fileSample) searchMark(ctx context.Context, r blockReader) {
 	markers := r.columns().markers
 	hasMark := func(value string) bool { return strings.ContainsAny(value, ".,") }
@@ -142,7 +143,7 @@ func (s *fileSample) searchMark(ctx context.Context, r blockReader) {
 		}
 		fields, err := r.texts()
 		if bad := (*recordError)(nil); err != nil && !errors.As(err, &bad) {
-			return // The file's own reader reports the error.
+			return // The full pass reports the error.
 		}
 		if n < s.sampled {
 			continue
@@ -163,7 +164,7 @@ func (s *fileSample) searchMark(ctx context.Context, r blockReader) {
 	}
 }
 
-// sniff infers the options of a text file, and returns the text from its start.
+// sniff infers the options of a text file. It returns a reader that is positioned at the start of the text.
 func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet bool) io.Reader {
 	buffered := bufio.NewReaderSize(text, sampleBytes)
 	start, err := buffered.Peek(sampleBytes) // The next read repeats an error.
@@ -190,14 +191,14 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 	if s.SkipRows != nil {
 		o.SkipLines = max(o.SkipLines, *s.SkipRows)
 	} else if rules.header == nil {
-		rest, _ := io.ReadAll(o.lines(strings.NewReader(head))) // in memory
+		rest, _ := io.ReadAll(o.lines(strings.NewReader(head))) // Reading from memory cannot fail.
 		if skip, separator := dialect.FindHeader(string(rest), candidates, missing); skip > 0 {
 			o.SkipLines, o.Separator = skip, string(separator)
 			s.log.add("%s: line %d is read as the header, and the lines above it are skipped; if that is wrong, set read: {skip_rows: N}", name, skip+1)
 		}
 	}
 	r, err := newCSVReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
-	if err != nil || isSheet && s.mark() == 0 { // The file's own reader reports the error. A sheet stores numbers as such.
+	if err != nil || isSheet && s.mark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
 	r.edition, s.separator, s.header, s.columns = rules.edition, r.text.separator, r.header, make([]dialect.Column, len(r.header))
@@ -268,6 +269,7 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 	}
 }
 
+// columnsAre formats names as the subject and verb of a note, such as: column "a" is.
 func columnsAre(names []string) string {
 	const listed = 5
 	switch {
@@ -279,9 +281,9 @@ func columnsAre(names []string) string {
 	return fmt.Sprintf("columns %s are", strings.Join(names, ", "))
 }
 
-// addLaterColumns gives each file the columns that the first file lacks, as missing values. A file that lacks a column
-// of the first file remains an error, because that is more often a renamed column or a broken export. The files of a
-// Delta Lake table get all columns of its schema.
+// addLaterColumns adds the columns that the first file lacks to every file without them, as missing values. A file that
+// lacks a column of the first file remains an error, because that usually indicates a renamed column or a broken
+// export. The files of a Delta Lake table get all columns of its schema.
 func addLaterColumns(samples []fileSample) error {
 	var later []Field
 	var known map[string]bool
@@ -318,7 +320,7 @@ func addLaterColumns(samples []fileSample) error {
 				if s.options.Schema != nil {
 					return fmt.Errorf("%s: column %q is spelled %q in the Delta Lake schema; rewrite the table so that the names match in case", s.name, other, f.Name)
 				}
-				continue // A reader that needs the column names both spellings.
+				continue // A reader that needs the column reports both spellings.
 			}
 			s.options.Constants, added = append(slices.Clip(s.options.Constants), Constant{Field: f}), append(added, f.Name)
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// FuzzPrepare checks that sampling any content, and reading it with the inferred options, ends without a panic.
+// FuzzPrepare checks that sampling any content, and reading it with the inferred options, does not panic.
 func FuzzPrepare(f *testing.F) {
 	names := []string{"a.csv", "a.json", "a.zip", "a.xlsx"}
 	f.Add(uint8(0), "sep=;\nTitle\n\na;b\n1.234,5;\"x\"\r")
@@ -20,7 +20,7 @@ func FuzzPrepare(f *testing.F) {
 		open := func(context.Context, string) (Input, error) {
 			return memoryInput{bytes.NewReader([]byte(content))}, nil
 		}
-		_, _ = Inspect(t.Context(), open, []string{names[int(kind)%len(names)]}, 0) // Most content is refused.
+		_, _ = Inspect(t.Context(), open, []string{names[int(kind)%len(names)]}, 0) // Most content is rejected.
 	})
 }
 

@@ -13,36 +13,37 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// columnProfiler collects what describe tells. Every value counts by itself, so their order changes nothing.
+// columnProfiler collects the statistics of one column. Each value is classified independently, so the inferred type
+// does not depend on their order.
 type columnProfiler struct {
 	name    string
 	without string // see Column.Without
 	foreign bool
 	markers *model.Markers
-	// marked counts texts that stand for missing values, and placeholders those that do so among numbers and times alone. They are values
-	// in a column of words.
+	// marked counts the missing-value markers. placeholders counts the strings that denote a missing value only among
+	// numbers and times, and are ordinary values in a string column.
 	marked, placeholders map[string]int
 	ofWords              bool
 	values               valueCounter
 	present              int // records with a value
 	numbers              int // records with a number
-	unread               int // records with a number as parseNumber does not read it, such as 1.234,5
+	unread               int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
 	notation             notation
 	times                timeProfiler
-	stamps               timeProfiler // of the numbers: 20060102 is one, and a time
-	words                int          // of all texts
-	lists                int          // records with a text that has a | in it
+	stamps               timeProfiler // numbers that are also times, such as 20060102
+	words                int          // total words in all strings
+	lists                int          // records with a string that contains |
 	vectors              vectorLists
-	whole                bool // all numbers are
-	padded               bool // some begin with a 0 that says nothing
-	shape                kind // list or nested, if the file says so
-	// What is wrong with the first values that are no number and no time.
+	whole                bool // All numbers are integers.
+	padded               bool // Some number has a leading zero.
+	shape                kind // List or Nested, if the file declares it
+	// Errors for the first value that is not a number, and the first that is not a time.
 	noNumber, noTime string
-	decimalAdvice    string // see layout.decimalAdvice
+	decimalAdvice    string // see tabular.Layout.DecimalAdvice
 
 	min, max float64
 	moments  moments
-	spread   evenSample // of the numbers
+	spread   evenSample // sample for the histogram
 	extent   rangeSketch
 	sample   []uint64
 	// sampleNumbers is parallel to sample.
@@ -59,7 +60,7 @@ func newColumnProfiler(name string, columns int, markers *model.Markers) columnP
 	}
 }
 
-// add takes the next value. at says where it is, before an error about it.
+// add adds the next value. at formats an error with the value's position.
 func (c *columnProfiler) add(text string, at func(error) string) {
 	text = strings.TrimSpace(text)
 	switch {
@@ -74,7 +75,7 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 	}
 	c.present++
 	c.values.add(text)
-	isTime := c.times.count() > c.numbers && c.times.add(text) // Digits alone are what most other values are.
+	isTime := c.times.count() > c.numbers && c.times.add(text) // A value of only digits follows the majority of the column.
 	isNumber := !isTime && c.addNumber(text)
 	if !isNumber {
 		c.missNumber(text, at)
@@ -93,7 +94,7 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 	}
 }
 
-// count adds one to the count of a text, which is only borrowed.
+// increment increments the count of text. It clones a new key, so that the map does not retain the reader's buffer.
 func count(counts map[string]int, text string) {
 	if _, known := counts[text]; !known {
 		text = strings.Clone(text)
@@ -101,12 +102,12 @@ func count(counts map[string]int, text string) {
 	counts[text]++
 }
 
-// profiledNumber parses a non-empty field. It returns false for what is no number that a model can take.
+// parseProfiledNumber parses a non-empty field. It returns false unless the field is a number that a model can use.
 func profiledNumber(text string) (float64, bool) {
-	if text[0] > '9' && text[0] < utf8.RuneSelf { // Words are no numbers, and most columns of text have no others.
+	if text[0] > '9' && text[0] < utf8.RuneSelf { // Fast path: most values of a string column start with a letter.
 		return 0, false
 	}
-	if strings.ContainsAny(text, "_xX") { // ParseFloat takes Go's literals, but 2024_01 and 0x1p4 are codes.
+	if strings.ContainsAny(text, "_xX") { // ParseFloat accepts Go literals, but 2024_01 and 0x1p4 are codes.
 		return 0, false
 	}
 	x, err := strconv.ParseFloat(text, 64)
@@ -116,7 +117,7 @@ func profiledNumber(text string) (float64, bool) {
 	return x, err == nil && !math.IsInf(float64(float32(x)), 0)
 }
 
-// addNumber returns false for what is no number that a model can take.
+// addNumber adds text to the numeric statistics. It returns false if text is not a usable number.
 func (c *columnProfiler) addNumber(text string) bool {
 	x, ok := profiledNumber(text)
 	if !ok {
@@ -136,7 +137,7 @@ func (c *columnProfiler) addNumber(text string) bool {
 	return true
 }
 
-// missNumber takes a text that is no number.
+// addNonNumber records a value that is not a number.
 func (c *columnProfiler) missNumber(text string, at func(error) string) {
 	if strings.Contains(text, ",") && model.NumberAdvice(text) != "" {
 		c.unread++
@@ -151,9 +152,10 @@ func (c *columnProfiler) missNumber(text string, at func(error) string) {
 	}
 }
 
-// usualForOdd is how many values a column must have for each odd one, or its type is that of any text.
+// valuesPerMismatch is the minimum ratio of values to type mismatches. A column with more mismatches has the type text.
 const usualForOdd = 10
 
+// describe infers the column's type and returns its statistics. records is the number of records in the table.
 func (c *columnProfiler) describe(records int) Column {
 	if c.shape == nested {
 		return Column{Name: c.name, Type: TypeStructure}
@@ -213,8 +215,8 @@ func (c *columnProfiler) describe(records int) Column {
 	return column
 }
 
-// missingValues returns the texts that stand for missing values in some columns, unless one is a value in another column: then no list
-// says the same of all.
+// missingValues returns the missing-value markers found in the columns. It returns nil if one of them is an ordinary
+// value in some column, because no single list then fits all columns.
 func missingValues(columns []columnProfiler) []string {
 	texts := make(map[string]int)
 	for i := range columns {

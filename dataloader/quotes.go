@@ -7,13 +7,14 @@ import (
 	"strings"
 )
 
-// span is where a record with quotes is being read.
+// cursor is the parse position within a record that contains quotes.
 type span struct {
-	line, rest string // the present line, and what is left of it
-	end        int    // where the next line begins
+	line, rest string // the current line, and its unparsed part
+	end        int    // offset of the next line in the chunk
 }
 
-// quoted reads a record with quotes. What is between them may have separators, ends of lines and doubled quotes in it.
+// parseQuoted parses a record that contains quotes. A quoted field may contain separators, line breaks and doubled
+// quotes.
 func (r *fieldReader) quoted(s span) ([]string, error) {
 	r.unquoted, r.ends = r.unquoted[:0], r.ends[:0]
 	for last := false; !last; {
@@ -40,7 +41,7 @@ func (r *fieldReader) quoted(s span) ([]string, error) {
 	return r.fields, nil
 }
 
-// wrong is an error at a place in what is left of the line.
+// parseError returns an error at an offset in the unparsed part of the line.
 func (r *fieldReader) wrong(s *span, place int, err error) error {
 	return &csv.ParseError{StartLine: r.first, Line: r.line, Column: len(s.line) - len(s.rest) + place + 1, Err: err}
 }
@@ -58,11 +59,11 @@ func (r *fieldReader) plainField(s *span) (last bool, err error) {
 }
 
 func (r *fieldReader) quotedField(s *span) (last bool, err error) {
-	whole, begin := s.rest, len(r.unquoted) // of the field, as long as it is on one line
+	whole, begin := s.rest, len(r.unquoted) // whole is the field's raw text while it is on a single line.
 	s.rest = s.rest[1:]
 	for {
 		i := strings.IndexByte(s.rest, '"')
-		if i < 0 { // The field goes on in the next line.
+		if i < 0 { // The field continues on the next line.
 			line, size, err := r.next(r.text[s.end:])
 			if errors.Is(err, io.EOF) {
 				err = r.wrong(s, len(s.rest), csv.ErrQuote)
@@ -98,9 +99,9 @@ func (r *fieldReader) quotedField(s *span) (last bool, err error) {
 	}
 }
 
-// textWithQuotes reads a field that begins with a quote and has another one within, which is neither doubled nor at its end, as in
-// "27" monitor" and "Big Boy" burger. It ends at the first separator behind that one, at the latest with the line, and its quotes are
-// part of the text, except for one before and one behind the whole of it.
+// fieldWithStrayQuotes parses a field that starts with a quote and contains another that is neither doubled nor final,
+// as in "27" monitor" or "Big Boy" burger. The field ends at the first separator after that quote, or at the end of the
+// line. Its quotes are literal, except for a pair that encloses the whole field.
 func (r *fieldReader) textWithQuotes(s *span, whole string, within int) (last bool) {
 	end := strings.IndexByte(whole[within:], r.separator)
 	if last = end < 0; last {
@@ -117,8 +118,8 @@ func (r *fieldReader) textWithQuotes(s *span, whole string, within int) (last bo
 	return last
 }
 
-// retry goes back to the line behind the first one of the record that was read last: a quote that is not closed may have made one
-// record of many. It does nothing if the record had one line.
+// rewind moves back to the second line of the last record, because an unclosed quote may have merged many records into
+// one. It does nothing if the record had a single line.
 func (r *fieldReader) retry() {
 	if r.line > r.first {
 		r.at, r.line = r.second, r.first

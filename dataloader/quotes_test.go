@@ -25,13 +25,13 @@ func TestQuotesWithinTexts(t *testing.T) {
 			t.Errorf("%q: %q, %v; want %q", content, got, err, want)
 		}
 		if got, err := r.read(); err != nil || !slices.Equal(got, []string{"next", "1"}) {
-			t.Errorf("behind %q: %q, %v", content, got, err)
+			t.Errorf("after %q: %q, %v", content, got, err)
 		}
 	}
 }
 
-// A quote that is not closed costs the record that has it, and no other: neither what follows up to the next quote, nor a record that
-// seems to have the right columns.
+// An unclosed quote invalidates only its own record: the lines up to the next quote are not lost, and are not merged
+// into a record that happens to have the right number of fields.
 func TestOpenQuoteCostsOneRecord(t *testing.T) {
 	for name, broken := range map[string]string{"up to a later quote": "\"desk,1\n", "up to a closing quote": "\"desk,1\n", "alone": "\",3\n"} {
 		content := "item,price\nlamp,1\n" + broken + "chair,2\n" + strings.Repeat("shelf,4\n", 100)
@@ -55,7 +55,7 @@ func TestOpenQuoteCostsOneRecord(t *testing.T) {
 			}
 		}
 		if want := strings.Count(content, "\n") - 2; records != want || wrong != 1 {
-			t.Errorf("%s: %d records and %d wrong ones, want %d and 1", name, records, wrong, want)
+			t.Errorf("%s: %d valid and %d invalid records, want %d and 1", name, records, wrong, want)
 		}
 	}
 }

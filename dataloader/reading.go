@@ -8,18 +8,21 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// rules say how the files of a data set are to be understood, besides what each file says itself.
+// Rules are the dataset-wide settings for interpreting files.
 type rules struct {
 	edition edition.Edition
-	// header names the columns of CSV files whose first line is a record. It is nil if that line has the names.
+	// GivenHeader names the columns of CSV files whose first line is a record. It is nil if the files have a header
+	// line.
 	header []string
-	// missingValues are the texts that stand for a missing value, in place of the usual ones unless it is nil.
+	// MissingValues, if not nil, replaces the default strings that denote a missing value.
 	missingValues []string
-	// asked are columns of which a header names at least one. If none is there, the first line of a CSV file is a record with these columns.
+	// Requested lists the columns that the caller reads by name. If the first line of a CSV file contains none of them,
+	// it is a record with these columns.
 	asked []string
-	// note, unless it is nil, makes readTexts infer the options of a file, and receives the notes about them.
+	// Note, if not nil, enables inferring a file's options while it is read as strings, and receives the resulting
+	// notes.
 	note func(string)
-	// exact keeps texts as they are written, see Source.
+	// Exact preserves values as they are written; see dataloader.Source.
 	exact bool
 }
 
@@ -31,9 +34,10 @@ func (d *Dataset) rules() rules {
 	return rules{edition: d.Schema.Edition, header: d.Header, missingValues: d.Schema.MissingValues}
 }
 
+// MissingMarkers returns the strings that denote a missing value under these rules.
 func (r rules) markers() model.Markers { return model.NewMarkers(r.edition, r.missingValues) }
 
-// text returns the text of a format without a header.
+// DecodeText returns the content of a line-based format, converted by ToUTF8 in the editions that do so.
 func (r rules) text(content *bufio.Reader) io.Reader {
 	if r.edition.Has(edition.LooseText) {
 		return plainText(content)

@@ -2,5 +2,5 @@ package dataloader
 
 import "github.com/weir-ml/weir/internal/edition"
 
-// newest is how new runs read files.
+// newest holds the rules of new runs.
 var newest = rules{edition: edition.Newest}

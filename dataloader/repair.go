@@ -21,8 +21,8 @@ import (
 // that of each column chunk.
 var keyValueLists = [][]int{{5}, {4, 1, 3, 8}}
 
-// withValues gives an empty value to each key without one, which the format allows. b is a struct that thriftLength has
-// checked, and path leads from it to a list of KeyValue.
+// addMissingValues gives an empty value to each key without one, which the format allows. b is a struct that
+// thriftLength has validated, and path leads from it to a list of KeyValue.
 func withValues(b []byte, path []int) (fixed []byte) {
 	for id := 0; ; {
 		head, n := b[0], 1
@@ -60,8 +60,8 @@ func withValues(b []byte, path []int) (fixed []byte) {
 	}
 }
 
-// decodeFooter returns the metadata of a file, and a replacement for the footer if the decoder needs one. In that
-// footer, LZ4 chunks are uncompressed, as chunk.inflate makes them.
+// decodeFooter returns the metadata of a file, and a replacement footer if the library needs one. The replacement marks
+// LZ4 chunks as uncompressed, because chunk.inflate decompresses them.
 func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []byte, err error) {
 	metadata = new(format.FileMetaData)
 	_, err = decodeThrift(footer, metadata)
@@ -97,7 +97,7 @@ func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []b
 
 func isLZ4(codec format.CompressionCodec) bool { return codec == format.Lz4Raw || codec == format.Lz4 }
 
-// replacedEnd is a file whose end, from an offset on, is replaced.
+// patchedFile is a file whose content from offset on is replaced by end.
 type replacedEnd struct {
 	file   io.ReaderAt
 	offset int64
@@ -115,8 +115,8 @@ func (f replacedEnd) ReadAt(p []byte, offset int64) (int, error) {
 	return n + more, err
 }
 
-// omittedBytes returns the length of the dictionary page's header if the chunk's last page lacks exactly that much.
-// parquet-mr before 1.2.9 left it out of the size of the chunk (PARQUET-816).
+// omittedBytes returns the size of the dictionary page header if the chunk's last page is short by exactly that much,
+// or else 0. parquet-mr before 1.2.9 excluded that header from the chunk size (PARQUET-816).
 func (c *chunk) omittedBytes() int {
 	omitted, at := 0, 0
 	for at < len(c.data) {
@@ -154,7 +154,7 @@ func (c *chunk) inflate(framed bool, checkMemory func(needed int64) error) error
 			return errors.New("a page is damaged: its checksum does not match")
 		}
 		v2 := header.DataPageHeaderV2
-		if v2.Valid { // Its levels are never compressed.
+		if v2.Valid { // The levels of a version 2 page are never compressed.
 			if levels = int(v2.V.RepetitionLevelsByteLength) + int(v2.V.DefinitionLevelsByteLength); levels < 0 || levels > len(page) {
 				return fmt.Errorf("corrupt Parquet file: a page of %d bytes declares %d bytes of repetition and definition levels", len(page), levels)
 			}

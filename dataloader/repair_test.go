@@ -14,7 +14,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// withChangedFooter returns a Parquet file with other metadata. edit may change its encoding.
+// withChangedFooter returns a Parquet file with modified metadata. edit is applied to the encoded footer.
 func withChangedFooter(t *testing.T, file []byte, change func(*format.FileMetaData), edit *strings.Replacer) []byte {
 	t.Helper()
 	start := len(file) - 8 - int(binary.LittleEndian.Uint32(file[len(file)-8:]))

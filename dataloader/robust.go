@@ -5,10 +5,10 @@ import (
 	"math"
 )
 
-// extent is what a survey knows about the range of a feature, or of a label that is a number.
+// extent tracks the range of a feature or a numeric label.
 type extent struct {
-	rangeSketch             // of the training set
-	least, greatest float32 // of all records
+	rangeSketch             // over the training set
+	least, greatest float32 // over all records
 	clip            *[2]float32
 }
 
@@ -20,7 +20,7 @@ func newExtents(columns int) []extent {
 	return extents
 }
 
-// extend takes the records of a block, whichever part they belong to.
+// updateExtents updates the overall ranges with all records of a block, including held-out ones.
 func (s *survey) extend(b *block) {
 	width := len(b.features) / max(b.rows, 1)
 	for row := range b.rows {
@@ -36,7 +36,8 @@ func (s *survey) extend(b *block) {
 	}
 }
 
-// reportOutliers must precede winsorize, which removes their effect on the deviation.
+// reportOutliers calls Description.Outlier. It must run before winsorize, which removes the outliers' effect on the
+// deviation.
 func (s *survey) reportOutliers() {
 	if s.Outlier == nil || s.Normalize == together { // One column hardly affects a shared scale.
 		return
@@ -54,7 +55,7 @@ func (s *survey) reportOutliers() {
 	}
 }
 
-// tally has the moments and the range of some values.
+// tally holds the moments and the range of a set of values.
 type tally struct {
 	moments
 	count    float64
@@ -80,16 +81,16 @@ func (t *tally) merge(other tally) {
 	t.count, t.min, t.max = count, min(t.min, other.min), max(t.max, other.max)
 }
 
-// tails divides the training values of a feature at its fences.
+// tails partitions the training values of a feature at its fences.
 type tails struct {
 	usualRange
 	feature              int
 	below, within, above tally
 }
 
-// winsorize chooses the bounds of each feature for normalize: robust, and makes its moments those of the clipped
-// values. The label is never clipped, since errors are measured against it. Only if a training value lies beyond a
-// fence are the files read again.
+// winsorize chooses the clipping bounds of each feature for normalize: robust, and replaces its moments with those of
+// the clipped values. The label is never clipped, because errors are measured against it. The files are read again only
+// if a training value is beyond a fence.
 func (s *survey) winsorize(ctx context.Context, open Opener, files []File) error {
 	var columns []tails
 	for i := range s.features {
@@ -125,8 +126,8 @@ func (s *survey) winsorize(ctx context.Context, open Opener, files []File) error
 	return nil
 }
 
-// setClip takes the range of the clipped training values. It extends that by its width, so that a model can
-// extrapolate, except at an end where the training set or the held-out records have extreme values.
+// setClip sets the clipping bounds from the range of the clipped training values. It widens the range by its width at
+// each end, so that a model can extrapolate, except at an end where training or held-out records have extreme values.
 func (e *extent) setClip(u usualRange, low, high float32, isClipped [2]bool) {
 	width := high - low
 	e.clip = &[2]float32{max(low-width, -math.MaxFloat32), min(high+width, math.MaxFloat32)}
@@ -138,7 +139,7 @@ func (e *extent) setClip(u usualRange, low, high float32, isClipped [2]bool) {
 	}
 }
 
-// tallyTails reads the training set again.
+// tallyTails fills in the tallies of columns by reading the training set again.
 func (s *survey) tallyTails(ctx context.Context, open Opener, files []File, columns []tails) error {
 	again := newSurvey(s.Description, s.categories, s.countsLabels, &badRecords{allowed: s.BadRecords})
 	again.named, again.unusable = s.named, s.unusable

@@ -22,7 +22,7 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		value          func(i int) float64
-		clips, isNamed bool // Training values are clipped; a warning names one.
+		clips, isNamed bool // Training values are clipped; an outlier is reported.
 	}{
 		"normal":            {func(int) float64 { return r.NormFloat64() }, false, false},
 		"constant":          {func(int) float64 { return 3 }, false, false},
@@ -56,14 +56,14 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 		f := loaded.schema.Features[0]
 		clips := f.Clip != nil && (slices.Min(values) < f.Clip[0] || slices.Max(values) > f.Clip[1])
 		if clips != c.clips || isNamed != c.isNamed || leftOut != 1 {
-			t.Errorf("%s: clipped %v by %v, named %v, %d records left out", name, clips, f.Clip, isNamed, leftOut)
+			t.Errorf("%s: clipped %v by %v, reported %v, %d records skipped", name, clips, f.Clip, isNamed, leftOut)
 		}
 		var sum, squares float64
 		for _, x := range values {
 			z := float64(f.Normalize(x))
 			sum, squares = sum+z, squares+z*z
 		}
-		// The tolerance is that of float32 for an offset that is 70 times the deviation.
+		// The tolerance is the float32 rounding error for an offset of 70 deviations.
 		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || name != "constant" && math.Abs(squares/n-1) > 1e-4 {
 			t.Errorf("%s: scaled values have mean %v and variance %v", name, sum/n, squares/n)
 		}

@@ -10,68 +10,76 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// rowReader is the recordReader of all formats that know what a value is: a number, a text or nothing. Their source decodes the
-// records, and what follows is the same for all.
+// RowReader is the RecordReader for row-oriented formats with typed values. A format implements only a FixedSource or a
+// NamedSource; RowReader converts its values to features, categories, labels and strings.
 type rowReader struct {
 	layout
 	source rowSource
 	texted []string
 
-	fixed fixedSource // source, if its records have the same columns
-	value field       // the last that was asked for
+	fixed fixedSource // source, if all records have the same columns
+	value field       // storage for the last result of Value
 
-	named  namedSource // source, if its records name their columns
-	fields []field     // of the last record, one for each column
-	filled []int       // places that the last record has named
+	named  namedSource // source, if records name their columns
+	fields []field     // values of the current record, one per column
+	filled []int       // columns that the current record has named
 
-	vectors map[string][]int // columns of the places of vectors
+	vectors map[string][]int // column of each element, by vector name
 
-	// Where records are asked for some columns: fields that are none of these, and columns whose names a field has in another case.
+	// If Requested is set: the field names that match no column, and the columns that such a name matches except in
+	// case.
 	strangers map[string]bool
 	respelled map[int]string
 }
 
-// rowSource goes through the records of one file.
+// RowSource iterates over the records of one file.
 type rowSource interface {
-	// next goes to the next record. It returns io.EOF after the last one; any other error names the file and ends the reading.
+	// Next advances to the next record. It returns io.EOF after the last one. Any other error is fatal and names the
+	// file.
 	next() error
-	// place says which record it is, such as "a.jsonl:12".
+	// Position identifies the current record in messages, such as "a.jsonl:12".
 	place() string
 }
 
-// fixedSource has the same columns in all records, so that only those are decoded that somebody asks for.
+// FixedSource is a RowSource whose records all have the same columns, so that only the requested ones need decoding.
 type fixedSource interface {
 	rowSource
 	field(column int) field
-	// numbers sets dst to the values of some columns, up to the first that cannot be read. With an error comes its place among them.
+	// Numbers stores the values of the given columns in dst. It stops at the first invalid value and returns its index
+	// in columns.
 	numbers(dst []float32, columns []int) (wrong int, err error)
 }
 
-// namedSource has records that name their columns.
+// NamedSource is a RowSource whose records name their columns.
 type namedSource interface {
 	rowSource
-	// decode gives the reader the fields of the record. An error is about this record alone and says nothing of its place.
+	// Decode passes the values of the current record to the reader with Find and Fill. An error affects only this
+	// record, and must not include its position.
 	decode(*rowReader) error
 }
 
+// NewFixedReader returns a reader for a source with the given columns. name is used in messages.
 func newFixedReader(name string, columns []string, source fixedSource) (*rowReader, error) {
 	l, err := newLayout(name, columns)
 	return &rowReader{layout: l, source: source, fixed: source}, err
 }
 
+// NewNamedReader returns a reader for a source whose records name their columns. name is used in messages.
 func newNamedReader(name string, source namedSource) *rowReader {
-	l, _ := newLayout(name, nil) // no column is wrong
+	l, _ := newLayout(name, nil) // An empty header is always valid.
 	l.open = true
 	return &rowReader{layout: l, source: source, named: source}
 }
 
+// Columns implements RecordReader.
 func (r *rowReader) columns() *layout { return &r.layout }
 
+// Errorf implements RecordReader.
 func (r *rowReader) errorf(column int, format string, args ...any) error {
 	return &recordError{fmt.Errorf("%s: %w", r.source.place(), fmt.Errorf(format, args...)), r.predicts(column)}
 }
 
-// read goes to the next record, and decodes it if it names its columns.
+// advance moves to the next record, and decodes it if the source is a NamedSource.
 func (r *rowReader) read() error {
 	if err := r.source.next(); err != nil || r.named == nil {
 		return err
@@ -80,7 +88,7 @@ func (r *rowReader) read() error {
 		r.fields[place] = field{}
 	}
 	r.filled = r.filled[:0]
-	if missing := len(r.header) - len(r.fields); missing > 0 { // The caller has asked for columns.
+	if missing := len(r.header) - len(r.fields); missing > 0 { // The caller has added columns.
 		r.fields = append(r.fields, make([]field, missing)...)
 	}
 	if err := r.named.decode(r); err != nil {
@@ -89,6 +97,7 @@ func (r *rowReader) read() error {
 	return r.fillConstants()
 }
 
+// ReadRecord implements RecordReader.
 func (r *rowReader) next(dst []float32) (label string, err error) {
 	if err := r.read(); err != nil {
 		return "", err
@@ -134,7 +143,7 @@ func (r *rowReader) next(dst []float32) (label string, err error) {
 	return label, nil
 }
 
-// numbers sets dst to the features from the one numbered first on, up to one that cannot be read. With an error comes its number.
+// numbers stores the features from index first on in dst. It stops at the first invalid value and returns its index.
 func (r *rowReader) numbers(dst []float32, first int) (wrong int, err error) {
 	if r.fixed != nil {
 		wrong, err = r.fixed.numbers(dst[first:], r.features[first:])
@@ -148,6 +157,7 @@ func (r *rowReader) numbers(dst []float32, first int) (wrong int, err error) {
 	return 0, nil
 }
 
+// ReadStrings implements RecordReader.
 func (r *rowReader) texts() ([]string, error) {
 	r.collect = r.open && r.wanted == nil
 	if err := r.read(); err != nil {
@@ -178,7 +188,7 @@ func (r *rowReader) texts() ([]string, error) {
 	return r.texted, nil
 }
 
-// field returns what the last record has in a column, valid until the next call.
+// Value returns the current record's value in a column. It is valid until the next call.
 func (r *rowReader) field(column int) *field {
 	switch {
 	case r.fixed != nil:
@@ -191,7 +201,7 @@ func (r *rowReader) field(column int) *field {
 	return &r.value
 }
 
-// asked returns the place of a column that somebody asked for by its name, or -1.
+// Index returns the index of a column that is already in the header, or -1.
 func (r *rowReader) asked(column string) int {
 	if place, known := r.placeOf(column); known {
 		return place
@@ -199,7 +209,8 @@ func (r *rowReader) asked(column string) int {
 	return -1
 }
 
-// find returns the place of a column that a record names, or -1 if nobody asked for it.
+// Find returns the index of a column that a record names, or -1 if the caller did not request it. If Collect is set, it
+// adds new columns to the header.
 func (r *rowReader) find(column string) (place int, err error) {
 	place, known := r.placeOf(column)
 	switch {
@@ -216,7 +227,8 @@ func (r *rowReader) find(column string) (place int, err error) {
 	return place, nil
 }
 
-// meet looks at a field that is no column, but may be one that was asked for, in another case. A record that lacks a column is nothing odd.
+// noteUnknownField checks whether an unknown field matches a requested column except in case. Records may omit columns,
+// so such a mismatch would otherwise be read silently as missing values.
 func (r *rowReader) meet(name string) {
 	if r.rules.asked == nil || r.strangers[name] || len(r.strangers) == maxColumns {
 		return
@@ -233,7 +245,7 @@ func (r *rowReader) meet(name string) {
 	}
 }
 
-// fill sets a field of a record that names its columns. The place is one that find has returned.
+// Fill sets the current record's value in a column that Find returned. It ignores the column -1.
 func (r *rowReader) fill(place int, f field) error {
 	if place < 0 {
 		return nil
@@ -250,40 +262,42 @@ func (r *rowReader) fill(place int, f field) error {
 	return nil
 }
 
-// field is a value of a record. The same value is the same number, the same category and the same class in every format.
+// Value is a typed value of a record. Equal values yield the same number, category and class in every format.
 type field struct {
 	kind    kind
-	string  string // of a word, decimal or list
-	exact   bool   // A decimal keeps all its digits, see edition.EqualValues.
-	integer int64  // of an integer or boolean
+	string  string // for String, Decimal and List
+	exact   bool   // A Decimal keeps all its digits; see edition.EqualValues.
+	integer int64  // for Integer and Boolean
 	float   float64
 }
 
+// Kind is the type of a Value.
 type kind uint8
 
+// The kinds of values.
 const (
 	absent  kind = iota // The record does not name the column.
-	missing             // It says that there is nothing.
+	missing             // an explicit missing value
 	word
-	decimal // a number as somebody wrote it
+	decimal // a number in its original notation
 	integer
 	boolean
 	float32Number
 	float64Number
-	// What follows is no single value.
-	list   // of texts
-	nested // a structure, or a list of lists
+	// The remaining kinds are not scalars.
+	list   // strings joined by ListSeparator
+	nested // a struct, or a list of lists
 )
 
-// listField returns a list as the text that it would be in a CSV file, for categories such as each(genres).
+// ListValue returns a list in the form that it has in a CSV file, for categories such as each(genres).
 func listField(texts []string) field {
 	return field{kind: list, string: strings.Join(texts, listSeparator)}
 }
 
-// listSeparator is what each(column) expects between the values of a list.
+// ListSeparator is the separator that each(column) expects between the elements of a list.
 const listSeparator = "|"
 
-// number returns a value as a finite float32. See parseNumber for errors.
+// Number returns the value as a finite float32. Its errors are like those of ParseNumber.
 func (f *field) number() (float32, error) {
 	switch f.kind {
 	case integer, boolean:
@@ -300,12 +314,13 @@ func (f *field) number() (float32, error) {
 	return missingNumber, errMissing
 }
 
+// Errors for values that are not scalars.
 var (
 	errList   = errors.New("expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'")
 	errNested = errors.New("the value is a struct, not a scalar; add the column to 'ignore'")
 )
 
-// single returns a value as text, unless it is no single value.
+// flatText is like Text, but returns an error for a nested value.
 func (f *field) single() (string, error) {
 	if f.kind == nested {
 		return "", errNested
@@ -313,7 +328,7 @@ func (f *field) single() (string, error) {
 	return f.text(), nil
 }
 
-// checkName refuses numbers that name no category. text is that of the field.
+// checkName rejects numbers that are not valid categorical values. text is the result of Text.
 func (f *field) checkName(e edition.Edition, text string) error {
 	switch f.kind {
 	case decimal:
@@ -326,7 +341,7 @@ func (f *field) checkName(e edition.Edition, text string) error {
 	return nil
 }
 
-// text returns a value as text: numbers in their shortest form, and nothing for a value that is missing, or is none.
+// Text returns the value as a string, with numbers in their shortest form. It is empty for missing and nested values.
 func (f *field) text() string {
 	switch f.kind {
 	case word, list:

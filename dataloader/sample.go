@@ -7,14 +7,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// maxSampled is the greatest number of records in the sample of a Profile, and maxSampledValues bounds it in wide tables.
+// maxSampled limits the records in the sample of a Profile. maxSampledValues reduces that limit for wide tables.
 const (
 	maxSampled       = 2048
 	maxSampledValues = 1 << 20
 )
 
-// sample keeps what the columns of the record in hand hold if its number is a multiple of the stride. With too many records in the
-// sample every second one leaves and the stride doubles, so that they are spread evenly over all records, however many come.
+// sample adds the current record to the sample if its index is a multiple of the stride. When the sample is full, every
+// second record is dropped and the stride doubles, so the sample stays evenly spaced over any number of records.
 func (p *profiler) sample(places []int, texts []string) {
 	if p.stride == 0 {
 		p.stride = 1
@@ -25,7 +25,7 @@ func (p *profiler) sample(places []int, texts []string) {
 	at := p.Records / p.stride
 	for i, text := range texts {
 		c := &p.columns[places[i]]
-		for len(c.sample) < at { // Records before this file, or before the column, had no value.
+		for len(c.sample) < at { // Earlier records lacked this column.
 			c.sample, c.sampleNumbers = append(c.sample, 0), append(c.sampleNumbers, math.NaN())
 		}
 		hash, number := uint64(0), math.NaN()

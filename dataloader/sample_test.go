@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The sample is small, has records from all over a table, and keeps the columns in step.
+// The sample is bounded, covers the whole table, and has the same records for all columns.
 func TestSampleIsSpreadOverAllRecords(t *testing.T) {
 	const records = 10_000
 	var text strings.Builder
@@ -33,6 +33,6 @@ func TestSampleIsSpreadOverAllRecords(t *testing.T) {
 		}
 	}
 	if share := float64(late) / float64(len(gap)); share < 0.49 || share > 0.51 {
-		t.Errorf("a share of %v has a value, want a half", share)
+		t.Errorf("fraction with a value is %v, want 0.5", share)
 	}
 }

@@ -13,46 +13,47 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Opener opens an input file. It is given from outside, so that this package decodes and decides but touches nothing:
-// worker.OpenFile is the one of running processes.
+// Opener opens an input file. The caller supplies it, so that this package performs no I/O of its own; package source
+// has the implementations.
 type Opener func(ctx context.Context, path string) (Input, error)
 
-// Input is an open input file, wherever it lies. Read gives its content from front to back; ReadAt gives any part of it and does
-// not change what Read gives next. One goroutine uses it at a time.
+// Input is an open input file, local or remote. Read is sequential; ReadAt does not change its position. An Input is
+// used by one goroutine at a time.
 type Input interface {
 	io.ReadCloser
 	io.ReaderAt
-	// Size is the number of bytes.
+	// Size returns the size in bytes.
 	Size() int64
 }
 
-// blockReader reads the records of one file in order.
+// Reader reads the records of one file in order. It is the interface between package dataloader and a file format. A
+// caller uses either ReadBlock or ReadStrings, not both.
 type blockReader interface {
-	// columns returns the layout, by which the caller says what to read before the first record.
+	// Columns returns the layout, through which the caller selects columns before it reads the first record.
 	columns() *layout
-	// read replaces the content of a block by the next records, none if all are left out. It returns io.EOF after the last ones.
+	// ReadBlock overwrites b with the next records. b is empty if all of them were skipped as invalid. After the last
+	// record, ReadBlock returns io.EOF.
 	read(b *block) error
-	// texts reads all columns of a record as text, valid until the next call, whatever the layout says. One reader is used for
-	// read or for texts.
+	// ReadStrings returns the next record with one string per column, regardless of which features are bound. The slice
+	// is valid until the next call.
 	texts() ([]string, error)
-	// wrong says where the last record of texts has a column, before an error about its value.
+	// WrapError prefixes err with the position of a column in the last record that ReadStrings returned.
 	wrong(column int, err error) error
 }
 
-// recordReader is what recordBlocks makes a blockReader of.
+// RecordReader reads one record at a time. BlockReader adapts it to Reader.
 type recordReader interface {
 	columns() *layout
 	texts() ([]string, error)
-	// next reads a record: its numeric features into dst, which has a place for each, the keys of its categories into those of the
-	// layout, and its label. It returns io.EOF after the last one.
+	// ReadRecord stores the features of the next record in dst and its category keys in Layout.Keys, and returns its
+	// label. After the last record, it returns io.EOF.
 	next(dst []float32) (label string, err error)
-	// errorf puts the place of a column in the last record before a message.
+	// Errorf returns a RecordError for a column of the last record.
 	errorf(column int, format string, args ...any) error
 }
 
-// scan reads all records of a file in order. begin binds the reader to its columns once the header is known; a file without any content
-// has none, and no records. The file is returned with its size and SHA-256; if f already has a SHA-256, other content is an error that
-// names the file.
+// scan reads all records of a file in order. It calls bind once the header is known, unless the file is empty. It
+// returns f with its size and SHA-256. If f already has a SHA-256 and the content differs, the error names the file.
 func scan(ctx context.Context, open Opener, f File, rules rules, begin func(*layout) error, visit visitor) (File, error) {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
@@ -66,7 +67,7 @@ func scan(ctx context.Context, open Opener, f File, rules rules, begin func(*lay
 	if ctx.Err() != nil {
 		return File{}, context.Cause(ctx)
 	}
-	// This comes first: what is wrong with the records of another file is beside the point.
+	// A digest mismatch takes precedence: decoding errors in a file that has changed are misleading.
 	read, err := in.verify(f)
 	if err != nil {
 		return File{}, err
@@ -81,14 +82,14 @@ type input struct {
 	file   Input
 	hash   hash.Hash
 	bytes  int64
-	labels *input // of an IDX file with images
+	labels *input // the label file of an IDX image file
 
 	options  FileOptions
-	sample   *fileSample // infers the options while the file is opened, unless it is nil
-	unpacked string      // the format of the table, once a ZIP archive is open
+	sample   *fileSample // if not nil, infers the options while the file is opened
+	unpacked string      // format of the table inside a ZIP archive, once it is open
 }
 
-// openInput opens a file, and with it the one that has its labels. The caller closes both by close.
+// openInput opens a file, and its label file if it has one. The caller must call close.
 func openInput(ctx context.Context, open Opener, f File, rules rules) (*input, error) {
 	file, err := open(ctx, f.Path)
 	if err != nil {
@@ -104,13 +105,13 @@ func openInput(ctx context.Context, open Opener, f File, rules rules) (*input, e
 }
 
 func (in *input) close() {
-	_ = in.file.Close() // read only: there is nothing to lose
+	_ = in.file.Close() // read only
 	if in.labels != nil {
 		in.labels.close()
 	}
 }
 
-// Read reads the content as it is stored.
+// Read reads the raw bytes of the file and hashes them.
 func (in *input) Read(p []byte) (int, error) {
 	n, err := in.file.Read(p)
 	in.hash.Write(p[:n])
@@ -118,7 +119,8 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// decoder returns a reader for the format that the path tells, or an emptyFile.
+// newReader returns a reader for the file's format, with the rules and constants applied. For a file without content,
+// the error is a *tabular.EmptyFileError.
 func (in *input) decoder() (blockReader, error) {
 	r, err := in.open()
 	if err != nil {
@@ -205,7 +207,7 @@ func (in *input) records(p payload) (recordReader, error) {
 	return in.delimited(name, plainText(content), false)
 }
 
-// images reads an IDX file together with its labels.
+// openIDX returns a reader for an IDX image file and its label file.
 func (in *input) images(name string, content io.Reader) (recordReader, error) {
 	if in.labels == nil {
 		return nil, fmt.Errorf("%s: no matching label file found", name)
@@ -226,7 +228,7 @@ func (in *input) images(name string, content io.Reader) (recordReader, error) {
 	return newIDXReader(images, labels)
 }
 
-// decode decodes the content and hands all records to visit.
+// decode passes all records of the file to visit.
 func (in *input) decode(ctx context.Context, begin func(*layout) error, visit visitor) error {
 	r, err := in.decoder()
 	if err != nil {
@@ -248,7 +250,7 @@ func (in *input) decode(ctx context.Context, begin func(*layout) error, visit vi
 			return err
 		}
 		if b.rows == 0 {
-			continue // All were left out.
+			continue // All records of the block were skipped.
 		}
 		if err := visit(&b); err != nil {
 			return fmt.Errorf("%s, in the %d records starting at record %d: %w", nameOf(in.path), b.rows, number, err)
@@ -256,9 +258,8 @@ func (in *input) decode(ctx context.Context, begin func(*layout) error, visit vi
 	}
 }
 
-// verify reads what the decoder left, so that the hash covers the whole file, and compares it with that of f if there is one. Of a
-// format that is read in parts that is all: the hash is then of what the file holds after it was decoded, so a change before is
-// seen too.
+// verify hashes the bytes that the decoder has not read, and compares the digest with that of f, if any. Random-access
+// formats are hashed entirely here, after decoding, so a change during decoding is detected too.
 func (in *input) verify(f File) (File, error) {
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return File{}, err

@@ -9,21 +9,21 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
 )
 
-// separators may stand between the fields of a CSV file.
+// separators are the characters that may separate fields.
 const separators = dialect.Separators
 
-// separatorOf finds out which character separates the fields of a CSV file. The header alone decides, so every reader of the file
-// agrees, and what the records hold changes nothing:
+// detectSeparator determines the field separator from the header alone, so that all readers of a file agree regardless
+// of its records:
+//   - A comma, if it splits the header.
+//   - Otherwise the only other candidate that does: a semicolon, a tab or a vertical bar.
+//   - In a .tsv file, a tab takes precedence.
 //
-//   - A comma does if it divides the header.
-//   - Otherwise the one other character that does: a semicolon, a tab or a vertical bar.
-//   - In a file that is called .tsv a tab comes first.
-//
-// It is an error if the header leaves a doubt: if two others divide it, or if a semicolon or a tab makes as many names of it as a comma
-// does. A vertical bar beside commas is none, since names such as genre=a|b are common. What stands in quotes divides nothing.
+// An ambiguous header is an error: two other candidates split it, or a semicolon or tab yields as many names as a
+// comma. A vertical bar next to commas is not ambiguous, because names such as genre=a|b are common. Quoted text is
+// never split.
 func separatorOf(name string, r *fieldReader, isLoose bool) (byte, error) {
 	names, found, below := r.divisions()
-	if r.loose = isLoose; len(found) == 0 && isLoose { // A name may have a quote in it.
+	if r.loose = isLoose; len(found) == 0 && isLoose { // A name may contain a stray quote.
 		names, found, below = r.divisions()
 	}
 	bare, _ := compressionOf(strings.ToLower(name))
@@ -33,7 +33,7 @@ func separatorOf(name string, r *fieldReader, isLoose bool) (byte, error) {
 	case len(found) == 0 && r.hasSpacesBetween():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in a,b,c", name)
 	case len(found) == 0:
-		return ',', nil // There is one column, or the header is broken, which its reader explains.
+		return ',', nil // The file has one column, or a malformed header, which readHeader reports.
 	case strings.HasSuffix(bare, tabbed) && names['\t'] > 1:
 		return '\t', nil
 	case found[0] == ',':
@@ -48,8 +48,8 @@ func separatorOf(name string, r *fieldReader, isLoose bool) (byte, error) {
 	return found[0], nil
 }
 
-// divisions tries all separators: how many names the header has with each, which of them divide it, and the most fields of the line
-// below.
+// trySeparators splits the header with each candidate. It returns the number of names for each, the candidates that
+// yield more than one, and the most fields in any of the next records.
 func (r *fieldReader) divisions() (names map[byte]int, found []byte, below int) {
 	names = make(map[byte]int, len(separators))
 	for _, separator := range []byte(separators) {
@@ -62,7 +62,7 @@ func (r *fieldReader) divisions() (names map[byte]int, found []byte, below int) 
 	return names, found, below
 }
 
-// separatorFor finds out which character divides the first record into as many fields as there are columns.
+// separatorFor returns the candidate that splits the first record into one field per column.
 func separatorFor(name string, r *fieldReader, columns []string, candidates string) (byte, error) {
 	found := 0
 	for _, separator := range []byte(candidates) {
@@ -85,8 +85,8 @@ func separatorFor(name string, r *fieldReader, columns []string, candidates stri
 	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s", name, found, len(columns), strings.Join(columns[:min(len(columns), listed)], ", "))
 }
 
-// namesAny reports whether the first line has one of these names, whatever separates them. Case does not matter: such a line has names, too,
-// and its reader then says which one is written in another way.
+// firstLineHasAny reports whether the first line contains one of the names, with any separator. It ignores case: such a
+// line is still a header, and binding the columns then reports the mismatch.
 func (r *fieldReader) namesAny(names []string) bool {
 	isName := func(field string) bool {
 		field = strings.TrimSpace(field)
@@ -98,7 +98,7 @@ func (r *fieldReader) namesAny(names []string) bool {
 	})
 }
 
-// hasSpacesBetween reports whether the first two lines, whose text is there, look like columns of numbers with spaces between them.
+// isSpaceSeparated reports whether the first two lines of the chunk look like space-separated columns of numbers.
 func (r *fieldReader) hasSpacesBetween() bool {
 	first, rest, _ := strings.Cut(strings.TrimSpace(r.text[r.at:]), "\n")
 	second, _, _ := strings.Cut(rest, "\n")
@@ -111,11 +111,11 @@ func doubtful(name string, a, b byte) error {
 	return fmt.Errorf("%s: the separator is ambiguous, because the header contains both %q and %q; quote the names that contain one of them, or set read: {separator: %q}", name, a, b, strings.Replace(string(b), "\t", "tab", 1))
 }
 
-// peekedRecords is how many records below the first line are looked at: titles seldom have more lines.
+// peekedRecords is the number of records after the first that peek examines. Titles rarely have more lines.
 const peekedRecords = 10
 
-// peek returns the fields that the first record has with a separator, and those of the next one that is not empty. There are none of a record
-// that cannot be read so. The reader stays before the first record.
+// peek returns the fields of the first record and of the next non-blank one, using the given separator. A record that
+// cannot be parsed yields nil. The scanner stays positioned before the first record.
 func (r *fieldReader) peek(separator byte) (first, second []string) {
 	r.separator = separator
 	fields, err := r.record()
@@ -123,7 +123,7 @@ func (r *fieldReader) peek(separator byte) (first, second []string) {
 		r.line = 0
 		fields, err = r.record()
 	}
-	quote := r.quote // still the first one
+	quote := r.quote // still the chunk's first quote
 	if err == nil {
 		first = slices.Clone(fields)
 		r.widest = 0

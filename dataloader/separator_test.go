@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The same values are the same data, whatever separates them and whatever a spreadsheet put before and behind them.
+// The separator, a byte order mark and the line endings do not affect the data.
 func TestSeparators(t *testing.T) {
 	d := Description{Files: []File{write(t, "a.csv", table(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
 	want := load(t, d)

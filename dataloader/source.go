@@ -15,30 +15,31 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Source is a table whose records are read as they are written, to look at them or to copy them into another file: 007 stays 007, 1.10
-// does not become 1.1, and a time keeps its fractions and its zone. Lists are texts such as comedy|drama, as in a CSV file.
+// Source reads a table's values exactly as they are written, for display or for copying to another file: 007 stays 007,
+// 1.10 does not become 1.1, and a time keeps its fractional seconds and its zone. Lists are strings such as
+// comedy|drama, as in a CSV file.
 type Source struct {
-	// Files of one format with the same columns, in any order.
+	// Files have the same format and the same columns, in any column order.
 	Files []File
 	// Header names the columns of CSV files whose first line is a record.
 	Header []string
-	// MissingValues are the texts that stand for a missing value; nil for the usual ones.
+	// MissingValues are the strings that denote a missing value; nil selects the defaults.
 	MissingValues []string
 	// Edition selects the rules. The default is the newest edition, and the earliest that Source implements is 2.
 	Edition edition.Edition
 }
 
-// Place is where a record is: errors about its fields begin with that.
+// Place identifies the current record of a Source, for use in errors about its fields.
 type Place struct {
 	placed
 	name   string
 	record int64
 }
 
-// Wrong says where a field of the record is, before an error about it.
+// Wrong prefixes err with the position of a field in the current record.
 func (p *Place) Wrong(field int, err error) error { return p.wrong(field, err) }
 
-// NewSource returns a source of files, sorted as a data set has them.
+// NewSource returns a Source for files, which it sorts as a Dataset does.
 func NewSource(files []File, header, missingValues []string) (Source, error) {
 	if len(files) == 0 {
 		return Source{}, errors.New("data: no files to read")
@@ -55,11 +56,11 @@ func (s Source) rules() rules {
 	return rules{edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), header: s.Header, missingValues: s.MissingValues, exact: true}
 }
 
-// Markers are the texts that stand for a missing value.
+// Markers returns the strings that denote a missing value.
 func (s Source) Markers() model.Markers { return s.rules().markers() }
 
-// Names returns the names of all columns, in the order of the first file that has a record. Files whose records name their columns are read
-// for it.
+// Names returns the names of all columns, in the order of the first non-empty file. Headerless files are read
+// completely to find them.
 func (s Source) Names(ctx context.Context, open Opener) ([]string, error) {
 	format, err := s.Files[0].format()
 	if err != nil {
@@ -95,8 +96,8 @@ func (s Source) header(ctx context.Context, open Opener, f File) ([]string, erro
 	return slices.Clone(r.columns().header), nil
 }
 
-// Read calls visit with the fields of some columns for every record, in order. The slice is valid until visit returns, its texts for good.
-// Other content than that which a file had when the run was submitted is an error, at its end.
+// Read calls visit with the given columns of every record, in order. The slice is valid until visit returns; its
+// strings remain valid. If a file has changed since the run was submitted, Read fails after reading that file.
 func (s Source) Read(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
 	for _, f := range s.Files {
 		if err := s.readFile(ctx, open, f, columns, visit); err != nil {
@@ -164,18 +165,19 @@ func visitTexts(ctx context.Context, r blockReader, columns []string, visit func
 	return context.Cause(ctx)
 }
 
-// exactText returns a value as it is written. What is missing is empty.
+// exactText returns the value as it is written, or "" if it is missing.
 func (f *field) exactText() string {
 	switch f.kind {
 	case word, list:
 		return f.string
 	case decimal:
-		return strings.TrimPrefix(f.string, "+") // LibSVM has +1.
+		return strings.TrimPrefix(f.string, "+") // LibSVM labels are often written +1.
 	}
 	return f.text()
 }
 
-// Plain returns a field of the record as data sets have it: what a model has learned of.
+// Plain returns a field of the record in the canonical form that datasets use, which is the form that a model was
+// trained on.
 func (p *Place) Plain(field int, text string) string {
 	switch r := p.reader.(type) {
 	case *recordBlocks:
@@ -184,7 +186,7 @@ func (p *Place) Plain(field int, text string) string {
 		}
 	case *parquetReader:
 		text = strings.TrimSpace(text)
-		if at := strings.LastIndexByte(text, '.'); at > len("15:04:05")-1 && text[at-3] == ':' && text[at-6] == ':' { // fractions of a second
+		if at := strings.LastIndexByte(text, '.'); at > len("15:04:05")-1 && text[at-3] == ':' && text[at-6] == ':' { // Drop fractional seconds.
 			zone := strings.TrimLeft(text[at+1:], "0123456789")
 			return text[:at] + zone
 		}
@@ -192,7 +194,7 @@ func (p *Place) Plain(field int, text string) string {
 	return text
 }
 
-// Number reads a field of the record as data sets do. It is NaN if the value is missing.
+// Number parses a field of the record as datasets do. It returns NaN if the value is missing.
 func (p *Place) Number(field int, text string) (float32, error) {
 	if number, ok := smallNumber(text); ok && text != "" {
 		return number, nil
@@ -208,10 +210,10 @@ func (p *Place) Number(field int, text string) (float32, error) {
 	return number, nil
 }
 
-// Later returns where the record is, for errors that come when the reader is elsewhere.
+// Later returns the record's position in a form that stays valid after the reader has advanced.
 func (p *Place) Later() RecordPlace { return RecordPlace{p.name, p.record} }
 
-// RecordPlace is the number of a record in its file, from 1.
+// RecordPlace is the 1-based number of a record in its file.
 type RecordPlace struct {
 	File   string
 	Record int64
@@ -219,7 +221,8 @@ type RecordPlace struct {
 
 func (p RecordPlace) String() string { return fmt.Sprintf("%s, record %d", p.File, p.Record) }
 
-// Quantity reads a number of a table with all its digits, in all forms that data sets know. It is NaN if the value is missing.
+// Quantity parses a number at float64 precision, in any notation that datasets accept. It returns NaN if the value is
+// missing.
 func Quantity(text string, markers *model.Markers) (float64, error) {
 	if x, ok := smallNumber(text); ok && text != "" && !markers.HasNumbers() {
 		return float64(x), nil
@@ -238,7 +241,7 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 	return 0, wrongNumber(text, strconv.ErrSyntax)
 }
 
-// Where returns the file and the line, or the row, of a field.
+// Where returns the file and the line or row of a field.
 func (p *Place) Where(field int) string {
 	where, _, _ := strings.Cut(p.Wrong(field, errMissing).Error(), ": column ")
 	return where

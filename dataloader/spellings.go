@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// countSpellings counts the values of the categories' columns that come in several spellings.
+// trackSpellings makes a file's reader count the categorical values that have several spellings.
 func (s *survey) countSpellings(l *layout) {
 	for i := range l.categories.NumColumns() {
 		column := l.header[l.categories.Place(i)]
@@ -20,16 +20,18 @@ func (s *survey) countSpellings(l *layout) {
 	}
 }
 
-// maxVocabularyBytes bounds the texts of all columns in a schema, which goes wherever the model goes.
+// maxVocabularyBytes limits the total size of the vocabularies in a schema, which is copied wherever the model is.
 const maxVocabularyBytes = 256 << 10
 
-// vocabulary returns the values of the columns that are names, as far as they are few and short.
+// vocabulary returns the distinct values of each categorical column, for the columns whose values fit in the size
+// limit.
 func (s *survey) vocabulary() map[string][]string {
 	var all map[string][]string
 	room := maxVocabularyBytes
 	markers, quantities := model.NewMarkers(s.Edition, s.MissingValues), s.quantities()
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
-		// Only now it is known whether a column has numbers alone, so that more texts stand for a missing one.
+		// Only after the full pass is it known whether a column is numeric, in which case placeholders are missing
+		// values too.
 		inNumbers := slices.Contains(quantities, column)
 		texts := slices.DeleteFunc(s.spellings[column].Vocabulary(), func(text string) bool { return markers.Missing(text, inNumbers) })
 		size := 0
@@ -47,7 +49,7 @@ func (s *survey) vocabulary() map[string][]string {
 	return all
 }
 
-// tellSpellings tells how many values of each column of categories came in several spellings.
+// reportSpellings reports, for each categorical column, how many values had several spellings.
 func (s *survey) tellSpellings() {
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		if values, example := s.spellings[column].Several(); values > 0 && s.Merged != nil {
@@ -56,7 +58,8 @@ func (s *survey) tellSpellings() {
 	}
 }
 
-// tellCoarse tells which features lose much by being float32 numbers, such as seconds since 1970 within an hour.
+// reportPrecisionLoss reports the features that lose significant precision as float32, such as Unix times within one
+// hour.
 func (s *survey) tellCoarse() {
 	for i, name := range s.features {
 		m := &s.columns[i]
@@ -64,7 +67,7 @@ func (s *survey) tellCoarse() {
 		size := float32(math.Abs(m.mean))
 		step := float64(math.Nextafter32(size, math.MaxFloat32) - size)
 		limit := deviation / 16
-		if step < 1 { // Whole numbers lose nothing.
+		if step < 1 { // Integers are still exact.
 			limit = deviation / 2
 		}
 		if deviation > 0 && step > limit && s.Coarse != nil {
@@ -73,7 +76,7 @@ func (s *survey) tellCoarse() {
 	}
 }
 
-// tellForeign tells whether the file that was read has texts in another encoding than UTF-8.
+// reportEncoding reports the current file if it contained text that is not UTF-8.
 func (s *survey) tellForeign() {
 	if s.file != nil && s.file.foreign != nil && s.file.foreign.line > 0 && s.Foreign != nil {
 		s.Foreign(s.file.name, s.file.foreign.line)
@@ -81,10 +84,10 @@ func (s *survey) tellForeign() {
 	s.file = nil
 }
 
-// maxNamesInCase is how many different values a column has at most that may be names of a few things, written in different cases.
+// maxCaseCheckValues is the most distinct values for which a column is checked for values that differ only in case.
 const maxNamesInCase = 100
 
-// describeSpellings tells which values came in several spellings, and which differ in case alone.
+// describeSpellings fills in the values that have several spellings, and those that differ only in case.
 func (c *valueCounter) describeSpellings(column *Column) {
 	var values []*ValueCount
 	for _, value := range c.counts {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// member is a record as it is meant, whatever a file makes of it.
+// member is the logical content of a record, independent of its spelling in a file.
 type member struct {
 	user   *int64
 	active bool
@@ -24,7 +24,7 @@ type member struct {
 
 var cities = []string{"Zürich", "Köln", "Málaga", "Oslo", "naïve – €"}
 
-// spell returns one of the ways in which programs write the values of a record.
+// spell returns the record's values in randomly chosen spellings that programs produce.
 func (m member) spell(random *rand.Rand) (user, active, city, late string) {
 	pick := func(texts ...string) string { return texts[random.IntN(len(texts))] }
 	truth := func(is bool) string {
@@ -54,7 +54,7 @@ func parquetOf[R, T any](t *testing.T, members []R, row func(R) T) []byte {
 	return content.Bytes()
 }
 
-// TestSpellingsAndFormatsAreOneTable writes the same records in many ways. A model that is trained on them sees the same bits.
+// The same records in many spellings and formats must yield bit-identical tables.
 func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 	const seed = 7
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -164,10 +164,10 @@ func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 			want = table
 		}
 		if !slices.Equal(table.keys, want.keys) || !slices.Equal(table.categories, want.categories) || !slices.Equal(table.labels, want.labels) {
-			t.Errorf("seed %d: %s has %d keys and is another table than the first file, which has %d", seed, name, len(table.keys), len(want.keys))
+			t.Errorf("seed %d: %s differs from the first file: %d keys, want %d", seed, name, len(table.keys), len(want.keys))
 		}
 	}
-	// The first edition tells them apart.
+	// Edition 1 does not merge spellings.
 	d.Edition, d.Files = 1, []File{{Path: "mixed.csv"}}
 	content := bytes.ReplaceAll(bytes.ReplaceAll(files["mixed.csv"], []byte("True"), []byte("1")), []byte("False"), []byte("0"))
 	train, _, err := Describe(t.Context(), openBytes(bytes.ToValidUTF8(content, nil)), d)
@@ -176,7 +176,7 @@ func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 	}
 }
 
-// Numbers are compared digit by digit, in formats that have a type for them, too.
+// Long numbers are compared by their digits, even in formats with a numeric type.
 func TestLongNumbersAreOtherValues(t *testing.T) {
 	const a, b = "12345678901234567890", "12345678901234567891"
 	var want []uint64

@@ -14,34 +14,35 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Storage is how a file with types has the values of a column.
+// Storage is the type in which a typed format stores a column.
 type Storage string
 
-// The ways to store values. A column of numbers is one of text if it could not be written back as it was: 007, or 1.5 beside 1.50.
+// The storage types. A numeric column is stored as text if no other type preserves its notation, as with 007, or 1.5
+// next to 1.50.
 const (
 	StoreText    Storage = "text"
-	StoreInteger Storage = "integer" // of 64 bits
-	StoreNumber  Storage = "number"  // of 64 bits, floating
-	StoreSingle  Storage = "single"  // of 32 bits, floating
+	StoreInteger Storage = "integer" // int64
+	StoreNumber  Storage = "number"  // float64
+	StoreSingle  Storage = "single"  // float32
 	StoreBoolean Storage = "boolean"
-	StoreDecimal Storage = "decimal" // with as many decimals in each value
+	StoreDecimal Storage = "decimal" // a fixed number of decimal places
 	StoreDate    Storage = "date"
 	StoreTime    Storage = "time" // a date with a time of day
 )
 
-// Field is a column of a table as a Source has it.
+// Field is the name and type of a column, as a Source reports it.
 type Field struct {
 	Name    string  `json:"name"`
 	Storage Storage `json:"storage"`
-	// Decimals of a StoreDecimal, or of the seconds of a StoreTime: 3, 6 or 9.
+	// Decimals is the number of decimal places of a StoreDecimal, or of the seconds of a StoreTime (3, 6 or 9).
 	Decimals int `json:"decimals,omitempty"`
-	// Instant says that a StoreTime is one on all clocks of the world, and not the time of some clock.
+	// Instant means that a StoreTime is an absolute instant rather than a local time without a zone.
 	Instant bool `json:"instant,omitempty"`
-	// Quantity says that all values are numbers, however they are stored.
+	// Quantity means that all values are numbers, regardless of how they are stored.
 	Quantity bool `json:"quantity,omitempty"`
 }
 
-// Fields finds out what some columns hold. Parquet files say it, others are read for it.
+// Fields returns the types of the given columns. Parquet files declare them; other files are read to infer them.
 func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Field, error) {
 	if first, err := s.Files[0].format(); err != nil || first == formatParquet {
 		return s.typedFields(ctx, open, columns)
@@ -79,10 +80,10 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 	return fields, nil
 }
 
-// observer finds the narrowest type that gives all values of a column back as they are.
+// storageInferrer finds the narrowest storage type that preserves all values of a column exactly.
 type observer struct {
 	values     int
-	noQuantity bool // Some value is no number at all. The others say what it cannot be stored as.
+	noQuantity bool // Some value is not a number. The other flags each rule out one storage type.
 	noInteger  bool
 	noNumber   bool
 	noDecimal  bool
@@ -115,7 +116,7 @@ func (o *observer) add(text string, markers *model.Markers) {
 	o.noNumber = o.noNumber || decimals > 0 && text[len(text)-1] == '0' || whole+decimals > 15
 }
 
-// isQuantity reports whether a text is a number to compute with, and not a code such as 007.
+// isQuantity reports whether text is a number to compute with, rather than a code such as 007.
 func isQuantity(text string) bool {
 	if _, err := parseNumber(text); err != nil {
 		return false
@@ -124,8 +125,8 @@ func isQuantity(text string) bool {
 	return len(digits) < 2 || digits[0] != '0' || strings.ContainsAny(digits, ".eE")
 }
 
-// plainDigits counts the digits of a number such as -12.50 before and behind its point. Others, and those with needless zeros in front, are
-// not plain.
+// plainDigits counts the digits before and after the point of a number such as -12.50. ok is false for other notations
+// and for leading zeros.
 func plainDigits(text string) (whole, decimals int, ok bool) {
 	text = strings.TrimPrefix(text, "-")
 	before, behind, hasPoint := strings.Cut(text, ".")
@@ -135,7 +136,8 @@ func plainDigits(text string) (whole, decimals int, ok bool) {
 	return len(before), len(behind), true
 }
 
-// isScientific finds numbers such as 1.5e-07, as programs write them. People and product codes have 12E5.
+// isScientific reports whether text is a number such as 1.5e-07, as programs write it. It rejects 12E5, which is more
+// likely a product code.
 func isScientific(text string) bool {
 	_, exponent, found := strings.Cut(text, "e")
 	if !found || len(exponent) < 3 || exponent[0] != '-' && exponent[0] != '+' {
@@ -162,7 +164,7 @@ func (o *observer) field(name string) Field {
 	return f
 }
 
-// FieldOf returns a column that has none but these values.
+// FieldOf infers the type of a column from all of its values.
 func FieldOf(name string, values []string) Field {
 	var o observer
 	markers := Source{}.Markers()
@@ -172,7 +174,7 @@ func FieldOf(name string, values []string) Field {
 	return o.field(name)
 }
 
-// typedFields reads the types of columns in Parquet files. Where files differ, a column is text.
+// declaredFields returns the column types that Parquet files declare. If the files disagree, the column is text.
 func (s Source) typedFields(ctx context.Context, open Opener, columns []string) (fields []Field, err error) {
 	for _, f := range s.Files {
 		in, err := openInput(ctx, open, f, s.rules())
@@ -234,7 +236,7 @@ func (in *input) typedFields(columns []string) ([]Field, error) {
 	return fields, nil
 }
 
-// describe says how the values of a column are stored, as far as others than texts can be written again.
+// describe fills in the storage type of the column. It leaves f as text if the type cannot be written back.
 func (c *parquetColumn) describe(f *Field) {
 	switch logical := c.logical.(type) {
 	case nil, *format.IntType:
@@ -270,10 +272,10 @@ func (c *parquetColumn) describe(f *Field) {
 	}
 }
 
-// maxFields bounds the columns of a table that is written.
+// maxFields limits the columns of an output table.
 const maxFields = maxColumns
 
-// CheckFields finds names that a table cannot have.
+// CheckFields returns an error if the column names or their number are invalid for a table.
 func CheckFields(fields []Field) error {
 	seen := make(map[string]bool, len(fields))
 	for _, f := range fields {
@@ -291,7 +293,7 @@ func CheckFields(fields []Field) error {
 	return nil
 }
 
-// FieldNamed returns the place of a field, or -1.
+// FieldNamed returns the index of the named field, or -1.
 func FieldNamed(fields []Field, name string) int {
 	return slices.IndexFunc(fields, func(f Field) bool { return f.Name == name })
 }

@@ -7,24 +7,25 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Table holds the records of a Dataset, normalised and numbered from 0: in memory, or in the content of a file. It never changes,
-// so several goroutines may read it at once.
+// Table holds the normalized records of a Dataset, indexed from 0, in memory or in a memory-mapped file. It is
+// immutable and safe for concurrent use.
 type Table struct {
 	records  int
-	width    int // features of a record
+	width    int // features per record
 	features []float32
-	labels   []int32   // none if the label is a number
-	targets  []float32 // none if the label has classes
+	labels   []int32   // empty if the label is numeric
+	targets  []float32 // empty if the label is a class
 
-	numCategories int      // of a record
-	categories    []uint32 // places in keys
-	bags          []uint32 // where those of each category of each record begin, and their end; nil if each has one
+	numCategories int      // per record
+	categories    []uint32 // indexes into keys
+	bags          []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
 
-	disk *diskReader // nil for a table that is in memory
-	keys []uint64    // of all categories, ascending
+	disk *diskReader // nil unless ReadOnDemand enabled it
+	keys []uint64    // distinct keys of all categories, ascending
 }
 
-// Open reads the records of a dataset into memory. It fails, naming the file, if the content is not that which Describe has seen.
+// Open reads the records of a dataset into memory. If a file has changed since Describe read it, the error names the
+// file.
 func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	b, err := newBuilder(d)
 	if err != nil {
@@ -40,16 +41,17 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	}, nil
 }
 
-// Records is the number of records.
+// Records returns the number of records.
 func (t *Table) Records() int { return t.records }
 
-// Keys returns the keys of all categories in the table, ascending. It is read only.
+// Keys returns the distinct keys of all categories in ascending order. The caller must not modify them.
 func (t *Table) Keys() []uint64 { return t.keys }
 
-// NumCategories is the number of categories of a record.
+// NumCategories returns the number of categories per record.
 func (t *Table) NumCategories() int { return t.numCategories }
 
-// Batch copies records into b, whose slices it reuses if they are long enough. Their categories are places in Keys.
+// Batch copies the given records into b, reusing its slices if they are large enough. The batch's categories are
+// indexes into Keys.
 func (t *Table) Batch(records []int, b *model.Batch) {
 	if t.disk != nil {
 		for _, r := range records {
@@ -70,7 +72,7 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	}
 }
 
-// gatherLists does what gather does where a category may have any number of places.
+// gatherLists is gather for categories with a variable number of keys.
 func (t *Table) gatherLists(records []int, b *model.Batch) {
 	b.Categories, b.Bags = b.Categories[:0], append(b.Bags[:0], 0)
 	for _, r := range records {
@@ -83,13 +85,13 @@ func (t *Table) gatherLists(records []int, b *model.Batch) {
 	}
 }
 
-// gather overwrites dst with the values of some records, each of which has width values in column.
+// gather overwrites dst with the given records of a column that has width values per record.
 func gather[T float32 | int32 | uint32](dst, column []T, records []int, width int) []T {
 	dst = sparse.Resize(dst, len(records)*width)
 	if width == 0 {
 		return dst
 	}
-	// In a shuffled order every record waits for memory. The first loads of a block wait together.
+	// In shuffled order, every record is a cache miss. Touching a block of records first lets the misses overlap.
 	const block = 64
 	for first := 0; first < len(records); first += block {
 		some := records[first:min(first+block, len(records))]
@@ -102,7 +104,7 @@ func gather[T float32 | int32 | uint32](dst, column []T, records []int, width in
 				copy(to, from)
 				continue
 			}
-			//lint:ignore S1001 a call costs more than to copy a few values
+			//lint:ignore S1001 calling copy costs more than copying a few values
 			for j, v := range from {
 				to[j] = v
 			}
@@ -111,7 +113,7 @@ func gather[T float32 | int32 | uint32](dst, column []T, records []int, width in
 	return dst
 }
 
-// touch loads the first and the last value of each record. It returns something of them, so that no load is left out.
+// touch loads the first and the last value of each record. It returns their sum so that the compiler keeps the loads.
 //
 //go:noinline
 func touch[T float32 | int32 | uint32](column []T, records []int, width int) (sum T) {
@@ -121,8 +123,8 @@ func touch[T float32 | int32 | uint32](column []T, records []int, width int) (su
 	return sum
 }
 
-// View returns records without copying them if each follows the one before, as they do in the order of the files, and
-// otherwise copies them into memory like Batch. The batch is read only.
+// View returns the given records without copying if they are consecutive. Otherwise it copies them into memory, like
+// Batch. The result is read-only.
 func (t *Table) View(records []int, memory *model.Batch) model.Batch {
 	for i, r := range records {
 		if r != records[0]+i {
@@ -136,7 +138,8 @@ func (t *Table) View(records []int, memory *model.Batch) model.Batch {
 	return t.Block(records[0], records[0]+len(records))
 }
 
-// Block returns the records [first, end) without copying them: the batch is read only. Their categories are places in Keys.
+// Block returns the records [first, end) without copying, so the result is read-only. Its categories are indexes into
+// Keys.
 func (t *Table) Block(first, end int) model.Batch {
 	if t.disk != nil {
 		t.disk.useAhead(t, first, end)

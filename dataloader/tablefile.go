@@ -12,19 +12,20 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// tableHeader is the beginning of the file of a table. The sections follow, each at a multiple of 64 bytes: features, labels or
-// targets, bags, categories and keys, as Table has them; the last bytes are Magic again. All numbers are little-endian.
+// tableHeader is the start of a table file. It is followed by five sections, each aligned to 64 bytes and laid out as
+// in Table: features, labels or targets, bags, categories and keys. The file ends with Magic again. All numbers are
+// little-endian.
 type tableHeader struct {
 	Magic      [8]byte
-	IsNumber   uint64 // 1 if the label is a number, else 0
+	IsNumber   uint64 // 1 if the label is numeric, else 0
 	Records    uint64
-	Features   uint64 // of a record
-	Categories uint64 // of a record
-	Bags       uint64 // length of the section
-	Places     uint64 // length of the section with categories
+	Features   uint64 // per record
+	Categories uint64 // per record
+	Bags       uint64 // values in the bags section
+	Places     uint64 // values in the categories section
 	Keys       uint64
 	Sums       [numSections]uint32 // CRC-32C of each section
-	Sum        uint32              // and of all that comes before
+	Sum        uint32              // CRC-32C of the preceding header bytes
 }
 
 const (
@@ -33,13 +34,13 @@ const (
 	maxTableValues = maxTableBytes / 4
 )
 
-// tableMagic ends in the number of the format. It changes with all that changes a table of the same files: this layout, what keys
-// are made of, and how numbers are read.
+// tableMagic ends in the format version. Increment that for any change that yields a different table from the same
+// files: to this layout, to the derivation of keys, or to number parsing.
 var tableMagic = [8]byte([]byte("weirtab2"))
 
 var errDamagedTable = errors.New("the table file is damaged")
 
-// sections returns where each section begins, and last where they end.
+// sections returns the offset and size of each section. The extra offset is the end of the last section.
 func (h *tableHeader) sections() (begin [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
 		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Bags), 4 * int64(h.Places), 8 * int64(h.Keys),
@@ -53,8 +54,8 @@ func (h *tableHeader) sections() (begin [numSections + 1]int64, sizes [numSectio
 
 func align(offset int64) int64 { return (offset + sectionFactor - 1) / sectionFactor * sectionFactor }
 
-// Name identifies the table of a dataset among all others: by the content of its files and by all that is made of it. It is empty
-// if the dataset does not say what its files contain.
+// Name returns the cache key of the dataset's table: a digest of the files' contents and of all settings that affect
+// decoding. It is empty if a file has no SHA-256.
 func (d Dataset) Name() string {
 	for _, f := range d.Files {
 		if f.SHA256 == "" || f.Labels != nil && f.Labels.SHA256 == "" {
@@ -67,14 +68,14 @@ func (d Dataset) Name() string {
 		Dataset  Dataset
 	}{string(tableMagic[:]), kernel.Numerics, d})
 	if err != nil {
-		return "" // A number that is not finite came from somewhere else than Describe.
+		return "" // The dataset has a non-finite number, so Describe did not produce it.
 	}
 	sum := sha256.Sum256(description)
 	return hex.EncodeToString(sum[:])
 }
 
-// Write reads the records of a dataset like Open, and writes their table to a new file, for Map. It keeps no records in memory, but
-// every key that they have: up to a hundred bytes for each.
+// Write decodes a dataset like Open, but writes the table to a new file for Map. It keeps no records in memory, only
+// the distinct keys, at up to 100 bytes each.
 func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b, err := newBuilder(d)
 	if err != nil {
@@ -84,7 +85,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if hasLists(b.wanted) {
 		h.Bags = h.Records*h.Categories + 1
 	}
-	// Only the last two sections have a length that follows from the records, and they are whole one after the other.
+	// Only the sizes of the last two sections depend on the data, and those sections are written one after the other.
 	begin, _ := h.sections()
 	b.features.file, b.features.offset = file, begin[0]
 	b.labels.file, b.labels.offset = file, begin[1]
@@ -117,7 +118,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	return err
 }
 
-// readTableHeader returns the header of a file whose sections are all there.
+// readTableHeader validates the header of a table file, including the file's length, and returns it.
 func readTableHeader(content []byte) (h tableHeader, err error) {
 	length := binary.Size(h)
 	if len(content) < length {
@@ -146,9 +147,9 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 	return h, nil
 }
 
-// Map returns the table in the content of a file that Write has made, without a copy: the content must stay as it is for as long as
-// the table, or what it has returned, is used. It must begin at a multiple of 64 bytes, as a mapped file does. Only the header is
-// checked: after damage elsewhere, which Verify would find, the table may panic.
+// Map returns the table in the content of a file that Write produced, without copying it. The content must be aligned
+// to 64 bytes, as a mapped file is, and must not change while the table or anything it returned is in use. Map checks
+// only the header: other corruption, which Verify detects, can make the table panic.
 func Map(content []byte) (*Table, error) {
 	h, err := readTableHeader(content)
 	if err != nil {
@@ -171,7 +172,7 @@ func Map(content []byte) (*Table, error) {
 	return t, nil
 }
 
-// Verify compares all of a file that Write has made with its checksums.
+// Verify checks all checksums of a file that Write produced.
 func Verify(content []byte) error {
 	h, err := readTableHeader(content)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// films returns a table with every kind of column that a data set can have.
+// films returns CSV text with every kind of column that a dataset supports.
 func films(records int, random *rand.Rand) string {
 	var text strings.Builder
 	text.WriteString("genres,year,length,country,stars\n")
@@ -27,7 +27,7 @@ func films(records int, random *rand.Rand) string {
 	return text.String()
 }
 
-// writeTable returns the content of a table's file.
+// writeTable returns the content of a dataset's table file.
 func writeTable(t testing.TB, d Dataset) []byte {
 	t.Helper()
 	file, err := os.Create(filepath.Join(t.TempDir(), "table"))
@@ -45,18 +45,18 @@ func writeTable(t testing.TB, d Dataset) []byte {
 	return content
 }
 
-// A table in a file gives what the same one in memory gives, whatever is asked of it.
+// A mapped table returns the same results as the same table in memory.
 func TestTableIsTheSameInAFile(t *testing.T) {
-	const records = 20_000 // more than a buffer holds, in some columns
+	const records = 20_000 // enough to flush the buffers of some columns
 	random := rand.New(rand.NewPCG(1, 2))
 	file := write(t, "films.csv", films(records, random))
 	ignored := []string{"genres", "country"}
 	for name, d := range map[string]Description{
-		"numbers":        {Label: "stars", Ignore: ignored},
-		"number to tell": {Label: "length", Predict: "number", Ignore: ignored},
-		"categories":     {Label: "stars", Categories: []string{"country", "year", "country * year"}, Ignore: []string{"genres", "length"}},
-		"lists":          {Label: "stars", Categories: []string{"country", "each(genres) * year"}},
-		"last records":   {Label: "stars", Categories: []string{"each(genres)", "country"}, HoldOut: "last"},
+		"numbers":       {Label: "stars", Ignore: ignored},
+		"numeric label": {Label: "length", Predict: "number", Ignore: ignored},
+		"categories":    {Label: "stars", Categories: []string{"country", "year", "country * year"}, Ignore: []string{"genres", "length"}},
+		"lists":         {Label: "stars", Categories: []string{"country", "each(genres) * year"}},
+		"last records":  {Label: "stars", Categories: []string{"each(genres)", "country"}, HoldOut: "last"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.Files, d.Holdout = []File{file}, 0.3
@@ -80,7 +80,7 @@ func TestTableIsTheSameInAFile(t *testing.T) {
 	}
 }
 
-// compareTables asks two tables the same questions.
+// compareTables compares random batches and blocks of two tables.
 func compareTables(t *testing.T, a, b *Table, random *rand.Rand) {
 	t.Helper()
 	if a.Records() != b.Records() || a.NumCategories() != b.NumCategories() || !reflect.DeepEqual(a.Keys(), b.Keys()) {
@@ -106,7 +106,7 @@ func compareTables(t *testing.T, a, b *Table, random *rand.Rand) {
 	}
 }
 
-// checkBags compares a batch that was copied with the records themselves.
+// checkBags compares the list categories of a copied batch with the table's records.
 func checkBags(t *testing.T, table *Table, records []int, b model.Batch) {
 	t.Helper()
 	if b.Bags == nil {
@@ -154,7 +154,7 @@ func TestDamagedTableIsRefused(t *testing.T) {
 		damaged := bytes.Clone(whole)
 		damaged[begin[i]+size-1] ^= 1
 		if Verify(damaged) == nil {
-			t.Errorf("a change in section %d passes", i)
+			t.Errorf("corruption in section %d was not detected", i)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func listsTable(t testing.TB) []byte {
 	return writeTable(t, train)
 }
 
-// FuzzTableFile holds for whatever bytes: what passes Verify can be read.
+// FuzzTableFile checks that any content that passes Verify can be read.
 func FuzzTableFile(f *testing.F) {
 	whole := listsTable(f)
 	f.Add(whole)

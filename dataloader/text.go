@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// ReadTexts calls visit with the fields of some columns as text, for every record of a dataset in the order in which Open numbers
-// them. Texts that stand for missing values are empty. The fields are valid until visit returns. It does not compare the files with their
-// checksums, as Open does.
+// ReadTexts calls visit with the given columns of every record of a dataset, as strings, in the same order as Open.
+// Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
+// digests.
 func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
 	markers := d.Schema.Markers()
 	inNumbers := make([]bool, len(columns))
@@ -49,14 +49,16 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 	return nil
 }
 
-// ReadRecords calls visit with the fields of some columns as text, for every record of a file of any format. The columns are found by their
-// names, in any order and among others. A CSV file that names none of them in its first line, or is bare, has no header: its columns are
-// these, in this order. A name that tells no format is one of CSV. wrong puts the place of a field before an error about it.
+// ReadRecords calls visit with the given columns of every record in a file of any format, as strings. Columns are
+// matched by name; the file may have them in any order, and may have others. If bare is set, or the first line of a CSV
+// file names none of the columns, the file has no header and exactly these columns. A file name without a known
+// extension means CSV. The function wrong prefixes an error with the position of a field.
 func ReadRecords(ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrong func(field int, err error) error) error) error {
 	return ReadRecordsWithNotes(ctx, open, path, columns, bare, func(string) {}, visit)
 }
 
-// ReadRecordsWithNotes is ReadRecords, and reports what it infers about the file, as Preparation.Prepare does.
+// ReadRecordsWithNotes is like ReadRecords, and passes to note what it infers about the file, as Preparation.Prepare
+// does.
 func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns []string, bare bool, note func(string),
 	visit func(fields []string, wrong func(field int, err error) error) error,
 ) error {
@@ -67,13 +69,14 @@ func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns
 	return readTexts(ctx, open, File{Path: path}, as, nil, columns, func(fields []string, _ int64, at *placed) error { return visit(fields, at.wrong) })
 }
 
-// Number reads a number of a record as a data set does.
+// Number parses a number as datasets do.
 func Number(text string) (float32, error) {
 	l := layout{rules: rules{edition: edition.Newest}}
 	return l.number(text)
 }
 
-// unreadable returns the numbers of the records of a file that Open leaves out, ascending. Texts alone do not tell them.
+// invalidRecords returns the ascending indexes of the records in a file that Open skips. Reading strings alone cannot
+// identify them.
 func (d Dataset) unreadable(ctx context.Context, open Opener, f File) ([]int64, error) {
 	if d.BadRecords == 0 {
 		return nil, nil
@@ -87,15 +90,16 @@ func (d Dataset) unreadable(ctx context.Context, open Opener, f File) ([]int64, 
 	return bad.numbers, err
 }
 
-// placed knows where the fields of a record are.
+// fieldLocator maps the requested fields to the columns of a reader.
 type placed struct {
 	reader blockReader
-	places []int // of the columns that were asked for
+	places []int // column index of each requested field
 }
 
 func (p *placed) wrong(field int, err error) error { return p.reader.wrong(p.places[field], err) }
 
-// readTexts visits all records of a file but the bad ones, with their numbers from 1.
+// readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
+// in bad.
 func readTexts(ctx context.Context, open Opener, f File, rules rules, bad []int64, columns []string, visit func(fields []string, number int64, at *placed) error) error {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
@@ -114,7 +118,7 @@ func readTexts(ctx context.Context, open Opener, f File, rules rules, bad []int6
 	}
 	if in.sample != nil {
 		for _, text := range in.sample.log.notes {
-			finding, _, _ := strings.Cut(text, "; ") // The rest advises a setting, which this caller does not have.
+			finding, _, _ := strings.Cut(text, "; ") // The rest suggests a setting that this caller does not have.
 			rules.note(finding)
 		}
 	}

@@ -6,14 +6,15 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// textRows is where the rows that texts gives come from: those of a block, whose words say which text each value has.
+// stringRows buffers a block of rows for ReadStrings. The words of each column index its strings.
 type textRows struct {
 	rows, next int
 	fields     []string
-	vectors    map[int][]int // columns whose texts are those of the places of a vector, by its own column
+	vectors    map[int][]int // columns of a vector's elements, by the vector's column
 }
 
-// texts reads the values of a row; lists are as in a CSV file, and structures are empty unless somebody asks for them.
+// ReadStrings implements tabular.Reader. Lists are joined as in a CSV file. Nested columns are empty, or an error if
+// the projection includes them.
 func (r *parquetReader) texts() ([]string, error) {
 	t := r.texted
 	if t == nil {
@@ -60,8 +61,9 @@ func (r *parquetReader) texts() ([]string, error) {
 	return t.fields, nil
 }
 
+// WrapError implements tabular.Reader.
 func (r *parquetReader) wrong(column int, err error) error {
-	row := r.row - int64(r.texted.rows-r.texted.next) - 1 // r.row is behind the block.
+	row := r.row - int64(r.texted.rows-r.texted.next) - 1 // r.row is the end of the buffered block.
 	return &recordError{r.errorAt(column, row, err), false}
 }
 
@@ -76,7 +78,7 @@ func (r *parquetReader) readTexts(t *textRows) error {
 		if err := c.readWords(t.rows); err != nil {
 			return r.errorAt(c.place, r.row+int64(c.done), err)
 		}
-		if len(c.wrong) > 0 { // A list is too long; every other value has a text.
+		if len(c.wrong) > 0 { // Only an oversized list has no string form.
 			return r.errorAt(c.place, r.row+int64(c.wrong[0].row), c.wrong[0].err)
 		}
 	}
@@ -85,7 +87,7 @@ func (r *parquetReader) readTexts(t *textRows) error {
 	return nil
 }
 
-// toText makes a column's words the places of texts.
+// decodeAsStrings makes c convert values to indexes into c.texts.
 func (c *parquetColumn) toText() {
 	c.isFeature = false
 	c.translate = func(v *parquet.Value, words []uint64) error {

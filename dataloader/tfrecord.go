@@ -13,42 +13,34 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A TFRecord file is a sequence of frames, little-endian:
-//
-//	size  what
-//	8     length of the data
-//	4     masked CRC-32C of the length
-//	…     data: a tf.Example
-//	4     masked CRC-32C of the data
-//
-// Source: tensorflow/core/lib/io/record_writer.h and tensorflow/core/example/feature.proto.
+// maxExampleBytes limits the size of a record.
 const maxExampleBytes = 64 << 20
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// maskedSum is the checksum of a frame. The mask keeps a checksum of data that holds checksums apart from them.
+// maskedCRC returns the checksum of a frame. The format masks it because a plain CRC is weak for data that embeds CRCs.
 func maskedSum(data []byte) uint32 {
 	sum := crc32.Checksum(data, castagnoli)
 	return (sum>>15 | sum<<17) + 0xa282ead8
 }
 
-// tfrecordSource reads a tf.Example from each frame. A feature with one value is a column; one with a list of numbers is a column
-// for each: name0, name1 … A list of texts is the text that each(column) reads. Its messages count records from 0.
+// source decodes one tf.Example per frame. Messages number records from 0.
 type tfrecordSource struct {
 	name     string
 	in       *bufio.Reader
-	record   int   // the last one
-	offset   int64 // where it begins, in the file as it was before it was compressed
-	end      int64 // and where the next one does
+	record   int   // index of the current record
+	offset   int64 // its offset in the uncompressed file
+	end      int64 // offset of the next record
 	data     []byte
-	sum      uint32 // what the file says of data
+	sum      uint32 // stored checksum of data
 	features map[string]*exampleFeature
-	values   []field // of a feature
+	values   []field // values of the current feature
 }
 
-// exampleFeature knows where the values of a feature go.
+// featureColumns holds the column index of each value of a feature.
 type exampleFeature struct{ places []int }
 
+// NewReader returns a reader for a TFRecord file. name is used in messages.
 func newTFRecordReader(name string, content io.Reader) *rowReader {
 	return newNamedReader(name, &tfrecordSource{
 		name: name, in: bufio.NewReaderSize(content, firstChunkBytes), record: -1, features: make(map[string]*exampleFeature),
@@ -79,7 +71,7 @@ func (s *tfrecordSource) next() error {
 	if length > maxExampleBytes {
 		return fmt.Errorf("%s: the record is too large: got %d bytes, the limit is %d MiB", s.place(), length, maxExampleBytes>>20)
 	}
-	// Memory grows with what is there, whatever the length says.
+	// Grow the buffer as data arrives, so that a false length cannot force a large allocation.
 	s.data = s.data[:0]
 	for missing := int(length) + 4; missing > 0; missing = int(length) + 4 - len(s.data) {
 		part := min(missing, max(len(s.data), firstChunkBytes))
@@ -118,7 +110,7 @@ func (s *tfrecordSource) decode(r *rowReader) error {
 	})
 }
 
-// feature reads an entry of the map from names to lists.
+// decodeFeature decodes one entry of the map from feature names to lists.
 func (s *tfrecordSource) feature(r *rowReader, entry []byte) error {
 	var name, list []byte
 	err := eachField(entry, func(number protowire.Number, content []byte, _ uint64) error {
@@ -171,7 +163,7 @@ func (s *tfrecordSource) feature(r *rowReader, entry []byte) error {
 	return nil
 }
 
-// listColumn names the column of value i of a list.
+// ElementName returns the column name for element i of a list of the given length.
 func listColumn(name string, i, length int) string {
 	if length == 1 {
 		return name
@@ -179,7 +171,7 @@ func listColumn(name string, i, length int) string {
 	return name + strconv.Itoa(i)
 }
 
-// list appends the values of a Feature, which is one of three lists.
+// decodeList appends the values of a Feature. kind is its field number: 1 for bytes, 2 for floats and 3 for integers.
 func (s *tfrecordSource) list(kind protowire.Number, list []byte, _ uint64) error {
 	return eachField(list, func(number protowire.Number, content []byte, single uint64) error {
 		if number != 1 {
@@ -227,7 +219,8 @@ func exampleNumber(kind protowire.Number, value uint64) field {
 	return field{kind: integer, integer: int64(value)}
 }
 
-// eachField calls visit with every field of a protobuf message: with its content, or with its value if it is a number.
+// eachField calls visit for every field of a protobuf message, with its content if it is length-delimited, or else its
+// numeric value.
 func eachField(message []byte, visit func(number protowire.Number, content []byte, value uint64) error) error {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)

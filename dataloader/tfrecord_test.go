@@ -17,13 +17,13 @@ func frame(data []byte) string {
 	return string(binary.LittleEndian.AppendUint32(append(head, data...), maskedSum(data)))
 }
 
-// message appends a field of a protobuf message that holds bytes.
+// message returns a length-delimited protobuf field.
 func message(number protowire.Number, contents ...[]byte) []byte {
 	content := slices.Concat(contents...)
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), content)
 }
 
-// example returns a tf.Example of features that feature made.
+// example returns a tf.Example that consists of results of feature.
 func example(features ...[]byte) []byte { return message(1, features...) }
 
 func feature(name string, kind protowire.Number, list []byte) []byte {
@@ -31,7 +31,7 @@ func feature(name string, kind protowire.Number, list []byte) []byte {
 }
 
 func floats(values ...float32) (list []byte) {
-	for _, v := range values { // not packed, as old writers do
+	for _, v := range values { // unpacked, as old writers encode it
 		list = protowire.AppendFixed32(protowire.AppendTag(list, 1, protowire.Fixed32Type), math.Float32bits(v))
 	}
 	return list
@@ -78,7 +78,7 @@ func FuzzTFRecord(f *testing.F) {
 	f.Add([]byte(frame(example(feature("x", 2, floats(1, 2)), feature("y", 3, integers(1))))), false)
 	f.Add(example(feature("x", 2, floats(1, 2)), feature("y", 3, integers(1)), feature("z", 1, message(1, []byte("a")))), true)
 	f.Fuzz(func(t *testing.T, content []byte, framed bool) {
-		if framed { // Otherwise the checksums would keep everything from the decoder of examples.
+		if framed { // Otherwise the checksums would reject nearly all input before it reaches the example decoder.
 			content = []byte(frame(content))
 		}
 		checkRows(t, func() (*rowReader, error) { return newTFRecordReader("fuzz", strings.NewReader(string(content))), nil })

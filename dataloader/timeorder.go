@@ -10,14 +10,14 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// asksForOrder reports whether an error says that a text is a time, but does not tell day from month.
+// NeedsDateOrder reports whether err means that a date is ambiguous without the order of day and month.
 func asksForOrder(err error) bool {
 	var order *datetime.OrderError
 	return errors.As(err, &order)
 }
 
-// orderTimes tells the functions of time among the categories in which order day, month and year come, if the whole column shows it. If not,
-// the error is asked, with which the question came up.
+// inferDateOrders returns d.Categories with the order of day, month and year added to the time functions, as inferred
+// from their whole columns. If that is not possible, it returns cause, the error that prompted the inference.
 func orderTimes(ctx context.Context, open Opener, d Description, asked error) (categories []string, err error) {
 	parsed, err := model.ParseCategories(d.Categories)
 	if err != nil {

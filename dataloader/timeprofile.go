@@ -9,21 +9,21 @@ import (
 	"github.com/weir-ml/weir/internal/datetime"
 )
 
-// timeProfiler finds out whether the values of a column are times, and in which order their parts come. A single 1/5/2023 does not
-// tell, but one 13/5/2023 among the others does.
+// timeProfiler detects whether a column holds times, and infers the order of day, month and year. 1/5/2023 is
+// ambiguous, but a single 13/5/2023 decides for the whole column.
 type timeProfiler struct {
-	clocks  int          // times that have hours
+	clocks  int          // times that include a time of day
 	offset  string       // see Column.Offset
-	plain   timeOrder    // what the times are that need no order
-	ordered [3]timeOrder // what all are if their parts come in the orders of dayOrders
+	plain   timeOrder    // the times that are unambiguous
+	ordered [3]timeOrder // all times, interpreted in each of dateOrders
 }
 
-// timeOrder has the times of a column in one order of their parts.
+// timeStats summarizes the times of a column under one order of day, month and year.
 type timeOrder struct {
-	count    int // of times that have a meaning in the order, and none without it
+	count    int // times that are valid in this order; for ordered, only the ambiguous ones
 	last     time.Time
-	reversed bool // A time lies before the one above it.
-	advances int  // times that lie behind the one above them
+	reversed bool // Some time is earlier than its predecessor.
+	advances int  // times that are later than their predecessor
 	spread   evenSample
 }
 
@@ -35,20 +35,20 @@ func newTimeProfiler(limit int) timeProfiler {
 	return p
 }
 
-// sureAdvances is how many times must come one after the other to show that they are read in the right order of their parts.
+// minAdvances is the number of increasing times after which a sorted column counts as evidence for an order.
 const sureAdvances = 20
 
-// dayOrders are those in which day, month and year may come.
+// dateOrders are the supported orders of day, month and year.
 var dayOrders = [3]datetime.Order{datetime.DMY, datetime.MDY, datetime.YMD}
 
-// count returns the number of values that are times in one order.
+// count returns the number of values that are times under the best-fitting order.
 func (p *timeProfiler) count() int {
 	return p.plain.count + max(p.ordered[0].count, p.ordered[1].count, p.ordered[2].count)
 }
 
-// add returns false for what is no time.
+// add adds a value. It returns false if the value is not a time.
 func (p *timeProfiler) add(text string) bool {
-	if !strings.ContainsAny(text, "0123456789") { // as most texts
+	if !strings.ContainsAny(text, "0123456789") { // fast path for most strings
 		return false
 	}
 	t, err := datetime.Parse(text, datetime.Plain)
@@ -104,7 +104,7 @@ func (o *timeOrder) follow(at time.Time) {
 	o.spread.add(float64(at.Unix()))
 }
 
-// describe says what the times of a column are, which at least most of its values are.
+// describe fills in the time-related fields of a column whose values are mostly times.
 func (p *timeProfiler) describe(column *Column) {
 	if column.Type = TypeTime; p.clocks == 0 {
 		column.Type = TypeDate
@@ -126,7 +126,7 @@ func (p *timeProfiler) describe(column *Column) {
 			sorted = append(sorted, string(dayOrders[i]))
 		}
 	}
-	if len(sorted) == 1 { // Only so are the records in the order of time.
+	if len(sorted) == 1 { // Only this order makes the records chronological.
 		column.Orders, column.Sorted = sorted, true
 	}
 	column.Sorted = column.Sorted && len(column.Orders) == 1
@@ -137,20 +137,20 @@ func (p *timeProfiler) describe(column *Column) {
 	}
 }
 
-// Bounds of numbers of seconds since 1970 that look like such: from 1980 to 2030.
+// The range of plausible Unix times in seconds: 1980 to 2030.
 const (
 	earliestSeconds = 315_532_800
 	latestSeconds   = 1_900_000_000
 )
 
-// mayBeTimes reports whether numbers look like seconds since 1970, or like milliseconds and so on.
+// mayBeTimes reports whether the numbers look like Unix times, in seconds or a finer unit.
 func (n *Numbers) mayBeTimes() bool {
 	return slices.ContainsFunc([]float64{1, 1e3, 1e6, 1e9}, func(unit float64) bool {
 		return n.Min >= earliestSeconds*unit && n.Max < latestSeconds*unit
 	})
 }
 
-// TimeTerm returns the category that a function of time makes of a column, such as month(date) or month(date, DMY).
+// TimeTerm returns the category that applies a time function to the column, such as month(date) or month(date, DMY).
 func (c *Column) TimeTerm(function string) string {
 	if len(c.Orders) == 0 {
 		return function + "(" + c.Name + ")"

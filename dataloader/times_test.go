@@ -50,7 +50,7 @@ func parquetOfTimes[T any](t *testing.T, times []time.Time, row func(at time.Tim
 	return b.String()
 }
 
-// Rows of Parquet files, by the type of the time.
+// Parquet row types, one per timestamp representation.
 type (
 	milliseconds struct {
 		T int64 `parquet:"t,timestamp(millisecond)"`
@@ -85,7 +85,7 @@ func int96(at time.Time) deprecated.Int96 {
 	return deprecated.Int96{uint32(ofDay), uint32(ofDay >> 32), uint32(at.Unix()/day + 2_440_588)}
 }
 
-// categoriesOf returns what the categories of a time make of a file.
+// timeCategories returns the keys and key indexes that several time categories yield for a file.
 func categoriesOf(t *testing.T, name, content string, e edition.Edition, zone string) (keys []uint64, places []uint32) {
 	t.Helper()
 	train, _, err := Describe(t.Context(), openBytes([]byte(content)), Description{
@@ -101,7 +101,7 @@ func categoriesOf(t *testing.T, name, content string, e edition.Edition, zone st
 	return table.keys, table.categories
 }
 
-// An instant is the same in all formats, types and spellings: what a clock in the zone of the data shows.
+// In every format, type and notation, an instant is equivalent to the local time in the dataset's zone.
 func TestInstantsAreTheSameInAllFiles(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -140,13 +140,13 @@ func TestInstantsAreTheSameInAllFiles(t *testing.T) {
 		for file, content := range files {
 			gotKeys, gotPlaces := categoriesOf(t, file, content, edition.Newest, name)
 			if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, places) {
-				t.Errorf("seed %d, zone %q: %s differs from what clocks show", seed, name, file)
+				t.Errorf("seed %d, zone %q: %s differs from the local times", seed, name, file)
 			}
 		}
 	}
 }
 
-// What a clock has shown somewhere stays so in every zone.
+// A local time without an offset is not converted, whatever the dataset's zone.
 func TestLocalTimesStayAsTheyAre(t *testing.T) {
 	var times []time.Time
 	for i := range 100 {
@@ -166,7 +166,7 @@ func TestLocalTimesStayAsTheyAre(t *testing.T) {
 	}
 }
 
-// Models of the first edition were trained with the hour of the offset, and go on to see it.
+// Edition 1 uses the hour in the timestamp's own offset. Models trained that way must keep getting it.
 func TestTheFirstEditionKeepsItsTimes(t *testing.T) {
 	var at []time.Time
 	for i := range 50 {
@@ -181,7 +181,8 @@ func TestTheFirstEditionKeepsItsTimes(t *testing.T) {
 	}
 }
 
-// One 13/5/2026 tells for the whole column that the day comes first. If none does, a person must say so.
+// A single 13/5/2026 shows that the day comes first in the whole column. Without such a value, the user must specify
+// the order.
 func TestTheWholeColumnTellsDayFromMonth(t *testing.T) {
 	describe := func(text string, categories ...string) ([]string, error) {
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Edition: edition.Newest, Holdout: 0.5, BadRecords: 1000, Categories: categories}

@@ -8,19 +8,20 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TypeDetector finds the type of a column for formulas. It reads values as Inspect does, and finds the order of day,
+// TypeDetector infers the type of a column for formulas. It parses values as Inspect does, and infers the order of day,
 // month and year as Divide does.
 type TypeDetector struct{ column columnProfiler }
 
-// NewTypeDetector returns a detector that has seen no value.
+// NewTypeDetector returns a detector without any values.
 func NewTypeDetector(markers *model.Markers) *TypeDetector {
-	return &TypeDetector{newColumnProfiler("", maxColumns, markers)} // Samples are as small as in the widest table.
+	return &TypeDetector{newColumnProfiler("", maxColumns, markers)} // Claiming the maximum width minimizes the samples.
 }
 
-// Add takes the next field of the column.
+// Add adds the next value of the column.
 func (d *TypeDetector) Add(text string) { d.column.add(text, func(error) string { return "unused" }) }
 
-// Type returns what most values are. The others are then errors, rather than a reason to compare all as strings.
+// Type returns the type of the majority of the values. Other values then cause errors, instead of making the whole
+// column compare as strings.
 func (d *TypeDetector) Type() formula.Type {
 	c := &d.column
 	t := formula.Type{Numbers: 2*c.numbers > c.present}
@@ -33,7 +34,7 @@ func (d *TypeDetector) Type() formula.Type {
 	return t
 }
 
-// Types reads the table and returns the types of some columns.
+// Types reads the table and returns the types of the given columns.
 func (s Source) Types(ctx context.Context, open Opener, columns []string) ([]formula.Type, error) {
 	markers := s.Markers()
 	detectors := make([]*TypeDetector, len(columns))
@@ -53,13 +54,13 @@ func (s Source) Types(ctx context.Context, open Opener, columns []string) ([]for
 	return types, err
 }
 
-// ExactQuantity reads a number as Quantity does, and keeps all digits of an integer of up to 64 bits.
+// ExactQuantity parses a number like Quantity, but keeps all digits of an integer of up to 64 bits.
 func ExactQuantity(text string, markers *model.Markers) (formula.Value, error) {
 	x, err := Quantity(text, markers)
 	if err != nil {
 		return formula.Value{}, err
 	}
-	const fewestDigits = 16 // of an integer that a float64 rounds
+	const fewestDigits = 16 // shortest integer that a float64 may round
 	if len(text) >= fewestDigits {
 		if amount := model.Amount(text); amount != "" {
 			text = amount

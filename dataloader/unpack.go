@@ -21,7 +21,7 @@ type payload struct {
 	file         Input // for formats with random access
 }
 
-// unzip opens the table of an archive.
+// unzip opens the table in a ZIP archive.
 func unzip(p payload) (payload, error) {
 	member, err := archive.Open(p.file, p.file.Size(), func(name string) int {
 		if format, _ := FormatOf(name); format == formatZip || format == formatIDX {
@@ -41,7 +41,7 @@ func unzip(p payload) (payload, error) {
 		content, err = archive.Load(member)
 		inner.file = memoryInput{bytes.NewReader(content)}
 	} else {
-		inner.stream, err = member.Open() // It holds nothing that must be closed.
+		inner.stream, err = member.Open() // The reader holds no resources, so it need not be closed.
 	}
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", p.name, err)
@@ -53,7 +53,7 @@ type memoryInput struct{ *bytes.Reader }
 
 func (memoryInput) Close() error { return nil }
 
-// sheet returns a reader for a sheet of an Excel workbook.
+// openSheet returns a reader for a sheet of an Excel workbook.
 func (in *input) sheet(p payload) (recordReader, error) {
 	sheet, err := xlsx.Open(p.file, p.file.Size(), in.options.Sheet)
 	if err != nil {
@@ -65,12 +65,12 @@ func (in *input) sheet(p payload) (recordReader, error) {
 	return in.delimited(p.name, sheet, true)
 }
 
-// delimited returns a reader for CSV text.
+// openDelimited returns a reader for CSV text. If the file is being sampled, it first infers the options.
 func (in *input) delimited(name string, text io.Reader, isSheet bool) (recordReader, error) {
 	options := in.options
 	if s := in.sample; s != nil {
 		text = s.sniff(name, text, in.rules, isSheet)
-		if in.rules.note != nil { // ReadRecords has no separate pass.
+		if in.rules.note != nil { // ReadRecords has no separate sampling pass.
 			s.chooseMarks(dialect.Evidence{})
 		}
 		options = s.options
@@ -86,7 +86,8 @@ func (in *input) delimited(name string, text io.Reader, isSheet bool) (recordRea
 	return r, nil
 }
 
-// lines returns the text with the skipped lines emptied. The reader ignores those but counts them.
+// Preprocess applies the line-related options to text. Skipped lines become empty lines, which the reader ignores but
+// still counts.
 func (o *FileOptions) lines(text io.Reader) io.Reader {
 	if o.CarriageReturns {
 		text = carriageReturns{text}
@@ -106,7 +107,7 @@ func (o *FileOptions) lines(text io.Reader) io.Reader {
 	return io.MultiReader(strings.NewReader(strings.Repeat("\n", skipped)), rest)
 }
 
-// carriageReturns replaces them by line feeds.
+// carriageReturns is a reader that converts carriage returns to line feeds.
 type carriageReturns struct{ io.Reader }
 
 func (r carriageReturns) Read(p []byte) (int, error) {
@@ -119,7 +120,7 @@ func (r carriageReturns) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// complete rewrites the numbers of a record and appends the constants.
+// completeRecord converts the record's numbers to standard notation and appends the constants.
 func (c *csvReader) complete(fields []string) []string {
 	convert := func(columns []int, mark byte) {
 		for _, i := range columns {
@@ -136,5 +137,6 @@ func (c *csvReader) complete(fields []string) []string {
 	return fields
 }
 
-// isStoredNumber reports whether the text of a cell may come from a number, whose point is always a decimal point.
+// IsStoredNumber reports whether a spreadsheet cell may have been stored as a number, in which case its point is always
+// a decimal point.
 func isStoredNumber(text string) bool { return isJSONNumber(text) }

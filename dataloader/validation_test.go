@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// numbersOf returns the column x of a part, whose records are those of table.
+// columnX returns column x of a dataset that was made from tableCSV.
 func numbersOf(t *testing.T, part Dataset) []float32 {
 	t.Helper()
 	records, err := Open(t.Context(), openFile, part)
@@ -16,7 +16,7 @@ func numbersOf(t *testing.T, part Dataset) []float32 {
 	}
 	all := records.Block(0, records.Records())
 	if all.Rows != part.Records {
-		t.Errorf("%d records, %d described", all.Rows, part.Records)
+		t.Errorf("got %d records, want %d", all.Rows, part.Records)
 	}
 	var numbers []float32
 	for r := range all.Rows {
@@ -27,10 +27,10 @@ func numbersOf(t *testing.T, part Dataset) []float32 {
 
 func TestValidationIsTakenFromTheTrainingHalf(t *testing.T) {
 	for name, d := range map[string]Description{
-		"random":                    {Holdout: 0.2},
-		"last":                      {Holdout: 0.2, HoldOut: "last"},
-		"with a test of its own":    {Test: []File{write(t, "exam.csv", table(40))}},
-		"last, with a test as well": {Test: []File{write(t, "exam.csv", table(40))}, HoldOut: "last"},
+		"random":                         {Holdout: 0.2},
+		"last":                           {Holdout: 0.2, HoldOut: "last"},
+		"separate test set":              {Test: []File{write(t, "exam.csv", table(40))}},
+		"last, with a separate test set": {Test: []File{write(t, "exam.csv", table(40))}, HoldOut: "last"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.Files, d.Label, d.Ignore, d.Normalize, d.Seed = []File{write(t, "a.csv", table(1000))}, "y", []string{"note"}, "none", 3
@@ -45,18 +45,18 @@ func TestValidationIsTakenFromTheTrainingHalf(t *testing.T) {
 			}
 			trained, validating := numbersOf(t, parts.Train), numbersOf(t, *parts.Validation)
 			if n := len(validating); n < 70 || n > 130 {
-				t.Errorf("%d of 1000 records validate with a share of 0.1", n)
+				t.Errorf("%d of 1000 records are in the validation set, want about 100", n)
 			}
 			if d.HoldOut == "last" && slices.Min(validating) != slices.Max(trained)+1 {
-				t.Errorf("validation begins at %v, the records to train on end at %v", slices.Min(validating), slices.Max(trained))
+				t.Errorf("the validation set starts at %v, the training set ends at %v", slices.Min(validating), slices.Max(trained))
 			}
 			if !slices.Equal(numbersOf(t, whole.Test), numbersOf(t, parts.Test)) {
-				t.Error("the test half is another one")
+				t.Error("the test set changed")
 			}
 			both := append(trained, validating...)
 			slices.Sort(both)
 			if !slices.Equal(both, numbersOf(t, whole.Train)) {
-				t.Error("the two parts are not the records to train on without validation")
+				t.Error("the training and validation sets do not add up to the original training set")
 			}
 		})
 	}
@@ -69,7 +69,7 @@ func TestWithoutValidationNothingIsSaidOfIt(t *testing.T) {
 	}
 	encoded, err := json.Marshal(train.Selection)
 	if err != nil || string(encoded) != `{"seed":0,"holdout":0.2,"test":false}` {
-		t.Errorf("%s, %v: decoded tables of older releases have names that follow from this", encoded, err)
+		t.Errorf("got %s, %v; the cache keys of existing tables depend on this encoding", encoded, err)
 	}
 }
 

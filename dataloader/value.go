@@ -27,10 +27,11 @@ var (
 	errTime    = errors.New("expected a number, got a timestamp; add the column to 'ignore', or derive a category from it, such as hour(column)")
 )
 
-// missingNumber stands for a number that is not there.
+// MissingNumber represents a missing number. It is NaN.
 var missingNumber = float32(math.NaN())
 
-// number returns a value as a finite float32: what a CSV file would give for it. See parseNumber for errors.
+// number returns a value as a finite float32, with the same result as its form in a CSV file. Its errors are like those
+// of tabular.ParseNumber.
 func (c *parquetColumn) number(v *parquet.Value) (float32, error) {
 	if v.IsNull() {
 		return missingNumber, errMissing
@@ -68,7 +69,7 @@ func (c *parquetColumn) number(v *parquet.Value) (float32, error) {
 	return 0, fmt.Errorf("expected a number, got a value of type %s", c.leaf.Type())
 }
 
-// finite converts a number that a float32 can hold. See parseNumber for errors.
+// Finite converts x to a finite float32. Its errors are like those of ParseNumber.
 func finite(x float64) (float32, error) {
 	switch narrow := float32(x); {
 	case math.IsNaN(x) || math.IsInf(x, 0):
@@ -80,7 +81,7 @@ func finite(x float64) (float32, error) {
 	}
 }
 
-// isPlain reports whether the column has numbers that mean nothing but themselves.
+// isPlain reports whether the column has no logical type other than integer.
 func (c *parquetColumn) isPlain() bool {
 	_, isInteger := c.logical.(*format.IntType)
 	return c.logical == nil || isInteger
@@ -110,8 +111,8 @@ func unsigned(v *parquet.Value) uint64 {
 	return v.Uint64()
 }
 
-// text returns a value as a CSV file would have it: numbers in their shortest form, times as 2006-01-02 15:04:05, and nothing
-// for a missing value, which NaN is too.
+// text formats a value as in a CSV file: numbers in their shortest form, times as 2006-01-02 15:04:05, and null or NaN
+// as "".
 func (c *parquetColumn) text(v *parquet.Value) string {
 	if v.IsNull() {
 		return ""
@@ -120,7 +121,7 @@ func (c *parquetColumn) text(v *parquet.Value) string {
 	return strings.TrimSpace(string(c.scratch))
 }
 
-// exactText returns a value with all that the file says of it, and nothing for a missing one.
+// exactText formats a value with its full stored precision, and null as "".
 func (c *parquetColumn) exactText(v *parquet.Value) string {
 	if v.IsNull() {
 		return ""
@@ -141,10 +142,10 @@ func (c *parquetColumn) exactText(v *parquet.Value) string {
 	return string(c.appendText(nil, v))
 }
 
-// clockTime is how a time without a zone is written.
+// LocalTimeLayout is the layout of a time without a zone.
 const clockTime = "2006-01-02 15:04:05.999999999"
 
-// checkName does what model.CheckFloatName does, for columns of floating-point numbers.
+// checkName applies model.CheckFloatName to the values of floating-point columns.
 func (c *parquetColumn) checkName(v *parquet.Value) error {
 	switch v.Kind() {
 	case parquet.Float:
@@ -202,7 +203,8 @@ func (c *parquetColumn) appendText(b []byte, v *parquet.Value) []byte {
 	return hex.AppendEncode(b, v.Bytes()) // such as a UUID
 }
 
-// appendBytes writes what has a fixed number of bytes and no other meaning: as a text if it is one, which may be filled up with zeros.
+// appendBytes formats an untyped fixed-length value: as a string without its zero padding if it is printable, and
+// otherwise in hexadecimal.
 func appendBytes(b []byte, v *parquet.Value) []byte {
 	if v.Kind() == parquet.Int96 {
 		return int96Time(v.Bytes()).AppendFormat(b, time.RFC3339)
@@ -214,14 +216,15 @@ func appendBytes(b []byte, v *parquet.Value) []byte {
 	return append(b, text...)
 }
 
-// int96Time reads the time that Spark, Hive and Impala write: nanoseconds of the day, then the number of the day in the Julian calendar.
+// int96Time decodes the timestamps of Spark, Hive and Impala: nanoseconds within the day, followed by the Julian day
+// number.
 func int96Time(b []byte) time.Time {
 	const epoch = 2_440_588 // 1970-01-01
 	nanoseconds, day := int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint32(b[8:]))
 	return time.Unix((day-epoch)*24*60*60, nanoseconds).UTC()
 }
 
-// halfFloat returns a number of 16 bits.
+// float16Value decodes a half-precision number.
 func halfFloat(v *parquet.Value) float64 {
 	b := v.ByteArray()
 	if len(b) != 2 {
@@ -232,14 +235,14 @@ func halfFloat(v *parquet.Value) float64 {
 	return float64(wide[0])
 }
 
-// instant returns the time that lies so many units after the beginning of 1970.
+// instant returns the time that is the given number of units after the Unix epoch.
 func instant(units int64, unit format.TimeUnit) time.Time {
 	duration := unit.Value.Duration()
 	second := int64(time.Second / duration)
 	return time.Unix(units/second, units%second*int64(duration)).UTC()
 }
 
-// unscaled returns the digits of a decimal number as one whole number.
+// unscaled returns the unscaled integer value of a decimal.
 func unscaled(v *parquet.Value) *big.Int {
 	if kind := v.Kind(); kind == parquet.Int32 || kind == parquet.Int64 {
 		return big.NewInt(signed(v))
@@ -252,7 +255,7 @@ func unscaled(v *parquet.Value) *big.Int {
 	return x
 }
 
-// appendDecimal writes x / 10^scale with all its digits.
+// appendDecimal formats x / 10^scale exactly.
 func appendDecimal(b []byte, x *big.Int, scale int) []byte {
 	digits := new(big.Int).Abs(x).String()
 	if missing := scale + 1 - len(digits); missing > 0 {

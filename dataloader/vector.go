@@ -15,23 +15,23 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A list of decimals, such as an embedding, is a vector: the value at each of its places is a column of numbers, so vector0, vector1 … are
-// the columns of vector. All lists of a column must have one length. A category each(vector) makes a list of values of it as of any other,
-// and lists of whole numbers or texts are nothing else.
+// A vector is a list of decimals, such as an embedding. Each element becomes a numeric column: the list v yields v0, v1
+// and so on, and all its values must have the same length. The category each(v) still treats it as an ordinary list.
+// Lists of integers or strings are never vectors.
 
-// vectorPart is a column that is one place of a vector.
+// VectorElement identifies one element of a vector column.
 type vectorPart struct{ column, place int }
 
-// vectorLists says what the lists of a column have been so far.
+// ListStats tracks whether the lists of a column are vectors.
 type vectorLists struct {
-	length    int  // of the first one
-	isDecimal bool // A value has a fraction.
-	isOther   bool // One has another length, or a value that is no number.
+	length    int  // length of the first list
+	isDecimal bool // Some element has a fraction.
+	isOther   bool // Some list has another length, or a non-numeric element.
 }
 
-// note takes the next list of a column.
+// Add adds the next list of the column, in its joined form.
 func (l *vectorLists) note(joined string) {
-	if joined == "" || l.isOther { // It is missing, or beside the point.
+	if joined == "" || l.isOther { // The list is missing, or the result is already known.
 		return
 	}
 	length := 0
@@ -52,7 +52,7 @@ func (l *vectorLists) note(joined string) {
 	l.isOther = length != l.length
 }
 
-// vectorLength returns the length of the lists if they are vectors, else 0.
+// VectorLength returns the length of the lists if they are vectors, or else 0.
 func (l *vectorLists) vectorLength() int {
 	if l == nil || !l.isDecimal || l.isOther || l.length < 2 {
 		return 0
@@ -60,7 +60,7 @@ func (l *vectorLists) vectorLength() int {
 	return l.length
 }
 
-// spread puts the columns of vectors in their place. lengthOf returns 0 for what is no vector.
+// expandVectors replaces the name of each vector with the names of its elements. lengthOf returns 0 for other columns.
 func spread(names []string, lengthOf func(name string) (int, error)) ([]string, error) {
 	var columns []string
 	for _, name := range names {
@@ -78,7 +78,7 @@ func spread(names []string, lengthOf func(name string) (int, error)) ([]string, 
 	return columns, nil
 }
 
-// placeIn returns the place in a vector that the name of a column means, if it is one of that vector.
+// elementIndex returns the index of the element if column names an element of vector.
 func placeIn(vector, column string) (place int, ok bool) {
 	digits, ok := strings.CutPrefix(column, vector)
 	if !ok {
@@ -88,11 +88,12 @@ func placeIn(vector, column string) (place int, ok bool) {
 	return place, err == nil && place >= 0 && place < maxColumns && digits == strconv.Itoa(place)
 }
 
+// LengthError returns the error for a vector with the wrong number of elements.
 func errLength(length, want int) error {
 	return fmt.Errorf("the list has %d values, but the lists in other records have %d; only fixed-length lists can be read as numeric columns", length, want)
 }
 
-// noteList remembers what a list was whose column nobody has named yet.
+// noteList updates the list statistics of a column while columns are being collected.
 func (l *layout) noteList(column int, joined string) {
 	if l.lists == nil {
 		l.lists = make(map[int]*vectorLists)
@@ -103,7 +104,8 @@ func (l *layout) noteList(column int, joined string) {
 	l.lists[column].note(joined)
 }
 
-// putColumn says which column has a place of a vector; -1 stands for none.
+// SetElementColumn records the column of a vector element, and returns the extended slice. Elements without a column
+// are -1.
 func putColumn(columns []int, place, column int) []int {
 	for len(columns) <= place {
 		columns = append(columns, -1)
@@ -112,7 +114,7 @@ func putColumn(columns []int, place, column int) []int {
 	return columns
 }
 
-// spreadText gives the columns of a vector its values as texts.
+// SplitVector distributes the elements of a joined list to their columns in fields.
 func spreadText(fields []string, joined string, columns []int) error {
 	if length := strings.Count(joined, listSeparator) + 1; joined != "" && length != len(columns) {
 		return errLength(length, len(columns))
@@ -126,7 +128,7 @@ func spreadText(fields []string, joined string, columns []int) error {
 	return nil
 }
 
-// fillVector gives a record that names its columns those of a vector, as far as somebody asked for them.
+// FillVector sets the requested element columns of a vector in the current record.
 func (r *rowReader) fillVector(vector, joined string) error {
 	places, known := r.vectors[vector]
 	if !known {
@@ -158,14 +160,14 @@ func (r *rowReader) fillVector(vector, joined string) error {
 	return nil
 }
 
-// vectorLength returns the length of the lists in a column of a Parquet file if they are vectors, which its first one tells, else 0.
+// vectorLength returns the length of a column's first non-empty list if the column is a vector, or else 0.
 func (r *parquetReader) vectorLength(column int) (int, error) {
 	if column >= len(r.file.Root().Columns()) {
 		return 0, nil
 	}
 	repeated, elements, err := listShape(r.file.Root().Columns()[column])
 	if err != nil || repeated == nil || !r.areDecimals(elements) {
-		return 0, nil // Whoever reads the column is told what it is.
+		return 0, nil // Reading the column reports any error.
 	}
 	first := &parquetReader{in: r.in, file: r.file, stored: r.stored, maxBytes: r.maxBytes, group: -1}
 	first.layout = layout{rules: r.rules, name: r.name, header: r.header, label: -1, wanted: []int{column}, categories: new(model.Keys)}
@@ -183,7 +185,7 @@ func (r *parquetReader) vectorLength(column int) (int, error) {
 	}
 }
 
-// areDecimals reports whether a column has numbers that may have a fraction.
+// hasFractions reports whether a leaf column has a numeric type that allows fractions.
 func (r *parquetReader) areDecimals(leaf *parquet.Column) bool {
 	var c parquetColumn
 	c.setLeaf(r, leaf)
@@ -196,7 +198,7 @@ func (r *parquetReader) areDecimals(leaf *parquet.Column) bool {
 	return c.isHalf()
 }
 
-// addVector makes the reader of a vector, or finds it, for a feature that is one place of it.
+// vectorReader returns the reader of the vector that contains an element, creating it if necessary.
 func (r *parquetReader) addVector(part vectorPart, isOptional bool) *parquetColumn {
 	i := slices.IndexFunc(r.numbers, func(c *parquetColumn) bool { return c.isVector && c.place == part.column })
 	if i < 0 {
@@ -209,13 +211,13 @@ func (r *parquetReader) addVector(part vectorPart, isOptional bool) *parquetColu
 	return c
 }
 
-// toNumbers makes the words of elements the bits of numbers.
+// decodeAsNumbers makes l convert elements to the bits of a float32.
 func (l *listElements) toNumbers() {
 	l.isFeature, l.isOptional = true, true
 	l.translate = l.translateNumber
 }
 
-// endVector makes the words of a vector that has been read: one for each place.
+// endVector stores the elements of the finished list in words.
 func (c *parquetColumn) endVector(words []uint64) error {
 	values := c.elements.values[c.elements.begin+1:]
 	if len(values) == 0 { // The whole list is missing.

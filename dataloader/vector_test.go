@@ -13,7 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// Embeddings are columns of numbers in every format, as if each place of them had been written as a column.
+// In every format, an embedding is equivalent to one numeric column per element.
 func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 	type embedded struct {
 		N      int64     `parquet:"n" json:"n"`
@@ -37,7 +37,7 @@ func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 		r := embedded{int64(i), []float64{float64(random.IntN(900)) / 8, float64(random.IntN(9)), 0.5}, []int64{1, int64(i % 3)}, int64(i % 2)}
 		var vector []*float32
 		for _, x := range r.Vector {
-			narrow := float32(x) // all are eighths
+			narrow := float32(x) // exact, because all values are multiples of 1/8
 			vector = append(vector, &narrow)
 		}
 		rows, pointers = append(rows, r), append(pointers, nullable{r.N, vector, r.Tags, r.Y})
@@ -82,13 +82,13 @@ func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 				want = got
 			}
 			if !reflect.DeepEqual(got, want) {
-				t.Errorf("seed %d: %s is another table", seed, f.name)
+				t.Errorf("seed %d: %s yields a different table", seed, f.name)
 			}
 		}
 	}
 }
 
-// Who asks a model about a file finds the places of its vectors by their names too.
+// ReadRecords, which reads prediction input, also finds vector elements by name.
 func TestRecordsHaveThePlacesOfVectors(t *testing.T) {
 	type record struct {
 		N int64     `parquet:"n" json:"n"`

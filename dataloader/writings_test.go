@@ -20,7 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// written is a record of a table that is written in many ways.
+// sampleRow is a record that the test writes in many dialects.
 type written struct {
 	Size  *float64 `parquet:"size,optional"`
 	Code  *int64   `parquet:"code,optional"`
@@ -28,7 +28,7 @@ type written struct {
 	Item  *string  `parquet:"item,optional"`
 }
 
-// drawTable makes up records with texts that are hard to write, and with gaps.
+// randomTable returns records with missing values and strings that need escaping.
 func drawTable(random *rand.Rand) []written {
 	texts := []string{`27" monitor`, "a, b", "c;d", "e\tf", "two\nlines", `"quoted"`, "Zürich", "plain", "x|y", `""`, "a b"}
 	classes := []string{"yes", "no", "don't know"}
@@ -51,14 +51,14 @@ func drawTable(random *rand.Rand) []written {
 	return table
 }
 
-// writing is a way to write a table.
+// fileStyle is one way to write a table to a file.
 type writing struct {
 	separator       string
 	lineEnd         string
-	quoteAll        bool // or only what needs it
-	loose           bool // Quotes within a text that needs none stay alone.
+	quoteAll        bool // Otherwise only fields that need it are quoted.
+	loose           bool // Quotes inside an unquoted field are not escaped.
 	marker, inItems string
-	before, behind  string // the first line, and each
+	before, behind  string // prefix of the first line; suffix of every line
 	compressed      bool
 	wide            bool // UTF-16
 }
@@ -132,8 +132,8 @@ func (w writing) lines(table []written) []byte {
 	return text.Bytes()
 }
 
-// A table is the same data, however it is written: quotes, ends of lines, separators, marks, gaps, compression and format change no bit of
-// what a training sees.
+// Quoting, line endings, separators, byte order marks, missing-value markers, compression and format must not change a
+// single bit of the table.
 func TestWritingsOfATable(t *testing.T) {
 	folder := t.TempDir()
 	for seed := range uint64(25) {

@@ -1,9 +1,10 @@
-// Package cache stores decoded datasets in local files. A data set is decoded once, by whoever needs it first; all
-// processes then map the same file, so they share its memory, begin at once, and may use more data than memory. Files
-// are named by their content (dataloader.Dataset.Name) and never change.
+// Package cache stores decoded datasets in local files. The first process that needs a dataset decodes it. All
+// processes then memory-map the same file, so they share its pages, start immediately, and can use datasets larger than
+// memory. Files are content-addressed (see dataloader.Dataset.Name) and immutable.
 //
-// Processes need no server to agree. Whoever builds a table holds a lock on its unfinished file, and whoever uses one a shared lock
-// on that; the kernel drops both when a process dies. Start with Folder.
+// Processes coordinate through file locks, without a server: the builder of a table holds an exclusive lock on the
+// unfinished file, and each user holds a shared lock on the finished one. The kernel releases both when a process dies.
+// Start with Folder.
 package cache
 
 import (
@@ -19,32 +20,34 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// Folder is where the tables of a machine are. Any number of processes use it at the same time.
+// Folder is a machine's cache directory. Any number of processes can use it concurrently.
 type Folder struct {
 	Path string
-	// MaxBytes is how much all tables may take together. Default: half of the space that the file system has without them.
+	// MaxBytes limits the total size of the tables. The default is half of the space that would be free without them.
 	MaxBytes int64
 	Logger   *slog.Logger
-	// Team keeps tables apart from those of other teams, since a table is found by digests alone. Empty for the default team.
+	// Team separates the tables of different teams, because a table is looked up by digests alone. It is empty for the
+	// default team.
 	Team string
 }
 
-// Names of finished tables end in one, those of unfinished tables in the other.
+// File name suffixes of finished and unfinished tables.
 const (
 	finished   = ".table"
 	unfinished = ".new"
 )
 
-// Error says that a table cannot be kept in the folder: the disk is full or read only, say. Nothing is wrong with its data.
+// Error reports that a table cannot be stored in the cache, for example because the disk is full or read-only. It does
+// not indicate a problem with the data.
 type Error struct{ err error }
 
 func (e *Error) Error() string { return "dataset cache: " + e.err.Error() }
 
 func (e *Error) Unwrap() error { return e.err }
 
-// Open returns the table of a dataset. It makes the table unless there is one, and waits while another process does. The caller
-// calls release when neither the table nor anything that it has returned is used any more. The error is an *Error if the records
-// have to be kept elsewhere.
+// Open returns the table of a dataset. It builds the table on a cache miss, or waits if another process is building it.
+// The caller must call release once the table and everything it returned are no longer in use. If the error is an
+// *Error, the caller has to load the records without the cache.
 func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.Dataset) (table *dataloader.Table, release func(), err error) {
 	name := d.Name()
 	if name == "" {
@@ -68,7 +71,8 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 	}
 }
 
-// use maps a finished table. It returns fs.ErrNotExist if there is none that is whole.
+// mapTable maps a finished table. It returns fs.ErrNotExist if the file is missing, or was corrupt and has been
+// removed.
 func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -81,8 +85,8 @@ func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 		return nil, nil, &Error{errors.Join(err, file.Close())}
 	}
 	release := func() {
-		_ = unmap(content) // fails for no mapped memory
-		_ = file.Close()   // with it goes the lock
+		_ = unmap(content) // fails only for memory that is not mapped
+		_ = file.Close()   // releases the lock
 	}
 	table, err := dataloader.Map(content)
 	switch {
@@ -90,8 +94,8 @@ func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 	case table.ReadOnDemand(fetch):
 		dontReadAhead(content)
 	default:
-		// This also reads the file from front to back, which brings it into memory faster than records in any order do. Large tables
-		// would keep a process from its work.
+		// Verify also reads the file sequentially, which loads it faster than random access would. For large tables,
+		// which are read on demand, that would delay the process too long.
 		err = dataloader.Verify(content)
 	}
 	if err != nil {
@@ -103,17 +107,17 @@ func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 		return nil, nil, fs.ErrNotExist
 	}
 	now := time.Now()
-	_ = os.Chtimes(path, now, now) // The order in which tables were used last is a matter of speed alone.
+	_ = os.Chtimes(path, now, now) // The time only affects the LRU order.
 	return table, release, nil
 }
 
-// build makes a table, or returns when another process has made it or has given up.
+// build builds a table. It also returns nil if another process has finished or abandoned the table meanwhile.
 func (f *Folder) build(ctx context.Context, open dataloader.Opener, d dataloader.Dataset, path string) error {
 	file, err := os.OpenFile(path+unfinished, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return &Error{err}
 	}
-	defer file.Close() // its content was synced, is verified when it is used, or is of no use; with it goes the lock
+	defer file.Close() // Releases the lock. The content is synced, verified on use, or discarded.
 	if mine, err := f.await(ctx, file); err != nil || !mine {
 		return err
 	}
@@ -123,19 +127,20 @@ func (f *Folder) build(ctx context.Context, open dataloader.Opener, d dataloader
 		err = os.Rename(file.Name(), path+finished)
 	}
 	if err != nil {
-		_ = os.Remove(file.Name()) // if it stays, the next builder or eviction takes it
+		_ = os.Remove(file.Name()) // Otherwise the next builder or eviction removes it.
 		return f.cause(ctx, file, err)
 	}
 	f.Logger.Info("dataset decoded into the node's shared cache", "records", d.Records, "bytes", size, "seconds", time.Since(begun).Seconds())
 	return nil
 }
 
-// write puts the table into the file, and onto the disk if nobody will compare it with its checksums.
+// write writes the table to file. It syncs tables that are read on demand, because their checksums are not verified on
+// use.
 func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader.Dataset, file *os.File) (size int64, err error) {
 	if err := f.makeRoom(file.Name(), d.TableBytes()); err != nil {
 		return 0, err
 	}
-	if err := file.Truncate(0); err != nil { // A builder may have died.
+	if err := file.Truncate(0); err != nil { // A previous builder may have died.
 		return 0, &Error{err}
 	}
 	if err := dataloader.Write(ctx, open, d, file); err != nil {
@@ -145,7 +150,7 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 	if err != nil {
 		return 0, &Error{err}
 	}
-	// Only now is the number of keys known.
+	// The final size depends on the number of keys, which was unknown before.
 	if err := f.makeRoom(file.Name(), info.Size()); err != nil {
 		return 0, err
 	}
@@ -155,7 +160,7 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 	return info.Size(), err
 }
 
-// cause tells trouble with the file from trouble with the data.
+// classifyError wraps an I/O error on the cache file in an *Error, to distinguish it from an error in the data.
 func (f *Folder) cause(ctx context.Context, file *os.File, err error) error {
 	var trouble *fs.PathError
 	if ctx.Err() == nil && errors.As(err, &trouble) && trouble.Path == file.Name() {
@@ -164,12 +169,11 @@ func (f *Folder) cause(ctx context.Context, file *os.File, err error) error {
 	return err
 }
 
-// lockInterval is how often a waiting process looks whether a lock is free: the kernel tells only threads that block for it, and
-// they could not be cancelled.
+// lockInterval is how often a waiting process polls for a lock. A blocking flock could not be canceled.
 const lockInterval = 20 * time.Millisecond
 
-// await takes the lock of an unfinished table. It returns false if the table is finished meanwhile, or was removed after its builder
-// had died.
+// awaitLock acquires the exclusive lock on an unfinished table. It returns false if the table was finished meanwhile,
+// or was removed after its builder died.
 func (f *Folder) await(ctx context.Context, file *os.File) (mine bool, err error) {
 	ticker := time.NewTicker(lockInterval)
 	defer ticker.Stop()
@@ -178,7 +182,7 @@ func (f *Folder) await(ctx context.Context, file *os.File) (mine bool, err error
 		if err != nil {
 			return false, &Error{fmt.Errorf("lock %s: %w", file.Name(), err)}
 		}
-		// A finished table is the same file, locked by those who use it.
+		// A finished table is this same file, renamed and locked by its users, so the lock may never become free.
 		if !isAt(file, file.Name()) {
 			return false, nil
 		}
@@ -196,7 +200,7 @@ func (f *Folder) await(ctx context.Context, file *os.File) (mine bool, err error
 	}
 }
 
-// isAt reports whether a path still names an open file.
+// isAt reports whether path still refers to the open file.
 func isAt(file *os.File, path string) bool {
 	opened, err := file.Stat()
 	if err != nil {

@@ -27,7 +27,7 @@ type memoryFile struct{ *bytes.Reader }
 
 func (memoryFile) Close() error { return nil }
 
-// source is a data set with a number of records, and counts how often it is read.
+// source is a generated dataset that counts how often its file is opened.
 type source struct {
 	content []byte
 	data    dataloader.Dataset
@@ -62,7 +62,7 @@ func newFolder(t testing.TB) *cache.Folder {
 	return &cache.Folder{Path: filepath.Join(t.TempDir(), "cache"), Logger: slog.New(slog.DiscardHandler)}
 }
 
-// mustOpen opens a table that is released at the end of the test, unless that happens before.
+// mustOpen opens a table. It is released at the end of the test, unless the caller releases it earlier.
 func mustOpen(t testing.TB, f *cache.Folder, s *source) (table *dataloader.Table, release func()) {
 	t.Helper()
 	table, release, err := f.Open(t.Context(), s.open, s.data)
@@ -77,7 +77,7 @@ func mustOpen(t testing.TB, f *cache.Folder, s *source) (table *dataloader.Table
 	return table, release
 }
 
-// tables returns the files in a folder.
+// tables returns the files in the cache directory.
 func tables(t testing.TB, f *cache.Folder) []string {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(f.Path, "*"))
@@ -101,7 +101,7 @@ func TestDataIsDecodedOnce(t *testing.T) {
 				return
 			}
 			defer release()
-			opened.Wait() // Nobody has to wait for the others to end.
+			opened.Wait() // All users hold the table at the same time.
 			var b model.Batch
 			table.Batch([]int{17_000, 3}, &b)
 			if b.Labels[0] != 0 || b.Labels[1] != 1 {
@@ -113,7 +113,7 @@ func TestDataIsDecodedOnce(t *testing.T) {
 	if n := s.reads.Load(); n != 1 {
 		t.Errorf("the file was read %d times", n)
 	}
-	// From now on nobody needs it: what was described is there.
+	// A cache hit does not need the input file.
 	s.content = nil
 	mustOpen(t, f, s)
 }
@@ -143,18 +143,18 @@ func TestDamagedTableIsMadeAnew(t *testing.T) {
 
 func TestUnusedTablesMakeRoom(t *testing.T) {
 	f := newFolder(t)
-	f.MaxBytes = 50_000 // for four tables
+	f.MaxBytes = 50_000 // enough for four tables
 	sources := make([]*source, 5)
 	for i := range sources {
 		sources[i] = newSource(t, 1000+i)
 	}
 	for i, s := range sources[:4] {
 		_, release := mustOpen(t, f, s)
-		if i > 0 { // The first one stays in use.
+		if i > 0 { // The first table stays in use.
 			release()
 		}
 	}
-	_, release := mustOpen(t, f, sources[1]) // So the third one was used longest ago.
+	_, release := mustOpen(t, f, sources[1]) // The third table becomes the least recently used.
 	release()
 	mustOpen(t, f, sources[4])
 	for i, s := range sources {
@@ -210,7 +210,7 @@ func TestTroubleWithTheFolderIsNoneWithTheData(t *testing.T) {
 	}
 }
 
-// slowFile never ends.
+// blockingFile is an input whose Read blocks forever.
 type slowFile struct{ memoryFile }
 
 func (slowFile) Size() int64 { return 1 }
@@ -220,7 +220,7 @@ func (slowFile) Read([]byte) (int, error) {
 	select {}
 }
 
-// TestBuilderMayDie kills a process while it makes a table. It runs this test again as that process.
+// TestBuilderMayDie kills a process while it builds a table. The test re-executes itself as that process.
 func TestBuilderMayDie(t *testing.T) {
 	s := newSource(t, 1000)
 	if path := os.Getenv("WEIR_TEST_CACHE"); path != "" {
@@ -237,9 +237,9 @@ func TestBuilderMayDie(t *testing.T) {
 	}
 	line, err := bufio.NewReader(output).ReadString('\n')
 	if line != "building\n" {
-		t.Errorf("the builder says %q, %v", line, err)
+		t.Errorf("builder printed %q, %v", line, err)
 	}
-	// Whoever waits for it gives up when told to, and takes over when it dies.
+	// A waiting process returns when it is canceled, and takes over when the builder dies.
 	waiting, stop := context.WithCancel(t.Context())
 	stop()
 	if _, _, err := f.Open(waiting, s.open, s.data); !errors.Is(err, context.Canceled) {
@@ -256,9 +256,9 @@ func TestBuilderMayDie(t *testing.T) {
 	if err := builder.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_, _ = io.Copy(io.Discard, output) // ends with the process
+	_, _ = io.Copy(io.Discard, output) // returns when the process exits
 	_ = builder.Wait()                 // it was killed
 	if err := <-opened; err != nil || s.reads.Load() != 1 {
-		t.Errorf("after its death: %d reads, error %v", s.reads.Load(), err)
+		t.Errorf("after the builder died: %d reads, error %v", s.reads.Load(), err)
 	}
 }

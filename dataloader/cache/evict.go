@@ -12,17 +12,18 @@ import (
 	"time"
 )
 
-// entry is a file in the folder.
+// entry is a table file in the cache.
 type entry struct {
 	path  string
 	bytes int64
 	used  time.Time
 }
 
-// keptUnused is how long a table stays that nobody uses, if there is room.
+// maxIdle is how long an unused table is kept if there is enough space.
 const keptUnused = 7 * 24 * time.Hour
 
-// makeRoom removes the tables that nobody uses, those first that were used longest ago, until the one at a path fits with its size.
+// evict removes unused tables, least recently used first, until the table at path fits with the given size. It also
+// removes tables that have been idle for maxIdle.
 func (f *Folder) makeRoom(path string, size int64) error {
 	entries, err := f.entries(path)
 	if err != nil {
@@ -60,7 +61,7 @@ func (f *Folder) makeRoom(path string, size int64) error {
 	return nil
 }
 
-// entries returns all tables but the one at a path, those first that were used longest ago.
+// entries returns all tables except the one at the given path, least recently used first.
 func (f *Folder) entries(without string) ([]entry, error) {
 	files, err := os.ReadDir(f.Path)
 	if err != nil {
@@ -72,7 +73,7 @@ func (f *Folder) entries(without string) ([]entry, error) {
 		if path == without || !strings.HasSuffix(path, finished) && !strings.HasSuffix(path, unfinished) {
 			continue
 		}
-		if info, err := file.Info(); err == nil { // else somebody has just removed it
+		if info, err := file.Info(); err == nil { // Otherwise another process has just removed it.
 			entries = append(entries, entry{path, info.Size(), info.ModTime()})
 		}
 	}
@@ -80,7 +81,7 @@ func (f *Folder) entries(without string) ([]entry, error) {
 	return entries, nil
 }
 
-// removeUnused removes a file unless somebody has locked it.
+// removeUnused removes a file unless a process has locked it.
 func removeUnused(path string) (removed bool, err error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,11 +89,11 @@ func removeUnused(path string) (removed bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	defer file.Close() // was only locked
+	defer file.Close() // opened only for locking
 	if free, err := tryLock(file); err != nil || !free {
 		return false, err
 	}
-	// A process that opened it a moment ago finds it removed, or uses it to the end.
+	// A process that has just opened the file either sees that it was removed or keeps using the unlinked file.
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tryLock takes the lock of a file for this process alone, if nobody has it.
+// tryLock acquires an exclusive lock on a file without blocking, and reports whether it succeeded.
 func tryLock(file *os.File) (free bool, err error) {
 	err = flock(file, unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
@@ -19,14 +19,14 @@ func tryLock(file *os.File) (free bool, err error) {
 	return err == nil, err
 }
 
-// lockAndMap shares the lock of a file with others who read it, and maps its content. It waits only for a process that is about to
-// remove the file.
+// lockAndMap acquires a shared lock on a file and maps its content. It blocks only while another process is removing
+// the file.
 func lockAndMap(file *os.File) ([]byte, error) {
 	if err := flock(file, unix.LOCK_SH); err != nil {
 		return nil, &os.PathError{Op: "lock", Path: file.Name(), Err: err}
 	}
 	info, err := file.Stat()
-	if err != nil || info.Size() == 0 { // An empty file cannot be mapped, and is no table.
+	if err != nil || info.Size() == 0 { // An empty file cannot be mapped, and is not a valid table.
 		return nil, err
 	}
 	content, err := unix.Mmap(int(file.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
@@ -36,18 +36,18 @@ func lockAndMap(file *os.File) ([]byte, error) {
 	return content, nil
 }
 
-// dontReadAhead makes the system read only what is asked for. Otherwise it may read megabytes for each page that is missing, and
-// drop others for them that are still needed.
+// disableReadAhead turns off the kernel's read-ahead, which could read megabytes per page fault and evict pages that
+// are still needed.
 func dontReadAhead(content []byte) {
-	_ = unix.Madvise(content, unix.MADV_RANDOM) // a matter of speed alone
+	_ = unix.Madvise(content, unix.MADV_RANDOM) // only an optimization
 }
 
-// fetch makes the system read a part of mapped memory, and does not wait for it.
+// prefetch asks the kernel to load a range of mapped memory asynchronously.
 func fetch(memory []byte) {
-	_ = unix.Madvise(pagesOf(memory), unix.MADV_WILLNEED) // What was not fetched is read when it is used.
+	_ = unix.Madvise(pagesOf(memory), unix.MADV_WILLNEED) // On failure, the pages are loaded on first access.
 }
 
-// pagesOf returns mapped memory from the beginning of its first page on, as the system wants it.
+// pageAligned extends memory back to the start of its first page, as madvise requires.
 func pagesOf(memory []byte) []byte {
 	begin := unsafe.Pointer(unsafe.SliceData(memory))
 	before := int(uintptr(begin) % uintptr(os.Getpagesize()))
@@ -69,7 +69,7 @@ func unmap(content []byte) error {
 	return unix.Munmap(content)
 }
 
-// freeBytes is the space that a file system has for users.
+// freeBytes returns the space on a file system that is available to unprivileged users.
 func freeBytes(path string) (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(path, &s); err != nil {

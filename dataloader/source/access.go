@@ -26,7 +26,7 @@ type Access struct {
 	StoredOnly bool
 }
 
-// refusedError is a kind of fs.ErrPermission.
+// deniedError is an error that wraps fs.ErrPermission.
 type refusedError string
 
 func (e refusedError) Error() string { return string(e) }
@@ -38,7 +38,7 @@ const (
 	errNotStored refusedError = "the file is not stored in the cluster"
 )
 
-// checkLocal refuses a path whether or not it exists.
+// checkLocal returns an error if access to a local path is denied, whether or not the path exists.
 func (a Access) checkLocal(path string) error {
 	switch {
 	case a.StoredOnly, a.PublicOnly && !uid.IsPublic(path):
@@ -49,7 +49,7 @@ func (a Access) checkLocal(path string) error {
 	return nil
 }
 
-// Open is the function of the same name, within the limits.
+// Open is like the function Open, subject to the limits of a.
 func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error) {
 	if bucket.IsURL(path) && !a.StoredOnly {
 		return a.Buckets.OpenObject(ctx, path)
@@ -57,7 +57,7 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 	if err := a.checkLocal(path); err != nil {
 		return nil, err
 	}
-	file, err := uid.Current().Open(path) // A run reads what its user may.
+	file, err := uid.Current().Open(path) // Open with the permissions of the run's user.
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 	return inputFile{file, info.Size()}, nil
 }
 
-// Find is the function of the same name, within the limits.
+// Find is like the function Find, subject to the limits of a.
 func (a Access) Find(ctx context.Context, name string) (paths []string, err error) {
 	listing, err := a.list(ctx, name, false)
 	return listing.Paths, err
@@ -87,7 +87,7 @@ func (a Access) list(ctx context.Context, name string, flat bool) (Listing, erro
 	return a.listLocal(ctx, name, flat)
 }
 
-// InPlace is the function of the same name, within the limits.
+// InPlace is like the function InPlace, subject to the limits of a.
 func (a Access) InPlace(file *weirv1.InputFile) bool {
 	info, err := os.Stat(file.GetPath())
 	return err == nil && info.Mode().IsRegular() && info.Size() == int64(file.GetBytes()) &&

@@ -1,5 +1,6 @@
 // Package source resolves a name to files and opens them: locally, in a bucket, or in the blob store, where submitted
-// files and step outputs are addressed by digest. Start with Find for people's names, and New for those that a step reads.
+// files and step outputs are addressed by digest. Start with Find for names that a user supplies, and with New for the
+// inputs of a step.
 package source
 
 import (
@@ -15,11 +16,11 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// Find returns the paths of List.
+// Find is like List, but returns only the paths.
 func Find(ctx context.Context, name string) ([]string, error) { return Access{}.Find(ctx, name) }
 
 // List returns the files that a name refers to: the path of a file or directory, a glob, or the same in a bucket, where
-// a directory ends in a slash. A directory contributes its data files, see directory.Walk. A glob may match nothing.
+// a directory ends in a slash. A directory contributes its data files; see directory.Walk. A glob may match nothing.
 func List(ctx context.Context, name string) (Listing, error) { return Access{}.list(ctx, name, false) }
 
 func (a Access) listObjects(ctx context.Context, name string, flat bool) (Listing, error) {
@@ -60,7 +61,7 @@ func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing,
 		return &localTree{access: a, root: root, listed: make(map[string]*localEntries)}, nil
 	}}
 	var files, dirs []string
-	err := uid.Current().Do(func() error { // A run lists what its user may.
+	err := uid.Current().Do(func() error { // List with the permissions of the run's user.
 		matches := []string{name}
 		if _, err := os.Stat(name); err != nil {
 			matches = glob.Find(filepath.Clean(name))
@@ -82,7 +83,7 @@ func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing,
 	return l.Listing, err
 }
 
-// localTree lists each directory once, so that a walk sees one state of it.
+// localTree is a directory.Tree on disk. It caches listings, so that a walk sees a consistent state.
 type localTree struct {
 	access Access
 	root   string
@@ -137,22 +138,22 @@ func encloses(dir os.FileInfo, path string) bool {
 	return false
 }
 
-// Means reports whether a file is among those that a name stood for when the run was submitted.
+// Includes reports whether name referred to file, directly or through a directory, when the run was submitted.
 func Means(name, file string) bool {
 	return len(Select(name, []*weirv1.InputFile{{Path: file}})) > 0
 }
 
-// Matches is Means without subdirectories.
+// Matches is like Includes, but excludes files in subdirectories.
 func Matches(name, file string) bool {
 	return name == file || glob.Match(name, file) || inFolder(name, file)
 }
 
-// Select returns those of a run's files that a name stood for, including all that are below a directory that it matches.
-// Like Find, it prefers the literal reading of the name, so "day[1].csv" does not also select "day1.csv".
+// Select returns the files of a run that a name referred to, including all files below a directory that it matches.
+// Like Find, it prefers the literal interpretation of the name, so "day[1].csv" does not also select "day1.csv".
 func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFile) {
 	for reading := range glob.Readings(name) {
 		for _, file := range files {
-			if matches, _ := filepath.Match(reading, file.GetPath()); matches { // A malformed reading matches nothing.
+			if matches, _ := filepath.Match(reading, file.GetPath()); matches { // A malformed pattern matches nothing.
 				selected = append(selected, file)
 			}
 		}
@@ -179,7 +180,7 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 	return selected
 }
 
-// inFolder reports whether name is the directory, or the bucket prefix, that contains file.
+// inDirectory reports whether name is the directory, or the bucket prefix, that directly contains file.
 func inFolder(name, file string) bool {
 	if !bucket.IsURL(name) {
 		return filepath.Dir(file) == filepath.Clean(name)

@@ -25,11 +25,11 @@ func TestFoldersAndGlobs(t *testing.T) {
 	for name, want := range map[string][]string{folder: both, folder + "/": both, folder + "/?.csv*": both, folder + "/a.csv": both[:1], folder + "/*.x": nil} {
 		files, err := source.Find(t.Context(), name)
 		if err != nil || !slices.Equal(files, want) {
-			t.Errorf("%s means %q, error %v, want %q", name, files, err, want)
+			t.Errorf("%s resolves to %q, error %v, want %q", name, files, err, want)
 		}
 	}
 	if _, err := source.Find(t.Context(), filepath.Join(folder, "empty")); err == nil || !strings.Contains(err.Error(), "contains no data files; file names must end in .csv") {
-		t.Errorf("a folder without data: %v", err)
+		t.Errorf("directory without data: %v", err)
 	}
 	for name, want := range map[string]bool{
 		"s3://bucket/days/?region=x": true, "s3://bucket/days/*.csv?region=x": true, "s3://bucket/days": false, "s3://bucket/": true, "s3://other/": false,

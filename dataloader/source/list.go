@@ -13,17 +13,17 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
-// Listing is what a name refers to.
+// Listing is the result of resolving a name.
 type Listing struct {
 	// Paths are the files that a run records. For a Delta Lake table they include the current segment of its log.
 	Paths []string
-	// Warnings report what is skipped, or may not be read as intended.
+	// Warnings report files that are skipped or may not be read as intended.
 	Warnings []string
 	// Unsupported is set if the files cannot be read as a table. A command can still use them.
 	Unsupported error
 }
 
-// lister expands directories, wherever they are stored.
+// lister expands directories on disk, in a bucket or in the blob store.
 type lister struct {
 	Listing
 	open dataloader.Opener
@@ -86,6 +86,7 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 	return found.Files, nil
 }
 
+// abbreviate joins the first few names and counts the rest.
 func some(names []string) string {
 	const listed = 3
 	if len(names) > listed {
@@ -129,8 +130,9 @@ func readDelta(ctx context.Context, open dataloader.Opener, root string, tree di
 	return files, segment, nil
 }
 
-// checkEnclosing detects that the listed files are part of a table with a log, whose root is dir or above it. Files that
-// the user has named explicitly, and partitions of a Delta Lake table, are read with a warning. Other directories are refused.
+// checkEnclosing detects whether the listed files belong to a table with a transaction log whose root is dir or an
+// ancestor. Files that the user named explicitly, and partitions of a Delta Lake table, are read with a warning. Other
+// directories are marked as unsupported.
 func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 	if len(l.Paths) == 0 || l.Unsupported != nil || !strings.HasSuffix(strings.ToLower(last(l.Paths[0])), ".parquet") {
 		return
@@ -164,7 +166,7 @@ func isInsideTable(name string) bool {
 	return directory.IsPartition(name) || name == "data" || name != "" && strings.Trim(name, "0123456789-") == ""
 }
 
-// addMatches adds what a name has matched: files, and directories that are expanded.
+// addMatches adds the files that a name matched, and expands the directories that it matched.
 func (l *lister) addMatches(ctx context.Context, name string, files, dirs []string, treeOf func(dir string) (directory.Tree, error)) error {
 	l.Paths = files
 	isLiteral := len(dirs) == 1 && slices.Equal(segments(dirs[0]), segments(name))
@@ -207,7 +209,7 @@ func (l *lister) addPaths(ctx context.Context, name string, paths []string) erro
 	return l.addMatches(ctx, name, files, dirs, func(dir string) (directory.Tree, error) { return below[dir].tree(), nil })
 }
 
-// Skipped returns a subdirectory that reading a directory with these relative file paths would skip, or "".
+// Skipped returns a subdirectory that would be skipped when reading a directory with these relative file paths, or "".
 func Skipped(paths []string) string {
 	found, _ := directory.Walk(directory.NewPaths(paths), rank) // A table with a log is not walked.
 	if i := slices.IndexFunc(found.Skipped, func(path string) bool { return strings.HasSuffix(path, "/") }); i >= 0 {

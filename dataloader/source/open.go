@@ -22,12 +22,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// Open opens a file by its own name: "s3://bucket/file", or the path of one on this machine.
+// Open opens a bucket URL such as "s3://bucket/file", or a local path.
 func Open(ctx context.Context, path string) (dataloader.Input, error) {
 	return Access{}.Open(ctx, path)
 }
 
-// inputFile is an open file that knows its size.
+// inputFile is a local file that implements dataloader.Input.
 type inputFile struct {
 	*os.File
 	size int64
@@ -35,11 +35,11 @@ type inputFile struct {
 
 func (f inputFile) Size() int64 { return f.size }
 
-// storedScheme begins the path of a file that a step made: "stored:DIGEST/NAME", and "stored:DIGEST/FOLDER/NAME" for one in a folder. It
-// means the same on every machine.
+// storedScheme is the prefix of the path of a step output: "stored:DIGEST/NAME", or "stored:DIGEST/DIR/NAME" for a file
+// in a directory. Such a path is valid on every machine.
 const storedScheme = "stored:"
 
-// PathOf returns the path of a file that a step made. That of a folder ends in a slash.
+// PathOf returns the path of a step output. The path of a directory ends in a slash.
 func PathOf(f cas.File) string {
 	name := storedScheme + f.Digest + "/" + f.Name
 	if f.Folder {
@@ -48,7 +48,7 @@ func PathOf(f cas.File) string {
 	return name
 }
 
-// StoredFile returns the file that PathOf has made a path of. It does not know its size.
+// StoredFile is the inverse of PathOf. The result has no size.
 func StoredFile(path string) (f cas.File, ok bool) {
 	name, ok := strings.CutPrefix(path, storedScheme)
 	if !ok {
@@ -59,24 +59,24 @@ func StoredFile(path string) (f cas.File, ok bool) {
 	return f, f.Name != "" && !strings.Contains(f.Name, "/")
 }
 
-// Files opens the files that a step reads. Its methods may be called from several goroutines at once.
+// Files opens the files that a step reads. It is safe for concurrent use.
 type Files struct {
-	store     blob.Store                   // nil has nothing
+	store     blob.Store                   // nil is treated as empty
 	known     map[string]*weirv1.InputFile // by path
 	submitted []*weirv1.InputFile
 	access    Access
 
-	mu      sync.Mutex           // guards folders
-	folders map[string][]section // by digest
+	mu      sync.Mutex           // guards archives
+	folders map[string][]section // index of each directory archive, by digest
 }
 
-// section is a file in the archive of a folder.
+// archiveMember locates a file in the tar archive of a directory.
 type section struct {
 	name          string
 	offset, bytes int64
 }
 
-// New returns the files of a step: those that were submitted with its run, and what steps have made.
+// New returns the Files of a step: the inputs submitted with its run, and the step outputs in store.
 func New(store blob.Store, submitted []*weirv1.InputFile) *Files {
 	f := &Files{store: store, submitted: submitted, known: make(map[string]*weirv1.InputFile, len(submitted)), folders: make(map[string][]section)}
 	for _, file := range submitted {
@@ -91,7 +91,8 @@ func (f *Files) Within(access Access) *Files {
 	return f
 }
 
-// Of returns an opener for a data set, which another run may have described: it says what its files contain.
+// Of returns an opener for a dataset, which may come from another run. It uses the dataset's digests to find files in
+// the blob store.
 func (f *Files) Of(data dataloader.Dataset) dataloader.Opener {
 	contents := make(map[string]dataloader.File, len(data.Files))
 	for _, file := range data.Files {
@@ -106,7 +107,8 @@ func (f *Files) Of(data dataloader.Dataset) dataloader.Opener {
 	}
 }
 
-// Open is a dataloader.Opener. What was submitted is read in place if it is there as it was, and else from the store.
+// Open is a dataloader.Opener. A submitted file is read in place if it is unchanged on this machine, and otherwise from
+// the blob store.
 func (f *Files) Open(ctx context.Context, path string) (dataloader.Input, error) {
 	if rest, stored := strings.CutPrefix(path, storedScheme); stored {
 		return f.openStored(ctx, rest)
@@ -126,15 +128,16 @@ func (f *Files) open(ctx context.Context, file *weirv1.InputFile) (dataloader.In
 	}
 	stored, err := cas.In(f.store).Open(ctx, file.GetSha256())
 	if errors.Is(err, blob.ErrNotFound) {
-		return f.access.Open(ctx, file.GetPath()) // Whoever reads it compares the digests.
+		return f.access.Open(ctx, file.GetPath()) // The reader verifies the digest.
 	}
 	return stored, err
 }
 
-// InPlace reports whether this machine has a file as its submitter saw it, by size and time. Clients of the first release tell no time.
+// InPlace reports whether this machine has the submitted file unchanged, judging by its size and modification time.
+// Clients of the first release send no time.
 func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }
 
-// openStored opens "DIGEST/NAME" or "DIGEST/FOLDER/NAME".
+// openStored opens "DIGEST/NAME" or "DIGEST/DIR/NAME".
 func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, error) {
 	digest, name, _ := strings.Cut(name, "/")
 	reader, err := cas.In(f.store).Open(ctx, digest)
@@ -161,7 +164,7 @@ type folderFile struct{ *io.SectionReader }
 
 func (folderFile) Close() error { return nil }
 
-// members returns the files of a folder that a step has made, in the order of the archive.
+// members returns the files of a directory output, in archive order.
 func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -173,7 +176,7 @@ func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
 		return nil, err
 	}
 	members := []section{}
-	for archive := tar.NewReader(reader); ; { // It seeks over the content of files.
+	for archive := tar.NewReader(reader); ; { // The tar reader seeks past file contents.
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -194,7 +197,7 @@ func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
 	return members, nil
 }
 
-// Find is the function of the same name for all that a step can read.
+// Find is like the function Find, but also resolves step outputs.
 func (f *Files) Find(ctx context.Context, name string) ([]string, error) {
 	listing, err := f.list(ctx, name, false)
 	return listing.Paths, err
@@ -225,7 +228,7 @@ func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, erro
 		_, _, below := group(dir, pathsOf(Select(dir, all)))
 		return below[dir].tree(), nil
 	}}
-	inner = path.Join(".", inner) // A text may go on behind the folder: "${steps.plan.parts}/*.csv".
+	inner = path.Join(".", inner) // The name may continue after the directory: "${steps.plan.parts}/*.csv".
 	name = path.Join(root, inner)
 	var paths []string
 	for _, m := range members {
@@ -252,13 +255,13 @@ func pathsOf(files []*weirv1.InputFile) (paths []string) {
 	return paths
 }
 
-// HasDigest reads a file of this machine and reports whether it has the content that was submitted.
+// HasDigest reads a local file and reports whether it has the submitted digest.
 func HasDigest(file *weirv1.InputFile) (bool, error) {
 	content, err := os.Open(file.GetPath())
 	if err != nil {
 		return false, err
 	}
-	defer content.Close() // was only read
+	defer content.Close() // read only
 	hash := sha256.New()
 	_, err = io.Copy(hash, content)
 	return hex.EncodeToString(hash.Sum(nil)) == file.GetSha256(), err

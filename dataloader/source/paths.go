@@ -23,7 +23,7 @@ func parseURL(name string) *url.URL {
 	return u
 }
 
-// segments splits a path. Those of a URL are decoded, and the first one is the bucket.
+// segments splits a path. The segments of a URL are decoded, and the first is the bucket.
 func segments(name string) []string {
 	if u := parseURL(name); u != nil {
 		return strings.Split(strings.TrimSuffix(u.Scheme+":"+u.Host+u.Path, "/"), "/")
@@ -55,8 +55,8 @@ func parent(name string) (string, bool) {
 	return above, len(segments(above)) < len(segments(name))
 }
 
-// Relative returns the part of a file's path below the directory that a name refers to, or below the literal start of a
-// glob. Only directories in that part are partitions. It is empty if the name is that of the file.
+// Relative returns the segments of a file's path below the directory that name refers to, or below the literal prefix
+// of a glob. Only directories in that part are partitions. The result is empty if name is the file itself.
 func Relative(name, file string) []string {
 	literal, all := segments(name), segments(file)
 	n := 0
@@ -77,12 +77,12 @@ func CommonDirectory(files []string) string {
 	return dir
 }
 
-// contents has the paths of the files below a directory, by their relative paths.
+// contents maps relative paths to the full paths of the files below a directory.
 type contents map[string]string
 
 func (c contents) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
 
-// group separates the paths that a name matches from those that are below a directory that it matches.
+// groupByDirectory separates the paths that name matches from those below a directory that it matches.
 func group(name string, paths []string) (files, dirs []string, below map[string]contents) {
 	depth, below := len(segments(name)), make(map[string]contents)
 	for _, file := range paths {

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// Tables that deltalake, pyarrow, DuckDB, polars, pandas and openpyxl write have the values that these tools read back,
-// both as text and as the numbers of a dataset.
+// Weir reads the same values, as strings and as features, as deltalake, pyarrow, DuckDB, polars, pandas and openpyxl
+// read back from the tables that they wrote.
 func TestPythonToolsReadTheSameTables(t *testing.T) {
 	interpreter := python.With(t, "deltalake", "duckdb", "openpyxl", "pandas", "polars", "pyarrow")
 	root, rounds := t.TempDir(), "1"
@@ -91,7 +91,7 @@ func isValue(text string, want any) bool {
 	return markers.Missing(text, false)
 }
 
-// checkNumbers compares the numeric columns of a dataset, which is decoded by other code than text.
+// checkNumbers compares the numeric columns of a dataset, which take a different code path than strings.
 func checkNumbers(t *testing.T, got records, byID map[float64]map[string]any) {
 	t.Helper()
 	const gap = -12345

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// What a text says behind a folder that a step has made is looked for in it, as on a disk.
+// A path or glob after a directory output is resolved inside that directory, as on disk.
 func TestPartsOfStoredFolders(t *testing.T) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
@@ -54,7 +54,7 @@ func TestPartsOfStoredFolders(t *testing.T) {
 		}
 		var contents []string
 		for _, path := range found {
-			// A data set names its files with what they contain.
+			// A dataset lists its files with their digests.
 			open := files.Of(dataloader.Dataset{Files: []dataloader.File{{Path: path, SHA256: strings.Repeat("0", 64)}}})
 			in, err := open(t.Context(), path)
 			if err != nil {
@@ -67,7 +67,7 @@ func TestPartsOfStoredFolders(t *testing.T) {
 			contents = append(contents, string(content))
 		}
 		if !slices.Equal(contents, strings.Fields(want)) {
-			t.Errorf("by%s means %v, want %s", name, contents, want)
+			t.Errorf("by%s resolves to %v, want %s", name, contents, want)
 		}
 	}
 }

@@ -12,18 +12,19 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Table is the data files that one or more names refer to, ready to be read.
+// Table lists the data files that one or more names refer to, ready to be read.
 type Table struct {
 	Files []dataloader.File
 	// Notes report what was skipped or inferred.
 	Notes []string
 }
 
-// Table returns the data files that a name refers to, by the rules of an edition. The files that the run recorded at
-// submission take precedence: a file or a Delta Lake commit that appeared later is not read, and a file that has been
-// deleted is reported by name.
+// Table returns the data files that the names refer to, by the rules of an edition. The files that the run recorded at
+// submission take precedence: a file or a Delta Lake commit that appeared later is not read, and a deleted file is
+// reported by name.
 //
-// Several names are the expansion of a glob by a shell, so key=value directories below their common one are partitions.
+// Multiple names are treated as a shell's expansion of a glob, so key=value directories below their common directory
+// are partitions.
 func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Preparation, names ...string) (t Table, err error) {
 	for _, name := range names {
 		first := len(t.Files)
@@ -50,7 +51,7 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 
 const upgrade = "this run uses an earlier edition; upgrade all nodes and submit it again"
 
-// checkOldEdition refuses or reports what agents of earlier editions cannot read.
+// checkOldEdition returns an error or adds a note for input that earlier editions cannot read.
 func (t *Table) checkOldEdition(root string) error {
 	for _, file := range t.Files {
 		if dataloader.RankOf(file.Path) == int(directory.Fallback) {
@@ -154,7 +155,7 @@ func partitionsOf(root, file string) (pairs [][2]string) {
 // inferred from all its values.
 func addPartitions(root string, files []dataloader.File) {
 	var keys []string
-	values := make(map[string][]string) // of each file
+	values := make(map[string][]string) // by key, one value per file
 	for i, file := range files {
 		if file.Options != nil { // Delta Lake has its partition values in the log.
 			continue

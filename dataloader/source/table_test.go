@@ -105,7 +105,7 @@ func wantError(t *testing.T, err error, part string) {
 type tableCase struct {
 	title       string
 	files       tree
-	name        string // below the root; by default the only file, or the root
+	name        string // relative to the root; defaults to the only file, or the root
 	options     dataloader.ReadOptions
 	want        string
 	note, error string
@@ -128,7 +128,7 @@ func (c tableCase) check(t *testing.T) {
 		t.Errorf("got notes %q, want %q", got.notes, c.note)
 	}
 	if recorded, err := read(t, submit(t, name), name, c.options); err != nil || recorded.String() != c.want {
-		t.Errorf("the recorded files give\n%s\nand error %v", recorded, err)
+		t.Errorf("reading the recorded files: got\n%s\nand error %v", recorded, err)
 	}
 }
 
@@ -151,7 +151,7 @@ func zipped(t *testing.T, files tree) string {
 	return content.String()
 }
 
-// claiming returns an archive whose only file claims a size.
+// zipWithDeclaredSize returns an archive whose only file declares the given uncompressed size.
 func claiming(t *testing.T, name string, size uint64) string {
 	t.Helper()
 	var content bytes.Buffer
@@ -280,7 +280,7 @@ func TestDirectories(t *testing.T) {
 	}
 }
 
-// The files of one input must not become part of another one that names the enclosing directory.
+// The files of one input must not be included in another input that names the enclosing directory.
 func TestInputsInOneDirectoryStayApart(t *testing.T) {
 	root := writeTree(t, tree{"a.csv": "x\n1\n", "words.txt": "w\n", "test/b.csv": "x\n2\n"})
 	got, err := read(t, submit(t, root, root+"/test", root+"/words.txt"), root, dataloader.ReadOptions{})
@@ -320,7 +320,8 @@ func parquetOf(t *testing.T, name string, values ...string) string {
 	return string(section) + string(end)
 }
 
-// deltaTable returns a table that is partitioned by k, whose second commit replaces a file and has further actions.
+// deltaTable returns a table that is partitioned by k. Its second commit replaces a file and ends with the actions in
+// more.
 func deltaTable(t *testing.T, more string) tree {
 	return tree{
 		"_delta_log/00000000000000000000.json": `{"protocol":{"minReaderVersion":1}}
@@ -401,7 +402,7 @@ func TestEditionTwoReadsWhatItDid(t *testing.T) {
 	}
 }
 
-// A workflow that was written when these columns were not read keeps running.
+// Workflows from editions that did not read these columns must keep running.
 func TestSplitLeavesOutUnusableNewColumns(t *testing.T) {
 	root := writeTree(t, tree{"k=a/n=1/1.csv": "x,y\n1,1\n2,2\n", "k=b/n=2/2.csv": "x,y,late,word\n3,3,,w\n", "k=b/n=2/3.csv": "x,y,late,word\n4,4,6,w\n"})
 	got, err := read(t, submit(t, root), root, dataloader.ReadOptions{})

@@ -7,7 +7,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// click is a record with the values that it has in a CSV file.
+// click is a Parquet row with the same values as a CSV record.
 type click struct {
 	User  string `parquet:"user,dict"`
 	Item  string `parquet:"item,dict"`
@@ -16,7 +16,7 @@ type click struct {
 	Click int32  `parquet:"click"`
 }
 
-// groupRecords keeps a row group small, since both ends hold one in memory.
+// groupRecords keeps row groups small, because both the writer and the reader hold one in memory.
 const groupRecords = 1 << 18
 
 // WriteParquet writes the records as a Parquet file.

@@ -1,7 +1,7 @@
-// Package synth generates synthetic click records whose best achievable score is known. Users and items are as unequal
-// as in life: few are seen often, most of them rarely. Whether somebody clicks is drawn with a probability that follows
-// from weights of the user, the item, the hour and the place on the page, and from how well user and item fit. So a
-// model can be told from its ideal, at any size. Start with Clicks.
+// Package synth generates synthetic click records whose best achievable score is known. Users and items follow a Zipf
+// distribution: a few are frequent, and most are rare. The probability of a click depends on weights for the user, the
+// item, the hour and the position on the page, and on the affinity between user and item. A model can therefore be
+// compared with the optimum at any data size. Start with Clicks.
 package synth
 
 import (
@@ -15,27 +15,28 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Clicks says what to make up. Equal values give equal files.
+// Clicks specifies the data to generate. Equal values produce identical files.
 type Clicks struct {
 	Records      int
 	Users, Items int
 	Seed         uint64
-	// First is the number of the first record. Those behind others have the same users and items, so files can be days of one world.
+	// First is the index of the first record. All ranges share the same users and items, so separate files can
+	// represent consecutive days.
 	First int
 }
 
-// maxIDs bounds users and items: each takes 8 bytes of memory.
+// maxIDs limits the users and the items; each takes 8 bytes of memory.
 const maxIDs = 1 << 28
 
-// Truth is the score of somebody who knows the probability of every click. Over many records no model does better.
+// Truth is the score of an oracle that knows the probability of every click. Over many records, no model does better.
 type Truth struct {
 	AUC     float64 `json:"auc"`
 	LogLoss float64 `json:"log_loss"`
-	// Clicked is the share of records with a click.
+	// Clicked is the fraction of records with a click.
 	Clicked float64 `json:"clicked"`
 }
 
-// fields of a record, in the order of columns.
+// The fields of a record, in column order.
 const (
 	user = iota
 	item
@@ -44,16 +45,15 @@ const (
 	numFields
 
 	hours, places = 24, 8
-	// numFactors is the number of tastes of a user and of traits of an item.
+	// numFactors is the number of latent factors of a user or an item.
 	numFactors = 4
-	// header is the first line.
-	header = "user,item,hour,place,click\n"
+	header     = "user,item,hour,place,click\n"
 )
 
-// blockRecords are made at once.
+// blockRecords is the number of records that are generated together.
 const blockRecords = 1024
 
-// Check says which of the numbers cannot be.
+// Check returns an error if a field is out of range.
 func (c Clicks) Check() error {
 	if c.First < 0 {
 		return fmt.Errorf("the index of the first record must be at least 0, got %d", c.First)
@@ -78,7 +78,7 @@ func (c Clicks) WriteCSV(w io.Writer) (Truth, error) {
 	return truth, text.Flush()
 }
 
-// write hands all records to add, with their labels.
+// write passes each record and its label to add.
 func (c Clicks) write(add func(record *[numFields]int, label int32) error) (Truth, error) {
 	if err := c.Check(); err != nil {
 		return Truth{}, err
@@ -104,7 +104,7 @@ func (c Clicks) write(add func(record *[numFields]int, label int32) error) (Trut
 	return t, nil
 }
 
-// maker holds a block of records.
+// generator generates and holds a block of records.
 type maker struct {
 	clicks       Clicks
 	users, items popularity
@@ -131,23 +131,23 @@ func (m *maker) make(first, n int) {
 	}
 }
 
-// draw returns a number in [0, 1) for a field of a record.
+// draw returns a uniform random number in [0, 1) for a field of a record.
 func (m *maker) draw(field int, record uint64) float64 {
 	key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: uint64(field)}
 	return float64(random.Uint64(key, record)>>11) / (1 << 53)
 }
 
-// logit returns that of the probability of a click.
+// logit returns the log-odds of a click.
 func (m *maker) logit(r *[numFields]int) float32 {
 	const (
-		rare  = -2.5 // most records have no click
-		alone = 1.2  // what a user or an item counts by itself
-		fit   = 1.5  // and together
-		small = 0.4  // what hour and place count
+		rare  = -2.5 // Most records have no click.
+		alone = 1.2  // weight of the user's and the item's main effects
+		fit   = 1.5  // weight of their interaction
+		small = 0.4  // weight of the hour and the position
 	)
 	var traits [numFields][1 + numFactors]float32
 	for field, id := range r {
-		// Streams of values lie far from those of draws.
+		// These streams do not overlap with those of draw.
 		key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: 1<<32 + uint64(field)}
 		random.Uniform(traits[field][:], key, uint64(id)*uint64(len(traits[field])))
 	}
@@ -155,8 +155,8 @@ func (m *maker) logit(r *[numFields]int) float32 {
 	return sum + float32(fit*kernel.Dot(traits[user][1:], traits[item][1:]))
 }
 
-// popularity picks ids by Zipf's law: the one in place k is seen 1/k as often as the first.
-type popularity []float64 // sums of the shares so far
+// popularity samples ids by Zipf's law: the id of rank k is 1/k as frequent as the first.
+type popularity []float64 // cumulative weights
 
 func newPopularity(ids int) popularity {
 	p := make(popularity, ids)

@@ -15,10 +15,10 @@ func TestClicks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if truth.Clicked < 0.05 || truth.Clicked > 0.3 || truth.AUC < 0.75 || truth.AUC > 0.95 || truth.LogLoss > 0.4 {
-		t.Errorf("truth %+v is not like that of clicks", truth)
+		t.Errorf("implausible scores for click data: %+v", truth)
 	}
 	if _, err := c.WriteCSV(&again); err != nil || first.String() != again.String() {
-		t.Errorf("the same clicks give another file (%v)", err)
+		t.Errorf("the same settings produced a different file (%v)", err)
 	}
 	lines := strings.Split(strings.TrimSpace(first.String()), "\n")
 	if len(lines) != c.Records+1 {

@@ -1,4 +1,4 @@
-// Package archive opens the one table in a ZIP archive. Start with Open.
+// Package archive opens the single table in a ZIP archive. Start with Open.
 package archive
 
 import (
@@ -53,7 +53,7 @@ func Open(in io.ReaderAt, size int64, rank func(name string) int) (*zip.File, er
 	return best[0], nil
 }
 
-// Read reads the directory of an archive.
+// Read reads the central directory of an archive.
 func Read(in io.ReaderAt, size int64) (*zip.Reader, error) {
 	if size < 0 {
 		return nil, errors.New("ZIP-based formats must be read from a file, not from a stream")

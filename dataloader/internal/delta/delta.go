@@ -33,7 +33,7 @@ type Leaf struct {
 	Last   string
 }
 
-// Matches reports whether path is that of the column.
+// Matches reports whether path identifies the column.
 func (l Leaf) Matches(path []string) bool {
 	return len(path) >= len(l.Prefix) && slices.Equal(path[:len(l.Prefix)], l.Prefix) && (l.Last == "" || l.Last == path[len(path)-1])
 }
@@ -109,7 +109,7 @@ func Segment(names []string) ([]string, error) {
 	return segment, nil
 }
 
-// number saturates on overflow, which leaves a gap in the log.
+// parseNumber parses a decimal integer. It saturates on overflow, which Segment then reports as a gap in the log.
 func number(digits string) int64 {
 	n, _ := strconv.ParseInt(digits, 10, 64)
 	return n
@@ -313,7 +313,7 @@ func (r row) pairs(keys, values int) map[string]string {
 	return pairs
 }
 
-// readable are the reader features that need nothing from this package as long as no file has a deletion vector and
+// supportedFeatures are the reader features that need no handling, provided that no file has a deletion vector and
 // column mapping is off. snapshot checks both.
 var readable = []string{"timestampNtz", "vacuumProtocolCheck", "deletionVectors", "columnMapping", "variantType", "variantType-preview"}
 

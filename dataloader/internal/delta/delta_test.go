@@ -29,7 +29,7 @@ func TestSegmentStartsAtTheNewestCompleteCheckpoint(t *testing.T) {
 	}
 }
 
-// oneCommit is a log with one commit of this content.
+// oneCommit is a log that consists of a single commit with this content.
 type oneCommit string
 
 func (c oneCommit) Commit(string) (io.ReadCloser, error) {

@@ -19,7 +19,7 @@ const (
 	sampledRecords = 20
 )
 
-// Declared returns the separator of a first line such as "sep=;", which Excel honours, or 0.
+// Declared returns the separator that a first line such as "sep=;" declares, as Excel supports, or 0.
 func Declared(text string) byte {
 	line, _, _ := strings.Cut(text, "\n")
 	line = strings.TrimPrefix(strings.TrimRight(line, "\r"), `"`)
@@ -36,7 +36,7 @@ type record struct {
 	fields []string // trimmed, without trailing empty ones
 	width  int      // including the trailing empty fields
 	filled int      // non-empty fields
-	line   int      // from 1
+	line   int      // 1-based
 }
 
 func parse(text string, separator byte) (records []record) {
@@ -88,8 +88,8 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 	return skip, separator
 }
 
-// fits reports whether the first record names the columns of the next one, and of most that follow. One name may be
-// empty, as pandas writes it for the index.
+// fitsAsHeader reports whether the first record has a name for each column of the next record and of most that follow.
+// One name may be empty, as pandas writes it for the index.
 func fits(records []record) bool {
 	n, below := len(records[0].fields), records[1:min(len(records), sampledRecords+1)]
 	if n < 2 || records[0].filled < n-1 {

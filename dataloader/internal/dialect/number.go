@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// spacers separate thousands with either decimal mark: spaces of three widths, and apostrophes.
+// spacers are thousands separators that work with either decimal mark: three kinds of spaces, and apostrophes.
 const spacers = " \u00a0\u202f'\u2019"
 
 // Convert rewrites a number with the given decimal mark, such as "1.234,5", to "1234.5". Other text is unchanged.
@@ -16,7 +16,8 @@ func Convert(text string, mark byte) string {
 	return text
 }
 
-// plain parses [sign] digits with optional thousands separators [mark digits] [exponent or %].
+// normalize converts a number to the form 1234.5. It accepts [sign] digits with optional thousands separators [mark
+// digits] [exponent or %].
 func plain(text string, mark byte) (number string, ok bool) {
 	if isDigits(text) {
 		return text, true
@@ -82,19 +83,19 @@ func isDigits(text string) bool {
 
 // Column collects evidence of how a column writes numbers.
 type Column struct {
-	// Separator is that of the file's fields.
+	// Separator is the file's field separator.
 	Separator byte
 
 	values, other int
 	comma, point  int  // values that are numbers with only this decimal mark
 	isList        bool // A value is a list such as 1,2,3.
 	grouped       bool // A value with a decimal point has thousands separators.
-	// The first values of the forms 1,234 and 1.234, which are a different number with each mark, and 1 234.
+	// The first values of the forms 1,234 and 1.234, whose meaning depends on the decimal mark, and of the form 1 234.
 	eitherComma, eitherPoint, spaced string
-	length                           int // of all values, or -1 if they differ
+	length                           int // common length of all values, or -1 if they differ
 }
 
-// Add takes a value that is trimmed and not missing.
+// Add adds a value, which must be trimmed and not missing.
 func (c *Column) Add(text string) {
 	if c.values++; c.values == 1 {
 		c.length = len(text)
@@ -128,17 +129,17 @@ func (c *Column) Add(text string) {
 	}
 }
 
-// outliers is the inverse of the share of values that may contradict a decision.
+// valuesPerException is the minimum ratio of values to those that contradict a decision.
 const outliers = 10
 
-// isNumeric reports whether nearly all values are numbers. Between semicolons decimal commas are the norm, so a column
-// that has them needs only a majority: the rest is typically a word for "unknown".
+// isNumeric reports whether nearly all values are numbers. Decimal commas are the norm in semicolon-separated files, so
+// there a column with them needs only a majority: the rest is typically a word for "unknown".
 func (c *Column) isNumeric() bool {
 	isExpected := c.Separator == ';' && c.comma > 0 && c.point == 0
 	return !c.isList && (c.other*outliers <= c.values || isExpected && 2*c.other < c.values)
 }
 
-// mark returns the decimal mark that the column's own values prove, or 0.
+// mark returns the decimal mark that the column's values determine, or 0.
 func (c *Column) mark() byte {
 	switch {
 	case !c.isNumeric():
@@ -154,7 +155,7 @@ func (c *Column) mark() byte {
 // Evidence summarizes the columns of a file or a table.
 type Evidence struct{ comma, point, grouped bool }
 
-// Add takes the evidence of some columns.
+// Add adds the evidence of the columns.
 func (e *Evidence) Add(columns []Column) {
 	for i := range columns {
 		mark := columns[i].mark()
@@ -163,17 +164,18 @@ func (e *Evidence) Add(columns []Column) {
 	}
 }
 
-// Decision is how to read a column.
+// Decision specifies how to read the numbers of a column.
 type Decision struct {
 	// Mark is the argument for Convert, or 0 to leave the values as they are.
 	Mark byte
 	// Changes reports whether a sampled value is converted.
 	Changes bool
-	// Ambiguous is a value that is left as it is because it has two readings.
+	// Ambiguous is an example of a value that is left unchanged because it has two interpretations.
 	Ambiguous string
 }
 
-// Given decides for a decimal mark that the user has set. Columns of text, and those that contradict it, are left alone.
+// Given returns the decision for a decimal mark that the user has set. String columns, and columns that contradict the
+// mark, are left unchanged.
 func (c *Column) Given(mark byte) Decision {
 	if c.isList || 2*c.other > c.values || c.mark() != 0 && c.mark() != mark {
 		return Decision{}
@@ -181,7 +183,8 @@ func (c *Column) Given(mark byte) Decision {
 	return Decision{Mark: mark}
 }
 
-// Infer decides by the column's own values, or else by the evidence of other columns if that is unanimous.
+// Infer returns the decision that follows from the column's values, or else from the other columns if they are
+// unanimous.
 func (c *Column) Infer(others Evidence) Decision {
 	if !c.isNumeric() || c.values == 0 {
 		return Decision{}

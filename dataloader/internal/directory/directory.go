@@ -18,10 +18,10 @@ type Tree interface {
 // Rank is the likelihood that a file in a directory holds records, judged by its name.
 type Rank int
 
-// The ranks.
+// Values of Rank.
 const (
 	Never    Rank = iota // such as _SUCCESS
-	Fallback             // such as notes.txt, which is data only if nothing else is
+	Fallback             // such as notes.txt, which is read only if there are no other data files
 	Always
 )
 
@@ -36,7 +36,7 @@ type Format struct {
 // Delta is Delta Lake.
 var Delta = Format{"Delta Lake", "_delta_log", "[0-9]*"}
 
-// Formats are all that Walk recognizes.
+// Formats are the table formats that Walk recognizes.
 var Formats = []Format{
 	Delta,
 	{"Apache Iceberg", "metadata", "*.metadata.json*"},

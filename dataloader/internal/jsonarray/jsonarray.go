@@ -15,13 +15,13 @@ import (
 type Scanner struct {
 	in       *bufio.Reader
 	maxBytes int
-	line     int // of the next byte, from 1
+	line     int // 1-based line of the next byte
 	records  int
 	inArray  bool
 	record   []byte
 }
 
-// New returns a scanner that refuses records longer than maxBytes.
+// New returns a scanner that rejects records longer than maxBytes.
 func New(in io.Reader, maxBytes int) *Scanner {
 	return &Scanner{in: bufio.NewReaderSize(in, 64<<10), maxBytes: maxBytes, line: 1}
 }
@@ -32,7 +32,7 @@ func (s *Scanner) Records() int { return s.records }
 const fix = `write an array of objects, such as [{"a": 1}, {"a": 2}] (in pandas: orient="records")`
 
 // Next returns the next object as one line, and the line on which it starts. It returns io.EOF after the last one.
-// Other errors are final, and come with the line of the problem.
+// Other errors are fatal, and are returned with the line of the problem.
 func (s *Scanner) Next() (record string, line int, err error) {
 	if err := s.advance(); err != nil {
 		return "", s.line, err

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// literals returns an LZ4 block that stores a text of fewer than 15 bytes as it is.
+// literals returns an LZ4 block that stores a string of fewer than 15 bytes uncompressed.
 func literals(text string) []byte { return append([]byte{byte(len(text)) << 4}, text...) }
 
 func frame(text string) []byte {

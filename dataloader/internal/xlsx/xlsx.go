@@ -35,17 +35,17 @@ const (
 // sampledRows is the number of rows that determine the first and the last column.
 const sampledRows = 100
 
-// Sheet is an io.Reader with one record for each row.
+// Sheet is an io.Reader that yields one CSV record per row.
 type Sheet struct {
-	// Name is that of the sheet, and Others are the other visible sheets that have content.
+	// Name is the sheet's name. Others are the other visible sheets that have content.
 	Name   string
 	Others []string
 
-	// The library's row iterator reports neither the type nor the style of a cell. So the sheet is read twice: for the
-	// stored values, and with number formats that are replaced by markers.
+	// The library's row iterator reports neither the type nor the style of a cell, so the sheet is read twice: once for
+	// the stored values, and once with the number formats replaced by markers.
 	values, marked *excelize.Rows
 	date1904       bool
-	first, end     int // columns
+	first, end     int // range of columns
 	row, cells     int
 	textBytes      int64
 	text           bytes.Buffer
@@ -86,7 +86,7 @@ func recoverDamage(err *error) {
 	}
 }
 
-// verify checks sizes, checksums and the XML of the sheets. The library would take a damaged sheet for a shorter one.
+// verify checks sizes, checksums and the XML of the sheets. The library would silently truncate a corrupt sheet.
 func verify(in io.ReaderAt, size int64) error {
 	tooLarge := fmt.Errorf("the workbook unpacks to more than the limit of %d MiB; save the sheet as CSV", MaxBytes>>20)
 	if size > MaxBytes {
@@ -118,7 +118,8 @@ func verify(in io.ReaderAt, size int64) error {
 	return nil
 }
 
-// extremes bound the memory for one row, in which the library copies a shared string for every cell that uses it.
+// extremes holds the maxima that bound the memory for one row. The library copies a shared string for every cell that
+// uses it.
 type extremes struct {
 	sharedString int64 // bytes
 	row          int64 // cells
@@ -167,6 +168,7 @@ func (e *extremes) verifyPart(f *zip.File) error {
 	return err
 }
 
+// selectSheet selects the named sheet, or the first visible one with content, and lists the others.
 func (s *Sheet) choose(book *excelize.File, name string) error {
 	names := book.GetSheetList()
 	if name != "" {
@@ -282,14 +284,14 @@ func (s *Sheet) next() (err error) {
 	return errors.Join(w.WriteAll([][]string{record[s.first:]}), s.count(record))
 }
 
-// What the replaced number formats display.
+// Markers that the replaced number formats display.
 const (
 	dateMarker     = "date"
 	dateTimeMarker = "datetime"
 	clockMarker    = "clock"
 )
 
-// cell returns the text of a cell that is not a string.
+// formatCell returns the text of a cell that is not a string.
 func (s *Sheet) cell(value, marked string) string {
 	x, err := strconv.ParseFloat(value, 64)
 	if err != nil {
@@ -323,7 +325,7 @@ func (s *Sheet) cell(value, marked string) string {
 	return strconv.FormatFloat(x, 'f', -1, 64)
 }
 
-// markFormats replaces every number format in memory: those of dates by a marker, and all others by none.
+// markFormats replaces every number format in memory: date and time formats with a marker, and all others with none.
 func markFormats(book *excelize.File) {
 	if book.Styles == nil || book.Styles.CellXfs == nil {
 		return
@@ -349,7 +351,7 @@ func markFormats(book *excelize.File) {
 		if style, err := book.NewStyle(&excelize.Style{CustomNumFmt: &code}); err == nil {
 			ids[marker] = book.Styles.CellXfs.Xf[style].NumFmtID
 		} else {
-			panic(err) // Open reports it as damage.
+			panic(err) // Open reports it as a damaged workbook.
 		}
 	}
 	for i, marker := range markers {
@@ -357,7 +359,7 @@ func markFormats(book *excelize.File) {
 	}
 }
 
-// literals are the parts of a format code that do not refer to the value: strings, escapes, colours and locales.
+// literals matches the parts of a format code that do not refer to the value: strings, escapes, colors and locales.
 var (
 	literals = regexp.MustCompile(`"[^"]*"|[\\_*].|\[[^\]]*\]|general`)
 	elapsed  = regexp.MustCompile(`\[(h+|m+|s+)\]`)
