@@ -27,11 +27,11 @@ func TestAmountsAreNumbers(t *testing.T) {
 	}
 	var want []float32
 	for _, f := range [][2]string{{"a.csv", plain.String()}, {"b.csv", signed.String()}, {"a.jsonl", lines.String()}} {
-		got := load(t, Description{Files: []File{write(t, f[0], f[1])}, Label: "y", Holdout: 0.2, Edition: edition.Newest})
+		got := load(t, Description{Files: []File{writeFile(t, f[0], f[1])}, Label: "y", Holdout: 0.2, Edition: edition.Newest})
 		if want == nil {
-			want = got.halves[0].features
+			want = got.sets[0].features
 		}
-		if !slices.Equal(got.halves[0].features, want) {
+		if !slices.Equal(got.sets[0].features, want) {
 			t.Errorf("%s: features differ", f[0])
 		}
 		p, err := Inspect(t.Context(), openBytes([]byte(f[1])), []string{f[0]}, 0)

@@ -15,7 +15,7 @@ type arrayFile struct {
 }
 
 // ReadError wraps an error from reading the named part of the file. It reports an early EOF as truncation.
-func (a *arrayFile) shortened(err error, what string) error {
+func (a *arrayFile) readError(err error, what string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%s is truncated in %s; copy or download the file again", a.name, what)
 	}
@@ -27,7 +27,7 @@ func (a *arrayFile) shortened(err error, what string) error {
 func (a *arrayFile) readInto(dst []byte, record int) error {
 	if record < a.records {
 		if _, err := io.ReadFull(a.content, dst); err != nil {
-			return a.shortened(err, fmt.Sprintf("record %d of %d", record, a.records))
+			return a.readError(err, fmt.Sprintf("record %d of %d", record, a.records))
 		}
 		return nil
 	}
@@ -35,7 +35,7 @@ func (a *arrayFile) readInto(dst []byte, record int) error {
 	case err == nil:
 		return fmt.Errorf("%s has extra data after the %d records that its header declares", a.name, a.records)
 	case !errors.Is(err, io.EOF):
-		return a.shortened(err, "its end")
+		return a.readError(err, "its end")
 	}
 	return io.EOF
 }

@@ -10,7 +10,7 @@ import (
 // with the next record.
 type recordError struct {
 	error
-	ofLabel bool // The error concerns the label column.
+	inLabel bool // The error concerns the label column.
 }
 
 func (e *recordError) Unwrap() error { return e.error }
@@ -24,7 +24,7 @@ type valueError struct {
 func (e *valueError) Error() string { return e.text }
 
 // withAdvice appends a suggested fix to a fatal error that an invalid value caused.
-func advise(err error) error {
+func withAdvice(err error) error {
 	var record *recordError
 	var value *valueError
 	if !errors.As(err, &record) || !errors.As(err, &value) {
@@ -33,7 +33,7 @@ func advise(err error) error {
 	advice := value.advice
 	switch {
 	case advice != "":
-	case record.ofLabel:
+	case record.inLabel:
 		advice = "set 'bad_records' to skip such records"
 	case value == errMissing:
 		advice = "impute it with a setting such as 'missing: mean', add the column to 'categories' or 'ignore', or set 'bad_records' to skip such records"
@@ -51,29 +51,29 @@ func (e *classError) Unwrap() error { return e.error }
 // BadRecords tracks the invalid records that are skipped, up to a limit. Which records are invalid depends only on the
 // files and the bound columns, so every pass over a dataset skips the same ones.
 type badRecords struct {
-	allowed int
-	count   int
-	first   []string // errors of the first MaxListedErrors skipped records
-	numbers []int64  // index of each skipped record within its file
-	report  func(error)
+	allowed  int
+	count    int
+	messages []string // errors of the first MaxListedErrors skipped records
+	indexes  []int64  // index of each skipped record within its file
+	report   func(error)
 }
 
 // Skip counts the record with the given index in its file as invalid, and returns nil if the reader may continue
 // without it. Otherwise it returns the error that ends the read. A nil receiver allows no invalid records.
-func (b *badRecords) leaveOut(number int64, err error) error {
+func (b *badRecords) skip(number int64, err error) error {
 	var record *recordError
 	var class *classError
-	if b == nil || b.allowed == 0 || !errors.As(err, &record) || errors.As(err, &class) || asksForOrder(err) {
-		return advise(err)
+	if b == nil || b.allowed == 0 || !errors.As(err, &record) || errors.As(err, &class) || needsDateOrder(err) {
+		return withAdvice(err)
 	}
-	if len(b.first) < listedErrors {
-		b.first = append(b.first, err.Error())
+	if len(b.messages) < maxListedErrors {
+		b.messages = append(b.messages, err.Error())
 	}
 	if b.count == b.allowed {
-		return fmt.Errorf("too many invalid records (bad_records allows %d): %s", b.allowed, strings.Join(b.first, "; "))
+		return fmt.Errorf("too many invalid records (bad_records allows %d): %s", b.allowed, strings.Join(b.messages, "; "))
 	}
 	b.count++
-	b.numbers = append(b.numbers, number)
+	b.indexes = append(b.indexes, number)
 	if b.report != nil {
 		b.report(err)
 	}
@@ -83,7 +83,7 @@ func (b *badRecords) leaveOut(number int64, err error) error {
 // errNoRecords returns the error for a dataset without any valid record. path is its first file.
 func (b *badRecords) noRecords(path string) error {
 	if b.count > 0 {
-		return fmt.Errorf("all %d records are invalid: %s", b.count, strings.Join(b.first, "; "))
+		return fmt.Errorf("all %d records are invalid: %s", b.count, strings.Join(b.messages, "; "))
 	}
 	if format, _ := FormatOf(path); format == formatCSV {
 		return fmt.Errorf("%s: no records after the header", path)

@@ -11,7 +11,7 @@ import (
 )
 
 // Skipping invalid records gives the same dataset as a file without them, for each format and holdout method.
-func TestBadRecordsAreLeftOut(t *testing.T) {
+func TestBadRecordsAreSkipped(t *testing.T) {
 	var good, bad, lines strings.Builder
 	good.WriteString("x,y,label\n")
 	bad.WriteString("x,y,label\n")
@@ -26,11 +26,11 @@ func TestBadRecordsAreLeftOut(t *testing.T) {
 	}
 	files := map[string]string{"a.csv": bad.String(), "a.jsonl": lines.String()}
 	for _, holdOut := range []string{"random", "last"} {
-		d := Description{Files: []File{write(t, "good.csv", good.String())}, Label: "label", Holdout: 0.3, HoldOut: holdOut, Seed: 1}
+		d := Description{Files: []File{writeFile(t, "good.csv", good.String())}, Label: "label", Holdout: 0.3, HoldOut: holdOut, Seed: 1}
 		want := load(t, d)
 		for name, content := range files {
 			var reported []string
-			d.Files, d.BadRecords = []File{write(t, name, content)}, 9
+			d.Files, d.BadRecords = []File{writeFile(t, name, content)}, 9
 			d.LeftOut = func(err error) { reported = append(reported, err.Error()) }
 			d.Ignore = nil
 			if name == "a.jsonl" {
@@ -39,7 +39,7 @@ func TestBadRecordsAreLeftOut(t *testing.T) {
 			if got := load(t, d); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s, %s held out: %+v, want %+v", name, holdOut, got.schema, want.schema)
 			}
-			checkTexts(t, d)
+			checkStrings(t, d)
 			if len(reported) != 9 || !strings.HasPrefix(reported[0], name+":10") || !strings.Contains(reported[0], `column x: "x" is not a number`) {
 				t.Errorf("%s: %q", name, reported)
 			}
@@ -53,7 +53,7 @@ func TestBadRecordsAreLeftOut(t *testing.T) {
 }
 
 // checkStrings verifies that ReadTexts and Open return the same records, by comparing column y.
-func checkTexts(t *testing.T, d Description) {
+func checkStrings(t *testing.T, d Description) {
 	t.Helper()
 	d.Normalize, d.LeftOut = "none", nil
 	_, test, err := Describe(t.Context(), openFile, d)
@@ -80,7 +80,7 @@ func checkTexts(t *testing.T, d Description) {
 }
 
 // Parquet is decoded column by column, and each column may have invalid values.
-func TestBadRowsOfParquet(t *testing.T) {
+func TestBadParquetRowsAreSkipped(t *testing.T) {
 	var rows strings.Builder
 	rows.WriteString("x,y,label\n")
 	for i := range 100 {
@@ -89,14 +89,14 @@ func TestBadRowsOfParquet(t *testing.T) {
 		}
 	}
 	path := filepath.Join(t.TempDir(), "a.parquet")
-	if err := os.WriteFile(path, numbers(t, 100, 70), 0o600); err != nil {
+	if err := os.WriteFile(path, numbersFile(t, 100, 70), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := load(t, Description{Files: []File{write(t, "a.csv", rows.String())}, Label: "label", Holdout: 0.3, Seed: 2})
+	want := load(t, Description{Files: []File{writeFile(t, "a.csv", rows.String())}, Label: "label", Holdout: 0.3, Seed: 2})
 	if got := load(t, Description{Files: []File{{Path: path}}, Label: "label", Holdout: 0.3, Seed: 2, BadRecords: 1}); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	checkTexts(t, Description{Files: []File{{Path: path}}, Label: "label", Holdout: 0.3, Seed: 2, BadRecords: 1})
+	checkStrings(t, Description{Files: []File{{Path: path}}, Label: "label", Holdout: 0.3, Seed: 2, BadRecords: 1})
 	// city is missing in every fourth row, and is not a number in the others.
 	d := Description{Files: []File{{Path: "testdata/types.parquet"}}, Label: "label", Ignore: []string{"when", "day", "list", "price"}, Holdout: 0.5, BadRecords: 7}
 	var first string
@@ -108,7 +108,7 @@ func TestBadRowsOfParquet(t *testing.T) {
 }
 
 // The bad-record limit does not apply to errors in the file as a whole.
-func TestBudgetIsForRecordsAlone(t *testing.T) {
+func TestBadRecordLimitExcludesFileErrors(t *testing.T) {
 	var manyClasses strings.Builder
 	manyClasses.WriteString("x,y\n")
 	for i := range maxClasses + 2 {
@@ -117,10 +117,10 @@ func TestBudgetIsForRecordsAlone(t *testing.T) {
 	for name, c := range map[string]struct{ content, message string }{
 		"a.csv":      {manyClasses.String(), "the label has more than 10000 distinct values"},
 		"b.csv":      {"x,\"y\n1,2\n", `b.csv:`},
-		"a.npy":      {npy("[('x', '|u1'), ('y', '|u1')]", "5", false, "123456789"), "a.npy is truncated in record 4 of 5"},
+		"a.npy":      {npyFile("[('x', '|u1'), ('y', '|u1')]", "5", false, "123456789"), "a.npy is truncated in record 4 of 5"},
 		"a.tfrecord": {frame(example(feature("x", 2, floats(1)), feature("y", 3, integers(1)))) + "x", "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
 	} {
-		d := Description{Files: []File{write(t, name, c.content)}, Label: "y", Holdout: 0.5, BadRecords: 100}
+		d := Description{Files: []File{writeFile(t, name, c.content)}, Label: "y", Holdout: 0.5, BadRecords: 100}
 		if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.HasPrefix(err.Error(), name[:1]) || !strings.Contains(err.Error(), c.message) {
 			t.Errorf("%s: error %v, want %q", name, err, c.message)
 		}
@@ -132,9 +132,9 @@ func TestAllRecordsAreBad(t *testing.T) {
 	for name, content := range map[string]string{
 		"a.csv":   "x,y\na,1\nb,2\nc,1\n",
 		"a.jsonl": "{\n[\n\"\n",
-		"a.npy":   npy("[('x', '<f4'), ('y', '|u1')]", "3", false, strings.Repeat("\x00\x00\xc0\x7f\x01", 3)), // NaN
+		"a.npy":   npyFile("[('x', '<f4'), ('y', '|u1')]", "3", false, strings.Repeat("\x00\x00\xc0\x7f\x01", 3)), // NaN
 	} {
-		d := Description{Files: []File{write(t, name, content)}, Label: "y", Holdout: 0.5, BadRecords: 3}
+		d := Description{Files: []File{writeFile(t, name, content)}, Label: "y", Holdout: 0.5, BadRecords: 3}
 		if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.HasPrefix(err.Error(), "all 3 records are invalid: "+name) {
 			t.Errorf("%s: %v", name, err)
 		}

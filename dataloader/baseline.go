@@ -18,7 +18,7 @@ type baselineSample struct {
 }
 
 // sampleBaseline adds a block of training records.
-func (s *survey) sampleBaseline(b *block) {
+func (s *splitter) sampleBaseline(b *block) {
 	if !s.Edition.Has(edition.DriftBaseline) || b.rows == 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func sampledCategories(categories []model.Category) []int {
 }
 
 // baseline returns the distributions of the training data, or nil in editions without them.
-func (s *survey) baseline(schema *model.Schema) *drift.Baseline {
+func (s *splitter) baseline(schema *model.Schema) *drift.Baseline {
 	sample := &s.baselineSample
 	if sample.categories == nil {
 		return nil

@@ -46,9 +46,9 @@ func (b *block) filter(wanted func(row int) bool) {
 		}
 		if wanted(row) {
 			if kept < row {
-				move(b.features, kept, row, width)
-				move(b.counts, kept, row, numCounts)
-				move(b.classes, kept, row, numClasses)
+				copyRow(b.features, kept, row, width)
+				copyRow(b.counts, kept, row, numCounts)
+				copyRow(b.classes, kept, row, numClasses)
 				copy(b.keys[to:to+numKeys], b.keys[from:])
 			}
 			kept++
@@ -61,44 +61,44 @@ func (b *block) filter(wanted func(row int) bool) {
 }
 
 // copyRow copies row from over row to.
-func move[T any](values []T, to, from, width int) {
+func copyRow[T any](values []T, to, from, width int) {
 	copy(values[to*width:(to+1)*width], values[from*width:])
 }
 
 // BlockReader adapts a RecordReader to the Reader interface.
-type recordBlocks struct {
-	recordReader
+type BlockReader struct {
+	RecordReader
 	label string // label of the previous record, cached together with its class
 	class int32
 	count int64 // records read so far, including skipped ones
-	ended bool
+	done  bool
 }
 
 // WrapError implements Reader.
-func (r *recordBlocks) wrong(column int, err error) error {
-	if column >= len(r.columns().header) { // No record has named a column yet.
-		return r.errorf(column, "%w", err)
+func (r *BlockReader) WrapError(column int, err error) error {
+	if column >= len(r.Columns().header) { // No record has named a column yet.
+		return r.Errorf(column, "%w", err)
 	}
-	return r.errorf(column, "column %s: %w", r.columns().header[column], err)
+	return r.Errorf(column, "column %s: %w", r.Columns().header[column], err)
 }
 
 // ReadBlock implements Reader.
-func (r *recordBlocks) read(b *block) error {
-	l := r.columns()
+func (r *BlockReader) ReadBlock(b *block) error {
+	l := r.Columns()
 	width := len(l.features)
 	b.rows, b.features, b.keys, b.classes = 0, slices.Grow(b.features[:0], blockRows*width), b.keys[:0], b.classes[:0]
 	b.counts = b.counts[:0]
 	hasLists := l.categories.HasLists()
-	for !r.ended && b.rows < blockRows {
+	for !r.done && b.rows < blockRows {
 		b.features = b.features[:(b.rows+1)*width]
-		label, err := r.next(b.features[b.rows*width:])
+		label, err := r.ReadRecord(b.features[b.rows*width:])
 		if errors.Is(err, io.EOF) {
-			r.ended, b.features = true, b.features[:b.rows*width]
+			r.done, b.features = true, b.features[:b.rows*width]
 			break
 		}
 		r.count++
 		if err != nil {
-			if err := l.bad.leaveOut(r.count-1, err); err != nil {
+			if err := l.bad.skip(r.count-1, err); err != nil {
 				return err
 			}
 			b.features = b.features[:b.rows*width]
@@ -108,7 +108,7 @@ func (r *recordBlocks) read(b *block) error {
 			if label != r.label || label == "" {
 				class, err := l.classify(label)
 				if err != nil {
-					if err := l.bad.leaveOut(r.count-1, r.errorf(l.label, "column %s: %w", l.header[l.label], err)); err != nil {
+					if err := l.bad.skip(r.count-1, r.Errorf(l.label, "column %s: %w", l.header[l.label], err)); err != nil {
 						return err
 					}
 					b.features = b.features[:b.rows*width]

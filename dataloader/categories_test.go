@@ -27,7 +27,7 @@ func flights(records int) string {
 func TestLastRecordsAreHeldOut(t *testing.T) {
 	threshold := float32(15)
 	train, test, err := Describe(t.Context(), openFile, Description{
-		Files: []File{write(t, "a.csv", flights(200))}, Label: "delay", Threshold: &threshold, HoldOut: "last", Holdout: 0.1,
+		Files: []File{writeFile(t, "a.csv", flights(200))}, Label: "delay", Threshold: &threshold, HoldOut: "last", Holdout: 0.1,
 		Categories: []string{"origin", "hour(date)"}, Normalize: "none",
 	})
 	if err != nil {
@@ -36,8 +36,8 @@ func TestLastRecordsAreHeldOut(t *testing.T) {
 	if train.Records != 180 || test.Records != 20 || !slices.Equal(train.Schema.Classes, []string{"< 15", ">= 15"}) {
 		t.Errorf("%d and %d records with classes %v", train.Records, test.Records, train.Schema.Classes)
 	}
-	for first, half := range map[int]Dataset{0: train, 180: test} {
-		table, err := Open(t.Context(), openFile, half)
+	for first, set := range map[int]Dataset{0: train, 180: test} {
+		table, err := Open(t.Context(), openFile, set)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestLastRecordsAreHeldOut(t *testing.T) {
 }
 
 // A categorical column must not have the name of a served model's numeric input.
-func TestNoCategoryTakesTheInputOfTheNumbers(t *testing.T) {
+func TestCategoryCannotUseReservedInputName(t *testing.T) {
 	d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5, HoldOut: "last", Categories: []string{"features"}}
 	content := "features,x,y\nred,1,a\nred,2,b\nblue,3,a\nblue,4,b\n"
 	if _, _, err := Describe(t.Context(), openBytes([]byte(content)), d); err == nil || !strings.Contains(err.Error(), "rename the column") {
@@ -68,9 +68,9 @@ func TestNoCategoryTakesTheInputOfTheNumbers(t *testing.T) {
 }
 
 // The key indexes in a table must resolve to the keys that package model computes for the same fields.
-func TestCategoriesNameTheirKeys(t *testing.T) {
+func TestCategoryKeysMatchModel(t *testing.T) {
 	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{write(t, "a.csv", flights(100))}, Label: "delay", Predict: "class", Ignore: []string{"distance"}, Holdout: 0.1, HoldOut: "last",
+		Files: []File{writeFile(t, "a.csv", flights(100))}, Label: "delay", Predict: "class", Ignore: []string{"distance"}, Holdout: 0.1, HoldOut: "last",
 		Categories: []string{"origin", "origin * hour(date)"},
 	})
 	if err != nil {
@@ -104,7 +104,7 @@ func TestCategoriesNameTheirKeys(t *testing.T) {
 }
 
 // Programs store integers as floats if some are missing. These must yield the same keys as the integers in a CSV file.
-func TestWholeNumbersNameCategories(t *testing.T) {
+func TestIntegralFloatsMatchIntegerCategories(t *testing.T) {
 	id := func(x float64) *float64 { return &x }
 	type row struct {
 		User *float64 `parquet:"user"`
@@ -156,7 +156,7 @@ func TestWholeNumbersNameCategories(t *testing.T) {
 }
 
 // Fractional values, such as half-star ratings, yield the same keys in every format.
-func TestFractionsNameCategories(t *testing.T) {
+func TestFractionalCategoriesMatchAcrossFormats(t *testing.T) {
 	type record struct {
 		Stars float32 `parquet:"stars"`
 		Y     int64   `parquet:"y"`
@@ -193,7 +193,7 @@ func TestFractionsNameCategories(t *testing.T) {
 	}
 }
 
-func TestOrderOfTheFiles(t *testing.T) {
+func TestPlanInOrderKeepsFileOrder(t *testing.T) {
 	p := Plan{Records: 10, Replicas: 2, Batch: 3, Epochs: 2, InOrder: true}
 	var got []int
 	for step := range p.Steps() {
@@ -237,7 +237,7 @@ func BenchmarkBatch(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	const records = 50_000
 	train, _, err := Describe(b.Context(), openFile, Description{
-		Files: []File{write(b, "a.csv", flights(records))}, Label: "delay", HoldOut: "last", Holdout: 0.1, Predict: "number",
+		Files: []File{writeFile(b, "a.csv", flights(records))}, Label: "delay", HoldOut: "last", Holdout: 0.1, Predict: "number",
 		Categories: []string{"origin", "hour(date)", "weekday(date)", "month(date)", "origin * hour(date)", "bin(distance, 500)"},
 	})
 	if err != nil {

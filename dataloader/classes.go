@@ -12,54 +12,54 @@ import (
 
 // classIndex maps label strings to class indexes. From edition.EqualValues on, a label matches the class with an equal
 // value (see model.PlainValue), or else the only class that differs from it in case alone.
-type classFinder struct {
-	numbers map[string]int32 // class names, and other spellings seen so far
-	plain   map[string]int32 // nil if every distinct string is a separate class
-	folded  map[string]int32 // by lowercase value; ambiguousClass if several classes match
+type classIndex struct {
+	byText      map[string]int32 // class names, and other spellings seen so far
+	byValue     map[string]int32 // nil if every distinct string is a separate class
+	byLowercase map[string]int32 // by lowercase value; ambiguousClass if several classes match
 }
 
 const (
-	severalClasses = -1
+	ambiguousClass = -1
 	// maxSpellings limits the label strings that a classIndex or a splitter stores.
 	maxSpellings = 8 * maxClasses
 )
 
-func newClassFinder(e edition.Edition, names []string) *classFinder {
-	f := &classFinder{numbers: make(map[string]int32, len(names))}
+func newClassIndex(e edition.Edition, names []string) *classIndex {
+	f := &classIndex{byText: make(map[string]int32, len(names))}
 	for i, name := range names {
-		f.numbers[name] = int32(i)
+		f.byText[name] = int32(i)
 	}
 	if !e.Has(edition.EqualValues) {
 		return f
 	}
-	f.plain, f.folded = make(map[string]int32, len(names)), make(map[string]int32, len(names))
+	f.byValue, f.byLowercase = make(map[string]int32, len(names)), make(map[string]int32, len(names))
 	for i, name := range names {
 		value := model.PlainValue(name)
-		f.plain[value] = int32(i)
-		small := strings.ToLower(value)
-		if _, taken := f.folded[small]; taken {
-			i = severalClasses
+		f.byValue[value] = int32(i)
+		lower := strings.ToLower(value)
+		if _, taken := f.byLowercase[lower]; taken {
+			i = ambiguousClass
 		}
-		f.folded[small] = int32(i)
+		f.byLowercase[lower] = int32(i)
 	}
 	return f
 }
 
 // mergesSpellings reports whether equal values, such as 1 and 1.0, are the same class.
-func (f *classFinder) joinsSpellings() bool { return f.plain != nil }
+func (f *classIndex) mergesSpellings() bool { return f.byValue != nil }
 
 // find returns the index of the class that matches text.
-func (f *classFinder) find(text string) (number int32, known bool) {
-	if number, known = f.numbers[text]; known || !f.joinsSpellings() {
+func (f *classIndex) find(text string) (number int32, known bool) {
+	if number, known = f.byText[text]; known || !f.mergesSpellings() {
 		return number, known
 	}
 	value := model.PlainValue(text)
-	if number, known = f.plain[value]; !known {
-		number, known = f.folded[strings.ToLower(value)]
-		known = known && number != severalClasses
+	if number, known = f.byValue[value]; !known {
+		number, known = f.byLowercase[strings.ToLower(value)]
+		known = known && number != ambiguousClass
 	}
-	if known && len(f.numbers) < maxSpellings {
-		f.numbers[strings.Clone(text)] = number
+	if known && len(f.byText) < maxSpellings {
+		f.byText[strings.Clone(text)] = number
 	}
 	return number, known
 }
@@ -67,16 +67,16 @@ func (f *classFinder) find(text string) (number int32, known bool) {
 // classNames returns the distinct classes among labels, in the order of the model's outputs: numerically if all are
 // integers, otherwise lexicographically. A class with several spellings is named by the smallest, and merged lists two
 // spellings of each such class.
-func classNames(e edition.Edition, texts []string) (names []string, merged [][2]string) {
+func classNames(e edition.Edition, labels []string) (names []string, merged [][2]string) {
 	type class struct {
 		name, value string
 		other       string // another spelling, if any
 		number      int64
 	}
 	var classes []class
-	places := make(map[string]int, len(texts)) // index in classes, by value
+	places := make(map[string]int, len(labels)) // index in classes, by value
 	integers := true
-	for _, text := range texts {
+	for _, text := range labels {
 		value := text
 		if e.Has(edition.EqualValues) {
 			value, text = model.PlainValue(text), model.DecodeText(text)
@@ -108,12 +108,12 @@ func classNames(e edition.Edition, texts []string) (names []string, merged [][2]
 
 // mergeCase merges classes that differ only in case. A merged class has the name of its most frequent member and the
 // sum of their record counts. variants lists the members of the first such group, if any.
-func mergeCase(names []string, records []int) (merged []ValueCount, alike []string) {
+func mergeCase(names []string, records []int) (merged []ValueCount, variants []string) {
 	groups := make(map[string][]int, len(names)) // indexes in names, by lowercase value
 	fold := func(name string) string { return strings.ToLower(model.PlainValue(name)) }
 	for i, name := range names {
-		small := fold(name)
-		groups[small] = append(groups[small], i)
+		lower := fold(name)
+		groups[lower] = append(groups[lower], i)
 	}
 	for i, name := range names {
 		group := groups[fold(name)]
@@ -124,11 +124,11 @@ func mergeCase(names []string, records []int) (merged []ValueCount, alike []stri
 			}
 			merged = append(merged, ValueCount{Value: name, Records: all})
 		}
-		if len(group) > 1 && alike == nil {
+		if len(group) > 1 && variants == nil {
 			for _, place := range group {
-				alike = append(alike, names[place])
+				variants = append(variants, names[place])
 			}
 		}
 	}
-	return merged, alike
+	return merged, variants
 }

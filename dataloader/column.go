@@ -54,7 +54,7 @@ func (c *column[T]) flush() error {
 }
 
 // rewrite calls f on all values, one buffer at a time, and stores its modifications.
-func (c *column[T]) change(f func(values []T)) error {
+func (c *column[T]) rewrite(f func(values []T)) error {
 	if c.file == nil {
 		f(c.values)
 		return nil
@@ -65,8 +65,8 @@ func (c *column[T]) change(f func(values []T)) error {
 	total := c.written
 	c.written, c.sum = 0, 0
 	for c.written < total {
-		some := int(min(bufferBytes, total-c.written)) / sizeOf[T]()
-		c.values = slices.Grow(c.values[:0], some)[:some]
+		n := int(min(bufferBytes, total-c.written)) / sizeOf[T]()
+		c.values = slices.Grow(c.values[:0], n)[:n]
 		if _, err := c.file.ReadAt(bytesOf(c.values), c.offset+c.written); err != nil {
 			return err
 		}

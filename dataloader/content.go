@@ -26,11 +26,11 @@ var (
 	zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 )
 
-// textFormats are those that hold text.
-var textFormats = []string{formatCSV, formatJSON, formatLibSVM}
+// textFormatNames are those that hold text.
+var textFormatNames = []string{formatCSV, formatJSON, formatLibSVM}
 
 // signatures identifies files that are often mistaken for text, with a description and a fix for each.
-var strangers = []struct {
+var signatures = []struct {
 	begin, within string // magic bytes, and a substring that must follow them in the head
 	what          string
 }{
@@ -62,7 +62,7 @@ func checkText(name string, head []byte) error {
 	if bytes.HasPrefix(head, []byte(parquetMagic)) {
 		return errParquet
 	}
-	for _, s := range strangers {
+	for _, s := range signatures {
 		if rest, found := bytes.CutPrefix(head, []byte(s.begin)); found && bytes.Contains(rest, []byte(s.within)) {
 			return fmt.Errorf("%s is %s", name, s.what)
 		}
@@ -72,27 +72,27 @@ func checkText(name string, head []byte) error {
 
 // EmptyFileError reports a file without content. Tools that write a table in several parts produce such files, so most
 // callers skip them.
-type emptyFile struct{ text string }
+type emptyFileError struct{ text string }
 
-func (e *emptyFile) Error() string { return e.text }
+func (e *emptyFileError) Error() string { return e.text }
 
 // errAllEmpty returns the error for a table whose files are all empty. path is the first file.
-func errOnlyEmpty(path string) error {
+func errAllEmpty(path string) error {
 	if format, _ := FormatOf(path); format == formatCSV {
-		return fmt.Errorf("%s is empty; it needs a header line and records", nameOf(path))
+		return fmt.Errorf("%s is empty; it needs a header line and records", baseName(path))
 	}
-	return fmt.Errorf("%s is empty", nameOf(path))
+	return fmt.Errorf("%s is empty", baseName(path))
 }
 
 // decompress returns the content of a file, decompressed if it is gzip or zstd, and its first bytes.
-func decompressed(name string, content io.Reader) (*bufio.Reader, []byte, error) {
+func decompress(name string, content io.Reader) (*bufio.Reader, []byte, error) {
 	stored := bufio.NewReaderSize(content, headBytes) // Larger reads bypass the buffer.
 	head, err := stored.Peek(headBytes)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, nil, err
 	case len(head) == 0:
-		return nil, nil, &emptyFile{name + " is empty"}
+		return nil, nil, &emptyFileError{name + " is empty"}
 	case bytes.HasPrefix(head, gzipMagic):
 		content, err = gzip.NewReader(bufio.NewReaderSize(stored, 64<<10))
 	case bytes.HasPrefix(head, zstdMagic):
@@ -109,7 +109,7 @@ func decompressed(name string, content io.Reader) (*bufio.Reader, []byte, error)
 }
 
 // ToUTF8 strips the byte order mark that spreadsheets write, and converts UTF-16, with or without that mark, to UTF-8.
-func plainText(content *bufio.Reader) io.Reader {
+func ToUTF8(content *bufio.Reader) io.Reader {
 	const mark = "\ufeff"
 	first, _ := content.Peek(4) // The next read returns the error again.
 	endian, isWide := unicode.LittleEndian, false

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-func zipped(t *testing.T, content []byte) []byte {
+func gzipped(t *testing.T, content []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
@@ -30,7 +30,7 @@ func zipped(t *testing.T, content []byte) []byte {
 }
 
 // Compression, text encoding and Parquet are detected from the content, regardless of the file name.
-func TestContentCountsMoreThanNames(t *testing.T) {
+func TestContentOverridesExtension(t *testing.T) {
 	content, err := os.ReadFile("testdata/types.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -53,8 +53,8 @@ func TestContentCountsMoreThanNames(t *testing.T) {
 	}
 	want := load(t, d)
 	for name, content := range map[string][]byte{
-		"compressed.csv": zipped(t, content), "plain.csv.gz": content, "zstd.csv": zstandard(t, content), "GZIP.CSV.GZ": zipped(t, content), "A.TSV": content,
-		"parquet.csv": columns, "wide.csv": wide, "bare.csv": wide[2:], "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": zipped(t, lines),
+		"compressed.csv": gzipped(t, content), "plain.csv.gz": content, "zstd.csv": zstandard(t, content), "GZIP.CSV.GZ": gzipped(t, content), "A.TSV": content,
+		"parquet.csv": columns, "wide.csv": wide, "bare.csv": wide[2:], "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": gzipped(t, lines),
 	} {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -70,8 +70,8 @@ func TestContentCountsMoreThanNames(t *testing.T) {
 	}
 }
 
-func TestOtherFilesAreCalledWhatTheyAre(t *testing.T) {
-	checkWrong(t, []wrongFile{
+func TestUnsupportedContentIsIdentified(t *testing.T) {
+	checkRejected(t, []invalidFile{
 		{"a.csv", "PK\x03\x04\x14\x00\x08\x00[Content_Types].xml", "a.csv is an Excel file; rename it to end in .xlsx"},
 		{"a.jsonl", "PK\x03\x04\x14\x00\x08\x00mimetypeapplication/vnd.oasis.opendocument.spreadsheet", "a.jsonl is a spreadsheet"},
 		{"a.csv", "PK\x03\x04\x14\x00\x08\x00a.csv", "a.csv is a ZIP archive; rename it to end in .zip"},
@@ -81,12 +81,12 @@ func TestOtherFilesAreCalledWhatTheyAre(t *testing.T) {
 }
 
 // Files are sorted in natural order, so the latest days are the last records. Empty files are skipped.
-func TestFilesOfDays(t *testing.T) {
-	folder := t.TempDir()
+func TestFilesAreSortedNaturally(t *testing.T) {
+	dir := t.TempDir()
 	var files []File
 	for day := range 12 {
 		for name, content := range map[string]string{"day_%d.csv": fmt.Sprintf("day,y\n%d,a\n%d,b\n", day, day), "day_%d-empty.csv": ""} {
-			path := filepath.Join(folder, fmt.Sprintf(name, day))
+			path := filepath.Join(dir, fmt.Sprintf(name, day))
 			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -94,11 +94,11 @@ func TestFilesOfDays(t *testing.T) {
 		}
 	}
 	d := Description{Edition: edition.Newest, Files: files, Label: "y", HoldOut: "last", Holdout: 2. / 12, Normalize: "none"}
-	if got := load(t, d).halves[1].features; !slices.Equal(got, []float32{10, 10, 11, 11}) {
+	if got := load(t, d).sets[1].features; !slices.Equal(got, []float32{10, 10, 11, 11}) {
 		t.Errorf("the last days are %v", got)
 	}
 	d.Edition = edition.First
-	if got := load(t, d).halves[1].features; !slices.Equal(got, []float32{8, 8, 9, 9}) {
+	if got := load(t, d).sets[1].features; !slices.Equal(got, []float32{8, 8, 9, 9}) {
 		t.Errorf("in edition 1, the last days are %v", got)
 	}
 	if _, _, err := Describe(t.Context(), openBytes(nil), Description{Files: []File{{Path: "a.csv"}, {Path: "b.csv"}}, Label: "y", Holdout: 0.5}); err == nil || !strings.Contains(err.Error(), "a.csv is empty") {
@@ -108,23 +108,23 @@ func TestFilesOfDays(t *testing.T) {
 
 // A header in the settings is equivalent to a header line in the file.
 func TestGivenHeader(t *testing.T) {
-	d := Description{Edition: edition.Newest, Files: []File{write(t, "a.csv", table(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
+	d := Description{Edition: edition.Newest, Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
 	want := load(t, d)
-	header, records, _ := strings.Cut(table(100), "\n")
+	header, records, _ := strings.Cut(tableCSV(100), "\n")
 	d.Header = strings.Split(header, ",")
 	for name, content := range map[string]string{"commas": records, "semicolons": strings.ReplaceAll(records, ",", ";"), "separators at the end": strings.ReplaceAll(records, "\n", ",,\n"), "lines of spaces": strings.Replace(records, "\n", "\n  \n", 1) + " \n"} {
-		d.Files = []File{write(t, "a.csv", content)}
+		d.Files = []File{writeFile(t, "a.csv", content)}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got.schema, want.schema)
 		}
 	}
-	for message, content := range map[string]string{"already has a header line": table(100), "the first record has 2 values, but there are 4 columns: x, ": "1,2\n"} {
-		d.Files = []File{write(t, "a.csv", content)}
+	for message, content := range map[string]string{"already has a header line": tableCSV(100), "the first record has 2 values, but there are 4 columns: x, ": "1,2\n"} {
+		d.Files = []File{writeFile(t, "a.csv", content)}
 		if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%v, want %q", err, message)
 		}
 	}
-	p, err := Look{Header: []string{}}.Inspect(t.Context(), openFile, []string{write(t, "a.csv", records).Path})
+	p, err := Look{Header: []string{}}.Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", records).Path})
 	if err != nil || !slices.Equal(p.Header, []string{"column1", "column2", "column3", "column4"}) || p.Records != 100 {
 		t.Errorf("without names: %+v, %v", p, err)
 	}

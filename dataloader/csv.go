@@ -27,37 +27,37 @@ const (
 // Reader reads the records of a CSV file. It implements tabular.RecordReader.
 type csvReader struct {
 	layout
-	text    fieldReader
-	foreign foreignText
+	scanner scanner
+	utf8    Transcoder
 	options FileOptions
 	isSheet bool
 }
 
 // Columns implements tabular.RecordReader.
-func (c *csvReader) columns() *layout {
-	c.layout.foreign = &c.foreign
+func (c *csvReader) Columns() *layout {
+	c.layout.transcoder = &c.utf8
 	return &c.layout
 }
 
 // ReadRecord implements tabular.RecordReader.
-func (c *csvReader) next(dst []float32) (label string, err error) {
-	fields, err := c.texts()
+func (c *csvReader) ReadRecord(dst []float32) (label string, err error) {
+	fields, err := c.ReadStrings()
 	if err != nil {
 		return "", err
 	}
 	for i, column := range c.features {
-		if dst[i], err = c.number(fields[column]); err != nil && !c.isMissing(i, dst[i]) {
-			return "", c.errorf(column, "column %s: %w", c.header[column], err)
+		if dst[i], err = c.number(fields[column]); err != nil && !c.isAllowedMissing(i, dst[i]) {
+			return "", c.Errorf(column, "column %s: %w", c.header[column], err)
 		}
 	}
-	if wrong := c.missNumbers(dst); wrong >= 0 {
+	if wrong := c.maskSentinels(dst); wrong >= 0 {
 		column := c.features[wrong]
-		return "", c.errorf(column, "column %s: %w", c.header[column], errMissing)
+		return "", c.Errorf(column, "column %s: %w", c.header[column], errMissing)
 	}
 	for i := range c.categories.NumColumns() {
 		column := c.categories.Place(i)
-		if err := c.setField(i, fields[column]); err != nil {
-			return "", c.errorf(column, "column %s: %w", c.header[column], err)
+		if err := c.setCategoryCached(i, fields[column]); err != nil {
+			return "", c.Errorf(column, "column %s: %w", c.header[column], err)
 		}
 	}
 	c.keys = c.categories.Append(c.keys[:0])
@@ -65,41 +65,41 @@ func (c *csvReader) next(dst []float32) (label string, err error) {
 		return "", nil
 	}
 	if label, err = c.class(strings.TrimSpace(fields[c.label])); err != nil {
-		return "", c.errorf(c.label, "column %s: %w", c.header[c.label], err)
+		return "", c.Errorf(c.label, "column %s: %w", c.header[c.label], err)
 	}
 	return label, nil
 }
 
 // ReadStrings implements tabular.RecordReader.
-func (c *csvReader) texts() ([]string, error) {
-	fields, err := c.stored(len(c.header) - len(c.constants))
+func (c *csvReader) ReadStrings() ([]string, error) {
+	fields, err := c.readStored(len(c.header) - len(c.constants))
 	if err != nil {
 		return nil, err
 	}
-	return c.complete(fields), nil
+	return c.completeRecord(fields), nil
 }
 
 // readStored returns the fields that the file stores for the next record. There must be width of them.
-func (c *csvReader) stored(width int) ([]string, error) {
-	fields, err := c.read()
-	for err == nil && c.text.loose && len(fields) == 1 && width > 1 && !holdsText(fields[0]) {
-		fields, err = c.read() // Skip lines that contain only spaces.
+func (c *csvReader) readStored(width int) ([]string, error) {
+	fields, err := c.readFields()
+	for err == nil && c.scanner.lenient && len(fields) == 1 && width > 1 && !isNonBlank(fields[0]) {
+		fields, err = c.readFields() // Skip lines that contain only spaces.
 	}
 	if err != nil || len(fields) == width {
 		return fields, err
 	}
-	err = c.errorf(0, "the record has %d columns, but the header has %d", len(fields), width)
-	if !c.text.loose {
+	err = c.Errorf(0, "the record has %d columns, but the header has %d", len(fields), width)
+	if !c.scanner.lenient {
 		return nil, err
 	}
 	if len(fields) > width { // Spreadsheets write trailing separators.
-		surplus := slices.IndexFunc(fields[width:], holdsText)
+		surplus := slices.IndexFunc(fields[width:], isNonBlank)
 		if surplus < 0 {
 			return fields[:width], nil
 		}
-		err = c.errorf(0, "the record has %d columns, but the header has %d: unexpected %s in column %d%s", len(fields), width, excerpt(fields[width+surplus]), width+surplus+1, c.surplusAdvice(fields))
+		err = c.Errorf(0, "the record has %d columns, but the header has %d: unexpected %s in column %d%s", len(fields), width, excerpt(fields[width+surplus]), width+surplus+1, c.surplusAdvice(fields))
 	}
-	c.text.retry()
+	c.scanner.rewind()
 	return nil, err
 }
 
@@ -108,19 +108,19 @@ func (c *csvReader) surplusAdvice(fields []string) string {
 	switch {
 	case slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(field, `\"`) }):
 		return `; escape a quote inside a quoted field as "", not as \"`
-	case len(fields) == len(c.header)-len(c.constants)+1 && c.text.lineOf(0) == 2: // In a later record, an unquoted separator is the more likely cause.
+	case len(fields) == len(c.header)-len(c.constants)+1 && c.scanner.lineOf(0) == 2: // In a later record, an unquoted separator is the more likely cause.
 		return "; if the first column holds row names, add a name for it to the header"
 	}
 	return ""
 }
 
 // readFields returns the fields of the next non-empty line. The slice is valid until the next call.
-func (c *csvReader) read() ([]string, error) {
-	before := c.text.first
-	fields, err := c.text.read()
+func (c *csvReader) readFields() ([]string, error) {
+	before := c.scanner.firstLine
+	fields, err := c.scanner.read()
 	if err == nil {
-		if !c.text.valid && (c.header == nil || c.edition.Has(edition.EqualValues)) {
-			c.foreign.decode(fields, c.text.first)
+		if !c.scanner.valid && (c.header == nil || c.edition.Has(edition.EqualValues)) {
+			c.utf8.convert(fields, c.scanner.firstLine)
 		}
 		return fields, nil
 	}
@@ -131,14 +131,14 @@ func (c *csvReader) read() ([]string, error) {
 		return nil, &recordError{fmt.Errorf("%s:%d:%d: %w", c.name, parse.Line, parse.Column, parse.Err), false}
 	}
 	if errors.Is(err, errLongRecord) {
-		return nil, c.errorf(0, "%w", err)
+		return nil, c.Errorf(0, "%w", err)
 	}
 	return nil, fmt.Errorf("%s, after line %d: %w", c.name, before, err)
 }
 
 // Errorf implements tabular.RecordReader.
-func (c *csvReader) errorf(column int, format string, args ...any) error {
-	return &recordError{fmt.Errorf("%s:%d: %w", c.name, c.text.lineOf(column), fmt.Errorf(format, args...)), c.predicts(column)}
+func (c *csvReader) Errorf(column int, format string, args ...any) error {
+	return &recordError{fmt.Errorf("%s:%d: %w", c.name, c.scanner.lineOf(column), fmt.Errorf(format, args...)), c.isLabel(column)}
 }
 
 // ParseNumber parses a finite float32. If the field is empty or is the literal NaN, it returns NaN along with the
@@ -148,32 +148,32 @@ func parseNumber(field string) (float32, error) {
 	if field == "" {
 		return missingNumber, errMissing
 	}
-	if v, ok := smallNumber(field); ok {
+	if v, ok := parseSmallInt(field); ok {
 		return v, nil
 	}
 	v, err := strconv.ParseFloat(field, 32)
 	if err != nil || math.IsNaN(v) || math.IsInf(v, 0) {
-		return float32(v), wrongNumber(field, err)
+		return float32(v), numberError(field, err)
 	}
 	return float32(v), nil
 }
 
 // NumberError returns the ValueError for a field that is not a finite float32. err is the error from strconv, if any.
-func wrongNumber(field string, err error) error {
-	wrong := &valueError{text: excerpt(field) + " is not a number"}
+func numberError(field string, err error) error {
+	invalid := &valueError{text: excerpt(field) + " is not a number"}
 	switch {
 	case errors.Is(err, strconv.ErrRange):
-		wrong.text = excerpt(field) + " is out of range for float32"
+		invalid.text = excerpt(field) + " is out of range for float32"
 	case err == nil:
-		wrong.text = excerpt(field) + " is not a finite number"
+		invalid.text = excerpt(field) + " is not a finite number"
 	default:
-		wrong.advice = model.NumberAdvice(field)
+		invalid.advice = model.NumberAdvice(field)
 	}
-	return wrong
+	return invalid
 }
 
 // ParseSmallInt is the fast path for the most common numbers: up to seven digits, which a float32 represents exactly.
-func smallNumber(field string) (v float32, ok bool) {
+func parseSmallInt(field string) (v float32, ok bool) {
 	if len(field) > 7 {
 		return 0, false
 	}

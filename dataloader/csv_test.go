@@ -20,7 +20,7 @@ func FuzzCSV(f *testing.F) {
 		if err != nil {
 			return
 		}
-		names, err := r.numeric("y", nil, nil)
+		names, err := r.numericColumns("y", nil, nil)
 		if err != nil {
 			return
 		}
@@ -29,7 +29,7 @@ func FuzzCSV(f *testing.F) {
 		}
 		features := make([]float32, len(names))
 		for {
-			label, err := r.next(features)
+			label, err := r.ReadRecord(features)
 			if err != nil {
 				if !errors.Is(err, io.EOF) && !strings.HasPrefix(err.Error(), "fuzz.csv") {
 					t.Errorf("the error does not name the file: %v", err)
@@ -60,7 +60,7 @@ func TestEditDistance(t *testing.T) {
 }
 
 func BenchmarkRead(b *testing.B) {
-	content := table(1000)
+	content := tableCSV(1000)
 	names := []string{"x", "constant"}
 	features := make([]float32, len(names))
 	b.SetBytes(int64(len(content)))
@@ -74,13 +74,13 @@ func BenchmarkRead(b *testing.B) {
 			b.Fatal(err)
 		}
 		for err == nil {
-			_, err = r.next(features)
+			_, err = r.ReadRecord(features)
 		}
 	}
 }
 
 // The error for a record with too many fields suggests the likely cause.
-func TestLongRecordsComeWithAdvice(t *testing.T) {
+func TestExtraFieldsErrorSuggestsFix(t *testing.T) {
 	for content, want := range map[string]string{
 		"t,y\n\"say \\\"a, b\\\"\",1\n": `escape a quote inside a quoted field as "", not as \"`,
 		"t,y\n1,a,0\n2,b,1\n":           "if the first column holds row names, add a name for it to the header",

@@ -49,14 +49,14 @@ func recordBytes(features, categories int) int64 { return 4 * int64(features+cat
 
 const (
 	// maxUnchunkedBytes is the table size above which records are read from disk in chunks.
-	wholeBytes = 256 << 20
+	maxUnchunkedBytes = 256 << 20
 	// chunkBytes is large enough that reading chunks at random is as fast as a sequential read.
 	chunkBytes = 64 << 10
 )
 
 // chunkRecords returns the number of records per chunk, a power of two, or 0 if the table is not chunked.
 func chunkRecords(records int, recordBytes int64) int {
-	if int64(records)*recordBytes <= wholeBytes {
+	if int64(records)*recordBytes <= maxUnchunkedBytes {
 		return 0
 	}
 	return 1 << bits.Len64(uint64(chunkBytes/recordBytes))
@@ -95,12 +95,12 @@ type Selection struct {
 }
 
 // subset is one of the sets into which a Selection divides the records.
-type part int
+type subset int
 
 const (
-	trainingPart part = iota
-	validationPart
-	testPart
+	trainingSet subset = iota
+	validationSet
+	testSet
 )
 
 // contains reports whether the record with the given index across all files is selected.
@@ -108,45 +108,45 @@ func (s *Selection) contains(record uint64) bool {
 	if s == nil {
 		return true
 	}
-	wanted := trainingPart
+	wanted := trainingSet
 	switch {
 	case s.Test:
-		wanted = testPart
+		wanted = testSet
 	case s.Validates:
-		wanted = validationPart
+		wanted = validationSet
 	}
-	return s.partOf(record) == wanted
+	return s.subsetOf(record) == wanted
 }
 
-func (s *Selection) partOf(record uint64) part {
+func (s *Selection) subsetOf(record uint64) subset {
 	if s.From > 0 || s.Middle > 0 {
 		switch {
 		case s.From > 0 && record >= s.From:
-			return testPart
+			return testSet
 		case s.Middle > 0 && record >= s.Middle:
-			return validationPart
+			return validationSet
 		}
-		return trainingPart
+		return trainingSet
 	}
 	// A float64 represents 53 bits exactly, so the comparison is deterministic.
 	draw := float64(random.Uint64(random.Key{Seed: s.Seed, Purpose: random.Split}, record)>>11) / (1 << 53)
 	switch {
 	case draw < s.Holdout:
-		return testPart
+		return testSet
 	case draw < s.Holdout+s.Validation:
-		return validationPart
+		return validationSet
 	}
-	return trainingPart
+	return trainingSet
 }
 
 // maxListedFiles is the most files for which Contents returns individual digests.
-const fewFiles = 64
+const maxListedFiles = 64
 
 // Contents returns short digests of the dataset's files, which let a caller detect data that it has seen before: one
 // per file, or a single combined digest if there are many files.
 func (d Dataset) Contents() []string {
 	const digits = 16 // 64 bits, so collisions are negligible
-	if len(d.Files) > fewFiles {
+	if len(d.Files) > maxListedFiles {
 		all := sha256.New()
 		for _, f := range d.Files {
 			all.Write([]byte(f.SHA256))

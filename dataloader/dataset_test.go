@@ -33,7 +33,7 @@ func openFile(_ context.Context, path string) (Input, error) {
 }
 
 // writeFile writes a file to a temporary directory, compressed if its name ends in .gz.
-func write(t testing.TB, name, content string) File {
+func writeFile(t testing.TB, name, content string) File {
 	t.Helper()
 	data := []byte(content)
 	if strings.HasSuffix(name, ".gz") {
@@ -51,7 +51,7 @@ func write(t testing.TB, name, content string) File {
 }
 
 // tableCSV returns CSV text in which x is the index of the record and the class y is its parity.
-func table(records int) string {
+func tableCSV(records int) string {
 	var b strings.Builder
 	b.WriteString("x,constant,note,y\n")
 	for i := range records {
@@ -60,8 +60,8 @@ func table(records int) string {
 	return b.String()
 }
 
-func TestHalvesHoldEveryRecordOnce(t *testing.T) {
-	a, b := write(t, "a.csv.gz", table(300)), write(t, "b.csv", "y,note,x,constant,more\n9,,1000,7,\n11,,1001,7,\n")
+func TestSplitPartitionsAllRecords(t *testing.T) {
+	a, b := writeFile(t, "a.csv.gz", tableCSV(300)), writeFile(t, "b.csv", "y,note,x,constant,more\n9,,1000,7,\n11,,1001,7,\n")
 	d := Description{Files: []File{b, a}, Label: "y", Ignore: []string{"note"}, Normalize: "none", Holdout: 0.25, Seed: 3}
 	train, test, err := Describe(t.Context(), openFile, d)
 	if err != nil {
@@ -74,17 +74,17 @@ func TestHalvesHoldEveryRecordOnce(t *testing.T) {
 		t.Errorf("%d and %d records of 302 with a holdout of 0.25", train.Records, test.Records)
 	}
 	var seen []float32
-	for _, half := range []Dataset{train, test} {
-		table, err := Open(t.Context(), openFile, half)
+	for _, set := range []Dataset{train, test} {
+		table, err := Open(t.Context(), openFile, set)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if table.Records() != half.Records {
-			t.Errorf("got %d records, want %d", table.Records(), half.Records)
+		if table.Records() != set.Records {
+			t.Errorf("got %d records, want %d", table.Records(), set.Records)
 		}
 		all := table.Block(0, table.Records())
 		for r := range all.Rows {
-			x, class := all.Features[2*r], half.Schema.Classes[all.Labels[r]]
+			x, class := all.Features[2*r], set.Schema.Classes[all.Labels[r]]
 			if want := map[float32]string{1000: "9", 1001: "11"}[x]; class != want && class != fmt.Sprint(int(x)%2) {
 				t.Errorf("record %v has class %s", x, class)
 			}
@@ -97,9 +97,9 @@ func TestHalvesHoldEveryRecordOnce(t *testing.T) {
 	}
 }
 
-func TestStandardisesOverTheTrainingHalf(t *testing.T) {
+func TestStandardizesOverTrainingSet(t *testing.T) {
 	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{write(t, "a.csv", table(500))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.3, Seed: 1,
+		Files: []File{writeFile(t, "a.csv", tableCSV(500))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.3, Seed: 1,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -125,8 +125,8 @@ func TestStandardisesOverTheTrainingHalf(t *testing.T) {
 }
 
 // A numeric label is normalized like a feature, and Describe does not store its values.
-func TestNumbersAsLabels(t *testing.T) {
-	d := Description{Files: []File{write(t, "a.csv", table(500))}, Label: "x", Predict: "number", Ignore: []string{"note"}, Holdout: 0.3, Seed: 1}
+func TestNumericLabels(t *testing.T) {
+	d := Description{Files: []File{writeFile(t, "a.csv", tableCSV(500))}, Label: "x", Predict: "number", Ignore: []string{"note"}, Holdout: 0.3, Seed: 1}
 	train, test, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)
@@ -134,8 +134,8 @@ func TestNumbersAsLabels(t *testing.T) {
 	if target := train.Schema.Target; target == nil || train.Schema.Classes != nil || math.Abs(float64(target.Offset)-250) > 20 {
 		t.Errorf("schema %+v, want a target with a mean near 250", train.Schema)
 	}
-	for _, half := range []Dataset{train, test} {
-		table, err := Open(t.Context(), openFile, half)
+	for _, set := range []Dataset{train, test} {
+		table, err := Open(t.Context(), openFile, set)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,9 +146,9 @@ func TestNumbersAsLabels(t *testing.T) {
 			t.Errorf("batch %+v differs from the block", b)
 		}
 		for r, y := range block.Targets {
-			x := y/half.Schema.Target.Scale + half.Schema.Target.Offset
+			x := y/set.Schema.Target.Scale + set.Schema.Target.Offset
 			if number := int(math.Round(float64(x))); math.Abs(float64(x)-float64(number)) > 1e-3 ||
-				block.Features[2*r+1] != half.Schema.Features[1].Normalize(float32(number%2)) {
+				block.Features[2*r+1] != set.Schema.Features[1].Normalize(float32(number%2)) {
 				t.Errorf("record %d: label %v with features %v", r, x, block.Features[2*r:2*r+2])
 			}
 		}
@@ -165,7 +165,7 @@ func TestNumbersAsLabels(t *testing.T) {
 
 func TestBatchCopiesRecordsAndReusesMemory(t *testing.T) {
 	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{write(t, "a.csv", table(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5,
+		Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -190,8 +190,8 @@ func TestBatchCopiesRecordsAndReusesMemory(t *testing.T) {
 	}
 }
 
-func TestChangedFileIsNamed(t *testing.T) {
-	f := write(t, "a.csv", table(100))
+func TestChangedFileIsReported(t *testing.T) {
+	f := writeFile(t, "a.csv", tableCSV(100))
 	d := Description{Files: []File{f}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
 	train, _, err := Describe(t.Context(), openFile, d)
 	if err != nil {
@@ -210,7 +210,7 @@ func TestChangedFileIsNamed(t *testing.T) {
 	}
 }
 
-func TestWrongData(t *testing.T) {
+func TestInvalidCSVIsRejected(t *testing.T) {
 	unclosed := `"` + strings.Repeat("a", maxRecordBytes+8192) // longer than the read-ahead
 	for _, c := range []struct{ name, content, message string }{
 		{"empty file", "", "a.csv is empty"},
@@ -236,7 +236,7 @@ func TestWrongData(t *testing.T) {
 		{"many columns", strings.Repeat("1,", maxColumns+1), "too many columns: got 16386, the limit is 16384"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := Description{Files: []File{write(t, "a.csv", c.content)}, Label: "y", Holdout: 0.001}
+			d := Description{Files: []File{writeFile(t, "a.csv", c.content)}, Label: "y", Holdout: 0.001}
 			if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), c.message) {
 				t.Errorf("error %v, want %q", err, c.message)
 			}
@@ -245,8 +245,8 @@ func TestWrongData(t *testing.T) {
 }
 
 // An interrupted download must not be read as a smaller table.
-func TestTruncatedFileIsNoShortTable(t *testing.T) {
-	f := write(t, "a.csv.gz", table(5000))
+func TestTruncatedFileIsRejected(t *testing.T) {
+	f := writeFile(t, "a.csv.gz", tableCSV(5000))
 	content, err := os.ReadFile(f.Path)
 	if err != nil {
 		t.Fatal(err)
@@ -262,8 +262,8 @@ func TestTruncatedFileIsNoShortTable(t *testing.T) {
 	}
 }
 
-func TestWrongDescriptions(t *testing.T) {
-	good := Description{Files: []File{write(t, "a.csv", table(10))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
+func TestInvalidDescriptionsAreRejected(t *testing.T) {
+	good := Description{Files: []File{writeFile(t, "a.csv", tableCSV(10))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
 	for message, change := range map[string]func(*Description){
 		"no files to read":                   func(d *Description) { d.Files = nil },
 		"no such file":                       func(d *Description) { d.Files = []File{{Path: "missing.csv"}} },
@@ -289,7 +289,7 @@ func TestWrongDescriptions(t *testing.T) {
 	}
 }
 
-func TestUntrustedDatasetTakesNoMemory(t *testing.T) {
+func TestOversizedDatasetIsRejectedBeforeAllocation(t *testing.T) {
 	d := Dataset{Format: "csv", Schema: model.Schema{Features: make([]model.Feature, 100)}, Records: math.MaxInt}
 	if _, err := Open(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
 		t.Errorf("error %v", err)

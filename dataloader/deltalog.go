@@ -74,11 +74,11 @@ func deltaValue(f Field, value string) string {
 	if f.Storage != StoreTime {
 		return value
 	}
-	for _, layout := range []string{clockTime, time.RFC3339Nano} {
+	for _, layout := range []string{localTimeLayout, time.RFC3339Nano} {
 		if t, err := time.Parse(layout, value); err == nil && f.Instant {
 			return t.UTC().Format(time.RFC3339Nano)
 		} else if err == nil {
-			return t.Format(clockTime)
+			return t.Format(localTimeLayout)
 		}
 	}
 	return value
@@ -93,7 +93,7 @@ func (open deltaLog) Commit(name string) (io.ReadCloser, error) { return open(na
 const maxCheckpointValues = 4 << 20
 
 func (open deltaLog) Checkpoint(name string, leaves []delta.Leaf) (columns [][][]string, err error) {
-	defer recoverDamage(&err)
+	defer recoverCorruption(&err)
 	in, err := open(name)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (open deltaLog) Checkpoint(name string, leaves []delta.Leaf) (columns [][][
 			for _, name := range path {
 				leaf = leaf.Column(name)
 			}
-			if columns[i], err = r.leafRows(leaf); err != nil {
+			if columns[i], err = r.readLeaf(leaf); err != nil {
 				return nil, fmt.Errorf("column %s: %w", strings.Join(path, "."), err)
 			}
 		}
@@ -119,8 +119,8 @@ func (open deltaLog) Checkpoint(name string, leaves []delta.Leaf) (columns [][][
 }
 
 // readLeaf returns the values of a nested column for each row.
-func (r *parquetReader) leafRows(leaf *parquet.Column) (rows [][]string, err error) {
-	c := &parquetColumn{width: 1}
+func (r *parquetReader) readLeaf(leaf *parquet.Column) (rows [][]string, err error) {
+	c := &columnReader{width: 1}
 	c.setLeaf(r, leaf)
 	defer c.release()
 	total, values := int64(0), make([]parquet.Value, blockRows)

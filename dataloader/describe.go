@@ -17,9 +17,9 @@ const maxClasses = 10_000
 
 // Values of Description.Normalize.
 const (
-	standard = "standard"
-	together = "together"
-	robust   = "robust"
+	normalizeStandard = "standard"
+	normalizeTogether = "together"
+	normalizeRobust   = "robust"
 )
 
 // Description holds the settings of a split.
@@ -114,9 +114,9 @@ func (d Description) validate() error {
 		return fmt.Errorf("unknown 'holdout_rows' value %q (available: random, last)", d.HoldOut)
 	case d.Threshold != nil && d.Predict == "number":
 		return errors.New("'threshold' turns the label into classes, which conflicts with 'predict: number'; remove one of them")
-	case d.Normalize == robust && !d.Edition.Has(edition.RobustScaling):
+	case d.Normalize == normalizeRobust && !d.Edition.Has(edition.RobustScaling):
 		return fmt.Errorf("'normalize: robust' requires Weir edition %d; upgrade all nodes, or use 'normalize: standard'", edition.RobustScaling)
-	case !slices.Contains([]string{"", standard, together, robust, "none"}, d.Normalize):
+	case !slices.Contains([]string{"", normalizeStandard, normalizeTogether, normalizeRobust, "none"}, d.Normalize):
 		return fmt.Errorf("unknown 'normalize' value %q (available: standard, together, none, robust)", d.Normalize)
 	}
 	return d.validateClasses()
@@ -151,14 +151,14 @@ func Describe(ctx context.Context, open Opener, d Description) (train, test Data
 // Divide reads the files, validates every record, and returns the training, test and validation sets. It keeps no
 // records in memory. Errors name the file, the line or row, and the column.
 func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
-	parts, err := describe(ctx, open, d, false)
-	if asksForOrder(err) {
-		if d.Categories, err = orderTimes(ctx, open, d, err); err != nil {
+	parts, err := split(ctx, open, d, false)
+	if needsDateOrder(err) {
+		if d.Categories, err = inferDateOrders(ctx, open, d, err); err != nil {
 			return Parts{}, err
 		}
 		return Divide(ctx, open, d)
 	}
-	if !errors.Is(err, errCountedLabels) {
+	if !errors.Is(err, errNumericLabels) {
 		return parts, err
 	}
 	if report := d.LeftOut; report != nil { // The first pass has already reported the other invalid records.
@@ -168,13 +168,13 @@ func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 			}
 		}
 	}
-	return describe(ctx, open, d, true)
+	return split(ctx, open, d, true)
 }
 
 // split makes one attempt at Divide. numericLabels means that all labels are numbers or times, so that placeholders
 // such as "?" denote a missing label. If that turns out to be so and numericLabels is false, split returns
 // errNumericLabels and must be repeated.
-func describe(ctx context.Context, open Opener, d Description, countsLabels bool) (Parts, error) {
+func split(ctx context.Context, open Opener, d Description, numericLabels bool) (Parts, error) {
 	if err := d.validate(); err != nil {
 		return Parts{}, err
 	}
@@ -186,25 +186,25 @@ func describe(ctx context.Context, open Opener, d Description, countsLabels bool
 	if err != nil {
 		return Parts{}, err
 	}
-	given, err := sortFiles(d.Test, d.Edition)
+	testFiles, err := sortFiles(d.Test, d.Edition)
 	if err != nil {
 		return Parts{}, err
 	}
-	all := slices.Concat(files, given)
-	format, err := oneFormat(all)
+	all := slices.Concat(files, testFiles)
+	format, err := commonFormat(all)
 	if err != nil {
 		return Parts{}, err
 	}
-	s := newSurvey(d, categories, countsLabels, &badRecords{allowed: d.BadRecords, report: d.LeftOut})
+	s := newSplitter(d, categories, numericLabels, &badRecords{allowed: d.BadRecords, report: d.LeftOut})
 	if slices.Contains(formatsWithoutHeader, format) {
-		if err := s.nameColumns(ctx, open, files, format); err != nil {
+		if err := s.discoverColumns(ctx, open, files, format); err != nil {
 			return Parts{}, err
 		}
 	}
 	if s.unusable, err = s.findUnusable(ctx, open, files); err != nil {
 		return Parts{}, err
 	}
-	if len(given) == 0 || d.Validation > 0 {
+	if len(testFiles) == 0 || d.Validation > 0 {
 		s.training = &Selection{Seed: d.Seed, Holdout: d.holdout(), Validation: d.Validation}
 		if d.HoldOut == "last" {
 			if err := s.selectLast(ctx, open, files); err != nil {
@@ -216,43 +216,43 @@ func describe(ctx context.Context, open Opener, d Description, countsLabels bool
 		if slices.ContainsFunc(all[:i], func(other File) bool { return other.Path == f.Path }) {
 			return Parts{}, fmt.Errorf("data: %s is listed twice", f.Path)
 		}
-		s.given, s.file = i >= len(files), nil
+		s.inTestFiles, s.file = i >= len(files), nil
 		before := s.records
-		if all[i], err = scan(ctx, open, f, s.rules(), s.begin, s.add); err != nil {
+		if all[i], err = scan(ctx, open, f, s.rules(), s.bindLayout, s.add); err != nil {
 			return Parts{}, err
 		}
 		if d.Edition.Has(edition.ChainedJobs) {
 			all[i].Records = s.records - before
 		}
-		if s.file == nil && s.Empty != nil && !countsLabels {
+		if s.file == nil && s.Empty != nil && !numericLabels {
 			s.Empty(f.Path)
 		}
-		s.tellForeign()
+		s.reportEncoding()
 	}
-	maps.DeleteFunc(s.classes.numbers, func(_ string, number int32) bool { return !s.seen[number] })
-	if s.mistakesLabels() {
-		return Parts{}, errCountedLabels
+	maps.DeleteFunc(s.classes.byText, func(_ string, number int32) bool { return !s.seen[number] })
+	if s.hasPlaceholderClass() {
+		return Parts{}, errNumericLabels
 	}
-	s.tellSpellings()
-	s.tellCodes()
+	s.reportSpellings()
+	s.reportCodes()
 	s.reportOutliers()
-	if s.Normalize == robust {
+	if s.Normalize == normalizeRobust {
 		if err := s.winsorize(ctx, open, all[:len(files)]); err != nil {
 			return Parts{}, err
 		}
 	}
-	s.tellCoarse()
-	s.names = s.nameClasses()
+	s.reportPrecisionLoss()
+	s.classNames = s.collectClasses()
 	if err := s.check(); err != nil {
 		return Parts{}, err
 	}
-	if err := s.settle(); err != nil {
+	if err := s.finishImputation(); err != nil {
 		return Parts{}, err
 	}
-	train := Dataset{Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trained, BadRecords: d.BadRecords}
+	train := Dataset{Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords}
 	parts := Parts{Train: train, Test: train}
-	parts.Test.Records = s.records - s.trained - s.validating
-	if len(given) > 0 {
+	parts.Test.Records = s.records - s.trainRecords - s.validationRecords
+	if len(testFiles) > 0 {
 		parts.Test.Files, parts.Test.Selection = all[len(files):], nil
 	} else {
 		held := *s.training
@@ -262,39 +262,39 @@ func describe(ctx context.Context, open Opener, d Description, countsLabels bool
 	if d.Validation > 0 {
 		validation, chosen := train, *s.training
 		chosen.Validates = true
-		validation.Selection, validation.Records = &chosen, s.validating
+		validation.Selection, validation.Records = &chosen, s.validationRecords
 		parts.Validation = &validation
 	}
 	return parts, nil
 }
 
 // splitter accumulates the statistics from which Divide derives the schema and the sizes of the sets.
-type survey struct {
+type splitter struct {
 	Description
 	categories []model.Category
-	named      []string   // columns found in headerless files
+	discovered []string   // columns found in headerless files
 	unusable   []string   // see findUnusable
 	training   *Selection // nil if all records of Files are training records
 	bad        *badRecords
 
-	countsLabels bool                 // All labels are numbers or times.
-	sightings    map[string]*sighting // by categorical column
+	numericLabels bool                     // All labels are numbers or times.
+	traits        map[string]*columnTraits // by categorical column
 
 	bound    bool // The features have been determined.
 	features []string
 	// For each feature: how to impute a missing value, and whether one is allowed.
-	replacements []replacement
-	optional     []bool
-	given        bool // The current file is one of Description.Test.
-	records      int
-	trained      int       // records in the training set
-	validating   int       // records in the validation set
-	columns      []moments // over the training set: each feature, then a numeric label
-	extents      []extent  // parallel to columns
-	classes      *classFinder
-	seen         []bool   // by class or spelling: whether a valid record has it
-	perClass     []int    // parallel to seen: records in the training set
-	names        []string // set after all records have been read
+	imputations       []imputation
+	optional          []bool
+	inTestFiles       bool // The current file is one of Description.Test.
+	records           int
+	trainRecords      int       // records in the training set
+	validationRecords int       // records in the validation set
+	columns           []moments // over the training set: each feature, then a numeric label
+	extents           []extent  // parallel to columns
+	classes           *classIndex
+	seen              []bool   // by class or spelling: whether a valid record has it
+	perClass          []int    // parallel to seen: records in the training set
+	classNames        []string // set after all records have been read
 
 	file      *layout                     // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
@@ -302,25 +302,25 @@ type survey struct {
 	baselineSample baselineSample
 }
 
-func newSurvey(d Description, categories []model.Category, countsLabels bool, bad *badRecords) *survey {
-	return &survey{
-		Description: d, categories: categories, countsLabels: countsLabels, bad: bad, classes: newClassFinder(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
+func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *badRecords) *splitter {
+	return &splitter{
+		Description: d, categories: categories, numericLabels: numericLabels, bad: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
 		perClass:  make([]int, len(d.Classes)),
 		spellings: make(map[string]*model.Spellings),
 	}
 }
 
 // selectLast assigns the last records to the test set, and the records before them to the validation set.
-func (s *survey) selectLast(ctx context.Context, open Opener, files []File) error {
-	begin := func(*layout) error { return nil } // Counting records needs no columns.
-	if s.BadRecords > 0 {                       // Which records are invalid does depend on the columns.
-		counted := newSurvey(s.Description, s.categories, s.countsLabels, &badRecords{allowed: s.BadRecords})
-		counted.named, counted.unusable = s.named, s.unusable
-		begin = counted.begin
+func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) error {
+	bind := func(*layout) error { return nil } // Counting records needs no columns.
+	if s.BadRecords > 0 {                      // Which records are invalid does depend on the columns.
+		counted := newSplitter(s.Description, s.categories, s.numericLabels, &badRecords{allowed: s.BadRecords})
+		counted.discovered, counted.unusable = s.discovered, s.unusable
+		bind = counted.bindLayout
 	}
 	records := 0
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), begin, func(b *block) error { records += b.rows; return nil }); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), bind, func(b *block) error { records += b.rows; return nil }); err != nil {
 			return err
 		}
 	}
@@ -336,55 +336,55 @@ func (s *survey) selectLast(ctx context.Context, open Opener, files []File) erro
 
 // bindLayout selects the columns to read from a file. The first file determines the features; later files must have the
 // same columns, in any order.
-func (s *survey) begin(l *layout) (err error) {
+func (s *splitter) bindLayout(l *layout) (err error) {
 	if !s.bound {
-		if l.open {
-			l.header, l.open = s.named, false
+		if l.openEnded {
+			l.header, l.openEnded = s.discovered, false
 		}
-		if s.features, err = l.numeric(s.Label, s.Ignore, s.categories); err != nil {
+		if s.features, err = l.numericColumns(s.Label, s.Ignore, s.categories); err != nil {
 			return err
 		}
 		s.dropUnusable(l)
 		if l.vectorLength != nil {
 			lengthOf := func(name string) (int, error) { return l.vectorLength(slices.Index(l.header, name)) }
-			if s.features, err = spread(s.features, lengthOf); err != nil {
+			if s.features, err = expandVectors(s.features, lengthOf); err != nil {
 				return err
 			}
 		}
 		if len(s.features) > 0 && slices.Contains(model.Columns(s.categories), model.FeaturesInput) {
 			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column", l.name, model.FeaturesInput)
 		}
-		if err := s.replace(l); err != nil {
+		if err := s.planImputation(l); err != nil {
 			return err
 		}
 		s.columns, s.bound = make([]moments, len(s.features)+1), true
 		s.extents = newExtents(len(s.columns))
 	}
 	l.threshold, l.classify, l.bad, l.optional = s.Threshold, s.classify, s.bad, s.optional
-	l.classes, l.countsLabels = s.Classes, s.countsLabels
+	l.classes, l.numericLabels = s.Classes, s.numericLabels
 	if err := errors.Join(l.bind(s.Label, s.Predict == "number", s.features), l.bindCategories(s.categories)); err != nil {
 		return err
 	}
-	s.watch(l)
-	s.countSpellings(l)
+	s.trackTraits(l)
+	s.trackSpellings(l)
 	s.file = l
 	return nil
 }
 
 // add updates the statistics with a block of records.
-func (s *survey) add(b *block) error {
+func (s *splitter) add(b *block) error {
 	first := uint64(s.records)
 	s.records += b.rows
 	for _, class := range b.classes {
 		s.seen[class] = true
 	}
-	if s.extend(b); s.given {
+	if s.updateExtents(b); s.inTestFiles {
 		return nil
 	}
 	if s.Validation > 0 {
 		for row := range uint64(b.rows) {
-			if s.training.partOf(first+row) == validationPart {
-				s.validating++
+			if s.training.subsetOf(first+row) == validationSet {
+				s.validationRecords++
 			}
 		}
 	}
@@ -395,14 +395,14 @@ func (s *survey) add(b *block) error {
 	}
 	width := len(b.features) / max(b.rows, 1)
 	for row := range b.rows {
-		s.trained++
+		s.trainRecords++
 		for i, v := range b.features[row*width : (row+1)*width] {
 			m := &s.columns[i]
 			if v != v {
 				m.missing++
 				continue
 			}
-			m.add(float64(v), float64(s.trained-m.missing))
+			m.add(float64(v), float64(s.trainRecords-m.missing))
 			s.extents[i].add(v)
 		}
 	}
@@ -410,19 +410,19 @@ func (s *survey) add(b *block) error {
 }
 
 // check returns an error if a set is empty or the label is unsuitable for training.
-func (s *survey) check() error {
+func (s *splitter) check() error {
 	switch {
 	case !s.bound:
-		return errOnlyEmpty(s.Files[0].Path)
+		return errAllEmpty(s.Files[0].Path)
 	case s.records == 0:
 		return s.bad.noRecords(s.Files[0].Path)
 	case s.hasConstantLabel() && !s.Edition.Has(edition.IncrementalData):
 		return fmt.Errorf("column %q has the same value in all %d records, so there is nothing to learn", s.Label, s.records)
-	case s.Validation > 0 && s.validating == 0:
+	case s.Validation > 0 && s.validationRecords == 0:
 		return fmt.Errorf("%d records are too few for 'validation: %v'; the validation set would be empty", s.records, s.Validation)
-	case len(s.Test) > 0 && (s.trained == 0 || s.trained+s.validating == s.records):
+	case len(s.Test) > 0 && (s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records):
 		return errors.New("data: the training files or the test files contain no records")
-	case s.trained == 0 || s.trained+s.validating == s.records && !s.hasNoTest():
+	case s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records && !s.hasNoTest():
 		return fmt.Errorf("%d records are too few for 'holdout: %v'; the training set or the test set would be empty", s.records, s.Holdout)
 	}
 	if s.hasConstantLabel() && s.ConstantLabel != nil {
@@ -431,20 +431,20 @@ func (s *survey) check() error {
 	return s.checkClasses()
 }
 
-func (s *survey) hasConstantLabel() bool {
+func (s *splitter) hasConstantLabel() bool {
 	if s.Predict == "number" {
-		return s.trained > 0 && s.columns[len(s.features)].squares == 0
+		return s.trainRecords > 0 && s.columns[len(s.features)].squares == 0
 	}
-	return len(s.names) < 2
+	return len(s.classNames) < 2
 }
 
-func (s *survey) schema() model.Schema {
+func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
 		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories,
 		MissingValues: s.MissingValues, Quantities: s.quantities(), Vocabulary: s.vocabulary(),
 	}
-	if s.Normalize == together {
-		s.unite()
+	if s.Normalize == normalizeTogether {
+		s.poolMoments()
 	}
 	for column := range s.features {
 		s.addFeatures(&schema, column)
@@ -456,7 +456,7 @@ func (s *survey) schema() model.Schema {
 	case s.Classes != nil:
 		schema.Classes = s.Classes
 	default:
-		schema.Classes = s.names
+		schema.Classes = s.classNames
 	}
 	if s.Edition.Has(edition.InformedStart) && !schema.IsNumber() {
 		schema.ClassRecords = s.classRecords()
@@ -468,7 +468,7 @@ func (s *survey) schema() model.Schema {
 // poolMoments gives all features the mean and variance of their pooled values. Each feature contributes the same number
 // of values, so the pooled mean is the mean of the means, and the pooled sum of squares is the within-feature sum plus
 // the between-feature sum.
-func (s *survey) unite() {
+func (s *splitter) poolMoments() {
 	features := s.columns[:len(s.features)]
 	n, mean, squares := float64(len(features)), 0.0, 0.0
 	for _, m := range features {
@@ -477,17 +477,17 @@ func (s *survey) unite() {
 	mean /= n
 	for _, m := range features {
 		distance := m.mean - mean
-		squares += m.squares + float64(float64(s.trained)*float64(distance*distance))
+		squares += m.squares + float64(float64(s.trainRecords)*float64(distance*distance))
 	}
 	for i := range features {
 		features[i] = moments{mean: mean, squares: squares / n}
 	}
 }
 
-func (s *survey) feature(name string, column int) model.Feature {
+func (s *splitter) feature(name string, column int) model.Feature {
 	f := model.Feature{Name: name, Scale: 1, Clip: s.extents[column].clip}
 	if s.Normalize != "none" {
-		f.Offset, f.Scale = s.columns[column].standard(float64(s.trained))
+		f.Offset, f.Scale = s.columns[column].standardize(float64(s.trainRecords))
 	}
 	return f
 }

@@ -7,7 +7,7 @@ import (
 
 // prefetcher loads a chunk of a memory-mapped table when one of its records is first used. A page fault would block on
 // a single page, or read far more than is needed; prefetching lets the disk read all chunks of a batch concurrently.
-type diskReader struct {
+type prefetcher struct {
 	shift uint // A chunk has 1<<shift records.
 	fetch func(memory []byte)
 	// fetched holds, for each chunk, the value of count after it was last fetched, or 0 if it never was.
@@ -17,10 +17,10 @@ type diskReader struct {
 
 // residentChunks is the number of later fetches after which a chunk is assumed to have been evicted from the page
 // cache: two shuffle windows of a Plan.
-const keptChunks = 2 * windowChunks
+const residentChunks = 2 * windowChunks
 
 // readAheadChunks is the number of chunks that Block prefetches beyond its range.
-const aheadChunks = 64
+const readAheadChunks = 64
 
 // ReadOnDemand enables prefetching for a memory-mapped table. fetch must start loading the given memory from disk
 // without blocking. ReadOnDemand returns false if the table is small enough to be read whole. Call it before any other
@@ -28,18 +28,18 @@ const aheadChunks = 64
 func (t *Table) ReadOnDemand(fetch func(memory []byte)) bool {
 	chunk := chunkRecords(t.records, recordBytes(t.width, t.numCategories))
 	if chunk > 0 {
-		t.readChunks(chunk, fetch)
+		t.enablePrefetch(chunk, fetch)
 	}
 	return chunk > 0
 }
 
-func (t *Table) readChunks(chunk int, fetch func(memory []byte)) {
-	t.disk = &diskReader{shift: uint(bits.TrailingZeros(uint(chunk))), fetch: fetch, fetched: make([]atomic.Uint32, (t.records+chunk-1)/chunk)}
+func (t *Table) enablePrefetch(chunk int, fetch func(memory []byte)) {
+	t.prefetcher = &prefetcher{shift: uint(bits.TrailingZeros(uint(chunk))), fetch: fetch, fetched: make([]atomic.Uint32, (t.records+chunk-1)/chunk)}
 }
 
 // prefetch fetches a chunk unless it was fetched recently.
-func (r *diskReader) use(t *Table, chunk int) {
-	if at := r.fetched[chunk].Load(); at != 0 && r.count.Load()-at < keptChunks {
+func (r *prefetcher) prefetch(t *Table, chunk int) {
+	if at := r.fetched[chunk].Load(); at != 0 && r.count.Load()-at < residentChunks {
 		return
 	}
 	r.fetched[chunk].Store(r.count.Add(1))
@@ -57,13 +57,13 @@ func (r *diskReader) use(t *Table, chunk int) {
 }
 
 // prefetchRange fetches the chunks of the records [first, end), and the chunks that follow them.
-func (r *diskReader) useAhead(t *Table, first, end int) {
-	for chunk := first >> r.shift; chunk < min(end>>r.shift+aheadChunks, len(r.fetched)); chunk++ {
-		r.use(t, chunk)
+func (r *prefetcher) prefetchRange(t *Table, first, end int) {
+	for chunk := first >> r.shift; chunk < min(end>>r.shift+readAheadChunks, len(r.fetched)); chunk++ {
+		r.prefetch(t, chunk)
 	}
 }
 
-func fetchPart[T number](r *diskReader, column []T, first, end int) {
+func fetchPart[T number](r *prefetcher, column []T, first, end int) {
 	if first < end {
 		r.fetch(bytesOf(column[first:end]))
 	}

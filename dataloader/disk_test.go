@@ -9,10 +9,10 @@ import (
 )
 
 // The test marks all prefetched memory, and checks that it covers the values of the records that are used.
-func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
+func TestRecordsArePrefetched(t *testing.T) {
 	const records, chunk = 5000, 8
 	random := rand.New(rand.NewPCG(5, 6))
-	file := write(t, "films.csv", films(records, random))
+	file := writeFile(t, "films.csv", films(records, random))
 	for name, d := range map[string]Description{
 		"numbers": {Label: "length", Predict: "number", Ignore: []string{"genres"}},
 		"lists":   {Label: "stars", Categories: []string{"country", "each(genres)"}},
@@ -35,7 +35,7 @@ func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 			place := func(memory []byte) int {
 				return int(uintptr(unsafe.Pointer(unsafe.SliceData(memory))) - uintptr(unsafe.Pointer(&content[0])))
 			}
-			table.readChunks(chunk, func(memory []byte) {
+			table.enablePrefetch(chunk, func(memory []byte) {
 				calls++
 				for i := range memory {
 					fetched[place(memory)+i] = true
@@ -55,10 +55,10 @@ func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 			for range 100 {
 				r := random.IntN(table.Records())
 				table.Batch([]int{r}, &copied)
-				disk := table.disk
-				table.disk = nil // Inspect the record without prefetching it.
+				disk := table.prefetcher
+				table.prefetcher = nil // Inspect the record without prefetching it.
 				b := table.Block(r, r+1)
-				table.disk = disk
+				table.prefetcher = disk
 				check(b)
 			}
 			check(table.Block(100, 900))
@@ -68,7 +68,7 @@ func TestRecordsAreFetchedBeforeTheyAreUsed(t *testing.T) {
 				t.Errorf("%d ranges were prefetched again immediately", calls-before)
 			}
 			// After many other fetches, the chunks may have been evicted.
-			table.disk.count.Add(keptChunks)
+			table.prefetcher.count.Add(residentChunks)
 			if table.Block(100, 900); calls == before {
 				t.Error("old chunks were not prefetched again")
 			}

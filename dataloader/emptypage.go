@@ -9,7 +9,7 @@ import (
 
 // emptyPage is a version 2 data page in which all values are null.
 type emptyPage struct {
-	at     int // offset of the page header in the chunk
+	offset int // offset of the page header in the chunk
 	length int // size of the page header
 	header format.PageHeader
 }
@@ -23,24 +23,24 @@ func isEmpty(header *format.PageHeader) bool {
 }
 
 // fixEmptyPages rewrites the headers of empty pages to mark them as uncompressed.
-func (c *chunk) mend(pages []emptyPage) error {
+func (c *chunk) fixEmptyPages(pages []emptyPage) error {
 	if len(pages) == 0 {
 		return nil
 	}
-	var mended bytes.Buffer
+	var fixed bytes.Buffer
 	from := 0
 	for _, page := range pages {
-		mended.Write(c.data[from:page.at])
-		from = page.at + page.length
+		fixed.Write(c.data[from:page.offset])
+		from = page.offset + page.length
 		v2 := &page.header.DataPageHeaderV2.V
 		v2.IsCompressed, v2.Encoding, v2.Statistics = thrift.New(false), format.Plain, format.Statistics{}
 		header, err := thrift.Marshal(new(thrift.CompactProtocol), &page.header)
 		if err != nil {
 			return err
 		}
-		mended.Write(header)
+		fixed.Write(header)
 	}
-	mended.Write(c.data[from:])
-	c.data = mended.Bytes()
+	fixed.Write(c.data[from:])
+	c.data = fixed.Bytes()
 	return nil
 }

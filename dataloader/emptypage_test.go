@@ -12,7 +12,7 @@ import (
 
 // withEmptyPages rewrites a file so that its all-null pages have no data after their levels but are still marked as
 // compressed, as some writers produce them. Other writers compress the empty data, which yields one byte.
-func withEmptyPages(t *testing.T, content []byte) (mended []byte, pages int) {
+func withEmptyPages(t *testing.T, content []byte) (rewritten []byte, pages int) {
 	t.Helper()
 	file, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)))
 	if err != nil {
@@ -26,11 +26,11 @@ func withEmptyPages(t *testing.T, content []byte) (mended []byte, pages int) {
 		return b
 	}
 	metadata := file.Metadata()
-	mended = slices.Clone(content)
+	rewritten = slices.Clone(content)
 	for g := range metadata.RowGroups {
 		for i := range metadata.RowGroups[g].Columns {
 			column := &metadata.RowGroups[g].Columns[i].MetaData
-			first, size, err := locate(column, int64(len(content)))
+			first, size, err := chunkRange(column, int64(len(content)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -53,10 +53,10 @@ func withEmptyPages(t *testing.T, content []byte) (mended []byte, pages int) {
 			if len(chunk) > int(size) {
 				t.Fatalf("the chunk has grown from %d to %d bytes", size, len(chunk))
 			}
-			column.TotalCompressedSize = int64(copy(mended[first:], chunk))
+			column.TotalCompressedSize = int64(copy(rewritten[first:], chunk))
 		}
 	}
-	return withFooter(t, mended, metadata), pages
+	return withFooter(t, rewritten, metadata), pages
 }
 
 func TestPagesWithoutValues(t *testing.T) {

@@ -28,7 +28,7 @@ type parquetEncoding struct {
 	rows    []parquet.Row
 	bytes   int
 
-	whole   format.FileMetaData
+	footer  format.FileMetaData
 	written int64 // total size of the sections so far
 }
 
@@ -36,39 +36,39 @@ type parquetEncoding struct {
 func newParquetEncoding(fields []Field, markers model.Markers) (*parquetEncoding, error) {
 	columns := make([]parquet.Field, len(fields))
 	for i, f := range fields {
-		columns[i] = parquetField{parquet.Optional(f.node()), f.Name}
+		columns[i] = namedField{parquet.Optional(f.node()), f.Name}
 	}
-	e := &parquetEncoding{fields: fields, markers: markers, schema: parquet.NewSchema("table", parquetTable{fields: columns})}
-	e.begin()
+	e := &parquetEncoding{fields: fields, markers: markers, schema: parquet.NewSchema("table", orderedGroup{fields: columns})}
+	e.startSection()
 	return e, nil
 }
 
 // startSection starts a new in-memory file.
-func (e *parquetEncoding) begin() {
+func (e *parquetEncoding) startSection() {
 	e.content.Reset()
 	e.bytes = 0
 	e.writer = parquet.NewGenericWriter[any](&e.content, e.schema, parquet.Compression(&parquet.Zstd), parquet.DataPageVersion(1))
 }
 
 // orderedGroup is a group that preserves the order of its columns. parquet.Group sorts them by name.
-type parquetTable struct {
+type orderedGroup struct {
 	parquet.Group
 	fields []parquet.Field
 }
 
-func (t parquetTable) Fields() []parquet.Field { return t.fields }
+func (t orderedGroup) Fields() []parquet.Field { return t.fields }
 
-func (t parquetTable) GoType() reflect.Type { return reflect.TypeFor[map[string]any]() }
+func (t orderedGroup) GoType() reflect.Type { return reflect.TypeFor[map[string]any]() }
 
-type parquetField struct {
+type namedField struct {
 	parquet.Node
 	name string
 }
 
-func (f parquetField) Name() string { return f.name }
+func (f namedField) Name() string { return f.name }
 
 // Value implements parquet.Field. It is only needed to write Go structs, which Writer does not do.
-func (f parquetField) Value(reflect.Value) reflect.Value { return reflect.Value{} }
+func (f namedField) Value(reflect.Value) reflect.Value { return reflect.Value{} }
 
 func (f *Field) node() parquet.Node {
 	switch f.Storage {
@@ -115,7 +115,7 @@ func (f *Field) value(text string, markers *model.Markers) (parquet.Value, error
 		x, err := time.Parse(time.DateOnly, text)
 		return parquet.Int32Value(int32(x.Unix() / (24 * 60 * 60))), err
 	case StoreTime:
-		layout := clockTime
+		layout := localTimeLayout
 		if f.Instant {
 			layout = time.RFC3339Nano
 		}
@@ -143,7 +143,7 @@ func decimalValue(text string, decimals int) (parquet.Value, error) {
 }
 
 // Add appends a record.
-func (e *parquetEncoding) add(record []string) error {
+func (e *parquetEncoding) Add(record []string) error {
 	row := make(parquet.Row, len(record))
 	for i, text := range record {
 		value, err := e.fields[i].value(text, &e.markers)
@@ -170,10 +170,10 @@ func (e *parquetEncoding) flush() error {
 }
 
 // Size returns the approximate number of bytes added since the last section.
-func (e *parquetEncoding) size() int { return e.bytes }
+func (e *parquetEncoding) Size() int { return e.bytes }
 
 // Section returns the row groups of the records added since the last call.
-func (e *parquetEncoding) section() ([]byte, error) {
+func (e *parquetEncoding) Section() ([]byte, error) {
 	if err := e.flush(); err != nil {
 		return nil, err
 	}
@@ -193,19 +193,19 @@ func (e *parquetEncoding) section() ([]byte, error) {
 	shift := e.written + int64(len(content)) - int64(footer)
 	for _, group := range part.RowGroups {
 		if group.NumRows > 0 {
-			e.whole.RowGroups = append(e.whole.RowGroups, moved(group, shift, len(e.whole.RowGroups)))
+			e.footer.RowGroups = append(e.footer.RowGroups, shiftGroup(group, shift, len(e.footer.RowGroups)))
 		}
 	}
-	groups, rows := e.whole.RowGroups, e.whole.NumRows+part.NumRows
-	e.whole = part
-	e.whole.RowGroups, e.whole.NumRows = groups, rows
+	groups, rows := e.footer.RowGroups, e.footer.NumRows+part.NumRows
+	e.footer = part
+	e.footer.RowGroups, e.footer.NumRows = groups, rows
 	e.written += int64(len(content))
-	e.begin()
+	e.startSection()
 	return content, nil
 }
 
 // shiftGroup returns the metadata of a row group with its offsets increased by shift and the given ordinal.
-func moved(group format.RowGroup, shift int64, number int) format.RowGroup {
+func shiftGroup(group format.RowGroup, shift int64, number int) format.RowGroup {
 	move := func(place *int64) {
 		if *place != 0 {
 			*place += shift
@@ -226,8 +226,8 @@ func moved(group format.RowGroup, shift int64, number int) format.RowGroup {
 }
 
 // End returns the footer, which follows the last section.
-func (e *parquetEncoding) end() ([]byte, error) {
-	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &e.whole)
+func (e *parquetEncoding) End() ([]byte, error) {
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &e.footer)
 	if err != nil {
 		return nil, err
 	}
@@ -235,17 +235,17 @@ func (e *parquetEncoding) end() ([]byte, error) {
 }
 
 // State returns the footer metadata and the size of the sections so far.
-func (e *parquetEncoding) state() ([]byte, error) {
-	state, err := thrift.Marshal(new(thrift.CompactProtocol), &e.whole)
+func (e *parquetEncoding) State() ([]byte, error) {
+	state, err := thrift.Marshal(new(thrift.CompactProtocol), &e.footer)
 	return binary.LittleEndian.AppendUint64(state, uint64(e.written)), err
 }
 
 // Restore continues from a result of State.
-func (e *parquetEncoding) restore(state []byte) error {
+func (e *parquetEncoding) Restore(state []byte) error {
 	if len(state) < 8 {
 		return errThrift
 	}
 	e.written = int64(binary.LittleEndian.Uint64(state[len(state)-8:]))
-	_, err := decodeThrift(state[:len(state)-8], &e.whole)
+	_, err := decodeThrift(state[:len(state)-8], &e.footer)
 	return err
 }

@@ -18,26 +18,26 @@ import (
 type Encoder struct {
 	name   string
 	fields []Field
-	body   encoding
+	writer formatWriter
 	// Records is the number of records added.
 	Records int
 }
 
 // formatWriter encodes the sections of one file format.
-type encoding interface {
+type formatWriter interface {
 	// Add appends a record with one value per column.
-	add(record []string) error
+	Add(record []string) error
 	// Size returns the approximate number of bytes added since the last section.
-	size() int
-	section() ([]byte, error)
-	end() ([]byte, error)
+	Size() int
+	Section() ([]byte, error)
+	End() ([]byte, error)
 	// State returns everything that Restore needs to start the next section.
-	state() ([]byte, error)
-	restore(state []byte) error
+	State() ([]byte, error)
+	Restore(state []byte) error
 }
 
 // writableFormats are the formats that an Encoder supports.
-var writable = []string{formatCSV, formatJSON, formatParquet}
+var writableFormats = []string{formatCSV, formatJSON, formatParquet}
 
 // CheckWritable returns an error if name is not a valid name for an output table.
 func CheckWritable(name string) error {
@@ -45,7 +45,7 @@ func CheckWritable(name string) error {
 		return fmt.Errorf("%s is not a valid file name; use a name such as table.csv, without a directory", excerpt(name))
 	}
 	format, err := FormatOf(name)
-	if err != nil || !slices.Contains(writable, format) || shardNumber.MatchString(name) || hasEnding(name, fallbackEndings...) {
+	if err != nil || !slices.Contains(writableFormats, format) || shardSuffix.MatchString(name) || hasExtension(name, fallbackExtensions...) {
 		return fmt.Errorf("%s: unknown output format; use the extension .csv, .tsv or .jsonl (optionally followed by .gz or .zst), or .parquet", excerpt(name))
 	}
 	return nil
@@ -70,11 +70,11 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	format, err := FormatOf(name)
 	switch format {
 	case formatParquet:
-		e.body, err = newParquetEncoding(fields, markers)
+		e.writer, err = newParquetEncoding(fields, markers)
 	case formatJSON:
-		e.body = newJSONEncoding(name, fields, markers)
+		e.writer = newJSONWriter(name, fields, markers)
 	default:
-		e.body = newCSVEncoding(name, fields)
+		e.writer = newCSVWriter(name, fields)
 	}
 	return e, err
 }
@@ -85,20 +85,20 @@ func (e *Encoder) Add(record []string) error {
 		panic(fmt.Sprintf("dataloader: a record has %d fields, but there are %d columns", len(record), len(e.fields)))
 	}
 	e.Records++
-	return e.body.add(record)
+	return e.writer.Add(record)
 }
 
 // sectionBytes is the minimum size of every section but the last. It is a reasonable size for a Parquet row group.
 const sectionBytes = 16 << 20
 
 // IsFull reports whether the caller should call Section.
-func (e *Encoder) IsFull() bool { return e.body.size() >= sectionBytes }
+func (e *Encoder) IsFull() bool { return e.writer.Size() >= sectionBytes }
 
 // Section returns the encoding of the records added since the last call. It is valid until the next call.
-func (e *Encoder) Section() ([]byte, error) { return e.body.section() }
+func (e *Encoder) Section() ([]byte, error) { return e.writer.Section() }
 
 // End returns the bytes that follow the last section.
-func (e *Encoder) End() ([]byte, error) { return e.body.end() }
+func (e *Encoder) End() ([]byte, error) { return e.writer.End() }
 
 // encoderState is the serialized form of State.
 type encoderState struct {
@@ -108,7 +108,7 @@ type encoderState struct {
 
 // State returns the encoder's state after a section, to be restored in an encoder with the same name and fields.
 func (e *Encoder) State() ([]byte, error) {
-	body, err := e.body.state()
+	body, err := e.writer.State()
 	if err != nil {
 		return nil, err
 	}
@@ -122,22 +122,22 @@ func (e *Encoder) Restore(state []byte) error {
 		return err
 	}
 	e.Records = s.Records
-	return e.body.restore(s.Body)
+	return e.writer.Restore(s.Body)
 }
 
 // textWriter implements the parts of formatWriter that the text formats share.
-type textEncoding struct {
-	name  string
-	text  bytes.Buffer
-	begun bool // The first section has been written.
+type textWriter struct {
+	name    string
+	text    bytes.Buffer
+	started bool // The first section has been written.
 }
 
-func (e *textEncoding) size() int { return e.text.Len() }
+func (e *textWriter) Size() int { return e.text.Len() }
 
 // Section compresses each section separately. Concatenated gzip or zstd streams decompress to the concatenation of
 // their contents.
-func (e *textEncoding) section() ([]byte, error) {
-	e.begun = true
+func (e *textWriter) Section() ([]byte, error) {
+	e.started = true
 	var section bytes.Buffer
 	w, err := Compressed(e.name, &section)
 	if err != nil {
@@ -151,37 +151,37 @@ func (e *textEncoding) section() ([]byte, error) {
 	return section.Bytes(), err
 }
 
-func (e *textEncoding) end() ([]byte, error) { return nil, nil }
+func (e *textWriter) End() ([]byte, error) { return nil, nil }
 
-func (e *textEncoding) state() ([]byte, error) { return []byte{1}, nil }
+func (e *textWriter) State() ([]byte, error) { return []byte{1}, nil }
 
-func (e *textEncoding) restore([]byte) error {
-	e.begun = true
+func (e *textWriter) Restore([]byte) error {
+	e.started = true
 	e.text.Reset()
 	return nil
 }
 
 // csvWriter writes a header line, followed by one line per record.
-type csvEncoding struct {
-	textEncoding
+type csvWriter struct {
+	textWriter
 	lines *csv.Writer
 }
 
-func newCSVEncoding(name string, fields []Field) *csvEncoding {
-	e := &csvEncoding{textEncoding: textEncoding{name: name}}
+func newCSVWriter(name string, fields []Field) *csvWriter {
+	e := &csvWriter{textWriter: textWriter{name: name}}
 	e.lines = csv.NewWriter(&e.text)
-	if bare, _ := compressionOf(strings.ToLower(name)); strings.HasSuffix(bare, tabbed) {
+	if bare, _ := cutCompression(strings.ToLower(name)); strings.HasSuffix(bare, tabExtension) {
 		e.lines.Comma = '\t'
 	}
 	header := make([]string, len(fields))
 	for i, f := range fields {
 		header[i] = f.Name
 	}
-	_ = e.add(header) // Writing to memory cannot fail.
+	_ = e.Add(header) // Writing to memory cannot fail.
 	return e
 }
 
-func (e *csvEncoding) add(record []string) error {
+func (e *csvWriter) Add(record []string) error {
 	if len(record) == 1 && record[0] == "" { // Readers skip empty lines.
 		e.lines.Flush()
 		e.text.WriteString("\"\"\n")
@@ -190,45 +190,45 @@ func (e *csvEncoding) add(record []string) error {
 	return e.lines.Write(record)
 }
 
-func (e *csvEncoding) section() ([]byte, error) {
+func (e *csvWriter) Section() ([]byte, error) {
 	e.lines.Flush()
-	return e.textEncoding.section()
+	return e.textWriter.Section()
 }
 
-func (e *csvEncoding) restore(state []byte) error {
+func (e *csvWriter) Restore(state []byte) error {
 	e.lines.Flush() // Discard the header, which the previous encoder wrote.
-	return e.textEncoding.restore(state)
+	return e.textWriter.Restore(state)
 }
 
 // jsonWriter writes one object per line. Missing values are null.
-type jsonEncoding struct {
-	textEncoding
-	names   [][]byte // quoted keys, with the punctuation before and after them
-	bare    []bool   // columns whose values are written without quotes
-	markers model.Markers
+type jsonWriter struct {
+	textWriter
+	names    [][]byte // quoted keys, with the punctuation before and after them
+	unquoted []bool   // columns whose values are written without quotes
+	markers  model.Markers
 }
 
-func newJSONEncoding(name string, fields []Field, markers model.Markers) *jsonEncoding {
-	e := &jsonEncoding{textEncoding: textEncoding{name: name}, markers: markers}
+func newJSONWriter(name string, fields []Field, markers model.Markers) *jsonWriter {
+	e := &jsonWriter{textWriter: textWriter{name: name}, markers: markers}
 	for i, f := range fields {
 		before := byte(',')
 		if i == 0 {
 			before = '{'
 		}
 		e.names = append(e.names, append(appendJSON([]byte{before}, f.Name), ':'))
-		e.bare = append(e.bare, f.Quantity || f.Storage == StoreBoolean)
+		e.unquoted = append(e.unquoted, f.Quantity || f.Storage == StoreBoolean)
 	}
 	return e
 }
 
-func (e *jsonEncoding) add(record []string) error {
+func (e *jsonWriter) Add(record []string) error {
 	line := e.text.AvailableBuffer()
 	for i, text := range record {
 		line = append(line, e.names[i]...)
 		switch {
-		case text == "", e.bare[i] && e.markers.Missing(strings.TrimSpace(text), true):
+		case text == "", e.unquoted[i] && e.markers.Missing(strings.TrimSpace(text), true):
 			line = append(line, "null"...)
-		case e.bare[i] && (isJSONNumber(text) || text == "true" || text == "false"):
+		case e.unquoted[i] && (isJSONNumber(text) || text == "true" || text == "false"):
 			line = append(line, text...)
 		default:
 			line = appendJSON(line, text)

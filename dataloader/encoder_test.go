@@ -81,7 +81,7 @@ func encodeAll(t interface{ Fatal(...any) }, name string, fields []Field, record
 }
 
 // Values survive a round trip through any sequence of formats.
-func TestTablesComeBackAsTheyWere(t *testing.T) {
+func TestEncoderRoundTrip(t *testing.T) {
 	values := map[string][]string{
 		"code":    {"007", "12", "3", ""},
 		"price":   {"1.10", "12.50", "-0.05", "NA"},

@@ -9,18 +9,18 @@ import (
 // Transcoder converts fields that are not valid UTF-8 with model.DecodeText; spreadsheets on Windows write such files.
 // Each field is converted independently, so the result does not depend on what was read before, and files that mix
 // encodings work too.
-type foreignText struct {
-	line int // line of the first converted field, or 0
+type Transcoder struct {
+	firstLine int // line of the first converted field, or 0
 }
 
 // Convert converts, in place, the fields of a record that starts on the given line.
-func (f *foreignText) decode(fields []string, line int) {
+func (f *Transcoder) convert(fields []string, line int) {
 	for i, field := range fields {
 		if utf8.ValidString(field) {
 			continue
 		}
-		if fields[i] = model.DecodeText(field); f.line == 0 {
-			f.line = line
+		if fields[i] = model.DecodeText(field); f.firstLine == 0 {
+			f.firstLine = line
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A table reads the same in UTF-8 and in Windows-1252, even if the first accented letter is late in the file.
-func TestWindowsTextIsReadAsSuch(t *testing.T) {
+func TestWindows1252IsDecoded(t *testing.T) {
 	for _, before := range []int{0, 100_000} {
 		plain := "größe,stadt,heizung\n" + strings.Repeat("1,Oslo,gas\n2,Rom,öl\n", before/2) + "3,Zürich,öl\n4,Köln,gas\n5,Zürich,öl\n6,Köln,gas\n"
 		windows := strings.NewReplacer("ö", "\xf6", "ß", "\xdf", "ü", "\xfc").Replace(plain)

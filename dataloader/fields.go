@@ -9,7 +9,7 @@ import (
 )
 
 // BufferBytes is the initial size of a read buffer. A buffer may grow if a record needs more.
-const firstChunkBytes = 64 << 10
+const BufferBytes = 64 << 10
 
 var (
 	errLongRecord = fmt.Errorf("the record is longer than %d MiB; check for an unclosed quote", maxRecordBytes>>20)
@@ -19,10 +19,10 @@ var (
 // scanner splits CSV text into records and fields (RFC 4180). It returns the same records and errors as encoding/csv,
 // on the same lines, but is several times faster: it converts a large chunk to a string once, returns substrings of it,
 // and parses quotes only in records that contain any.
-type fieldReader struct {
+type scanner struct {
 	in        io.Reader
 	separator byte
-	loose     bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
+	lenient   bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
 	err       error // the error that ended in
 	buffer    []byte
 
@@ -31,15 +31,15 @@ type fieldReader struct {
 	at    int    // offset of the next record
 	quote int    // offset of the next quote, or len(text)
 
-	line   int // number of lines consumed
-	first  int // line on which the last record starts
-	fields []string
-	widest int // most fields in a record after the first, among those that peek examined
+	line      int // number of lines consumed
+	firstLine int // line on which the last record starts
+	fields    []string
+	widest    int // most fields in a record after the first, among those that peek examined
 	// State for records that contain quotes.
-	second   int   // offset of the record's second line
-	lines    []int // starting line of each field; empty if the record has no quotes
-	unquoted []byte
-	ends     []int // end offsets of the fields in unquoted
+	secondLine int   // offset of the record's second line
+	lines      []int // starting line of each field; empty if the record has no quotes
+	unquoted   []byte
+	ends       []int // end offsets of the fields in unquoted
 }
 
 // errMore reports that the chunk ends in the middle of a record.
@@ -48,10 +48,10 @@ var errMore = errors.New("more text is needed")
 // read returns the fields of the next non-empty line. The slice is valid until the next call; its strings remain valid.
 // After the last record, the error is io.EOF. After a *csv.ParseError or errLongRecord, reading can continue with the
 // next line. Read errors and errLongLine are fatal.
-func (r *fieldReader) read() ([]string, error) {
+func (r *scanner) read() ([]string, error) {
 	for {
 		line := r.line
-		fields, err := r.record()
+		fields, err := r.parseRecord()
 		if err == nil {
 			return fields, nil
 		}
@@ -69,27 +69,27 @@ func (r *fieldReader) read() ([]string, error) {
 }
 
 // lineOf returns the line on which a field of the last record starts.
-func (r *fieldReader) lineOf(field int) int {
+func (r *scanner) lineOf(field int) int {
 	if field < len(r.lines) {
 		return r.lines[field]
 	}
-	return r.first
+	return r.firstLine
 }
 
 // skipLine skips the first line of a malformed record, because the next line may start a valid one. It reports whether
 // the whole line was in the chunk.
-func (r *fieldReader) skipLine() bool {
+func (r *scanner) skipLine() bool {
 	for {
-		line, size, err := r.next(r.text[r.at:])
+		line, size, err := r.nextLine(r.text[r.at:])
 		r.at += size
-		if r.first = r.line; err != nil || line != "" {
+		if r.firstLine = r.line; err != nil || line != "" {
 			return err == nil
 		}
 	}
 }
 
 // fill reads the next chunk, which starts with the unconsumed part of the current one.
-func (r *fieldReader) fill() error {
+func (r *scanner) fill() error {
 	rest := len(r.text) - r.at
 	if r.err != nil {
 		return r.err // The read failed in the middle of a record.
@@ -98,7 +98,7 @@ func (r *fieldReader) fill() error {
 		if rest >= maxRecordBytes {
 			return errLongRecord
 		}
-		r.buffer = make([]byte, max(2*rest, firstChunkBytes))
+		r.buffer = make([]byte, max(2*rest, BufferBytes))
 	}
 	n := copy(r.buffer, r.text[r.at:])
 	for n < len(r.buffer) && r.err == nil { // io.ReadFull would make a short last chunk indistinguishable from a truncated archive.
@@ -112,7 +112,7 @@ func (r *fieldReader) fill() error {
 	return nil
 }
 
-func (r *fieldReader) findQuote(from int) {
+func (r *scanner) findQuote(from int) {
 	r.quote = len(r.text)
 	if i := strings.IndexByte(r.text[from:], '"'); i >= 0 {
 		r.quote = from + i
@@ -120,7 +120,7 @@ func (r *fieldReader) findQuote(from int) {
 }
 
 // nextLine returns the first line of text without its terminator. size includes the terminator.
-func (r *fieldReader) next(text string) (line string, size int, err error) {
+func (r *scanner) nextLine(text string) (line string, size int, err error) {
 	end := strings.IndexByte(text, '\n')
 	switch {
 	case end >= 0:
@@ -137,23 +137,23 @@ func (r *fieldReader) next(text string) (line string, size int, err error) {
 }
 
 // parseRecord parses the next record of the chunk. It returns errMore if the record is incomplete.
-func (r *fieldReader) record() ([]string, error) {
+func (r *scanner) parseRecord() ([]string, error) {
 	at := r.at
-	line, size, err := r.next(r.text[at:])
+	line, size, err := r.nextLine(r.text[at:])
 	for err == nil && line == "" {
 		at += size
-		line, size, err = r.next(r.text[at:])
+		line, size, err = r.nextLine(r.text[at:])
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.first, r.lines, r.fields = r.line, r.lines[:0], r.fields[:0]
+	r.firstLine, r.lines, r.fields = r.line, r.lines[:0], r.fields[:0]
 	if r.quote < at {
 		r.findQuote(at)
 	}
 	if r.quote < at+size {
-		r.second = at + size
-		return r.quoted(span{line: line, rest: line, end: at + size})
+		r.secondLine = at + size
+		return r.parseQuoted(cursor{line: line, rest: line, end: at + size})
 	}
 	r.at = at + size
 	separator := r.separator

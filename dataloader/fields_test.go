@@ -12,7 +12,7 @@ import (
 )
 
 // FuzzScannerMatchesEncodingCSV compares records, lines and errors with encoding/csv, for every separator.
-func FuzzFieldsAreThoseOfCSV(f *testing.F) {
+func FuzzScannerMatchesEncodingCSV(f *testing.F) {
 	for _, seed := range []string{
 		"a,b\n1,2\n", "a,b\r\n\r\n1,\r\n,\r", "\"a\",\"b,c\"\n\"1\"\"2\",\"x\r\ny\"\n,z", "a\"b,c\n", "\"a\"b\n", "a\n\"b", "a\n\"b\n", "\"\"", "\n\n\"\n\n\",\n", "\r\r\n\r",
 	} {
@@ -22,7 +22,7 @@ func FuzzFieldsAreThoseOfCSV(f *testing.F) {
 		for _, separator := range []byte(separators) {
 			content := strings.ReplaceAll(content, ",", string(separator))
 			compareFields(t, content, separator)
-			compareLoose(t, content, separator)
+			compareLenient(t, content, separator)
 		}
 	})
 }
@@ -30,11 +30,11 @@ func FuzzFieldsAreThoseOfCSV(f *testing.F) {
 func compareFields(t *testing.T, content string, separator byte) {
 	want := csv.NewReader(strings.NewReader(content))
 	want.FieldsPerRecord, want.Comma = -1, rune(separator)
-	got := fieldReader{separator: separator, in: iotest.OneByteReader(strings.NewReader(content))}
+	got := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content))}
 	for {
 		wantFields, wantErr := want.Read()
 		gotFields, gotErr := got.read()
-		if !sameEnd(gotErr, wantErr) {
+		if !sameError(gotErr, wantErr) {
 			t.Fatalf("error %v, encoding/csv has %v", gotErr, wantErr)
 		}
 		if wantErr != nil {
@@ -52,9 +52,9 @@ func compareFields(t *testing.T, content string, separator byte) {
 }
 
 // compareLenient checks that lenient quoting parses valid CSV identically, and terminates on any other input.
-func compareLoose(t *testing.T, content string, separator byte) {
-	strict := fieldReader{separator: separator, in: strings.NewReader(content)}
-	loose := fieldReader{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), loose: true}
+func compareLenient(t *testing.T, content string, separator byte) {
+	strict := scanner{separator: separator, in: strings.NewReader(content)}
+	loose := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), lenient: true}
 	isStandard := true
 	for {
 		want, wantErr := strict.read()
@@ -71,7 +71,7 @@ func compareLoose(t *testing.T, content string, separator byte) {
 
 // sameError reports whether two errors are equivalent. It ignores the column, which csv.Reader computes differently at
 // the end of a file.
-func sameEnd(a, b error) bool {
+func sameError(a, b error) bool {
 	var x, y *csv.ParseError
 	if errors.As(a, &x) && errors.As(b, &y) {
 		return x.Line == y.Line && x.StartLine == y.StartLine && errors.Is(x.Err, y.Err)
@@ -86,12 +86,12 @@ func TestRecordsCrossChunks(t *testing.T) {
 	for i := range 20_000 {
 		field := fmt.Sprintf("%d \"quoted\",\nand %s", i, strings.Repeat("x", i%50))
 		if i%5000 == 4999 {
-			field += strings.Repeat("y", 3*firstChunkBytes)
+			field += strings.Repeat("y", 3*BufferBytes)
 		}
 		want = append(want, field)
 		fmt.Fprintf(&text, "plain,%s\r\n", `"`+strings.ReplaceAll(field, `"`, `""`)+`"`)
 	}
-	r := fieldReader{separator: ',', in: strings.NewReader(text.String())}
+	r := scanner{separator: ',', in: strings.NewReader(text.String())}
 	for i, field := range want {
 		fields, err := r.read()
 		if err != nil || len(fields) != 2 || fields[1] != field || r.lineOf(0) != 2*i+1 {
@@ -103,9 +103,9 @@ func TestRecordsCrossChunks(t *testing.T) {
 	}
 }
 
-func TestBrokenFileEndsWithItsError(t *testing.T) {
+func TestScannerReturnsReadError(t *testing.T) {
 	broken := errors.New("broken")
-	r := fieldReader{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(broken))}
+	r := scanner{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(broken))}
 	if fields, err := r.read(); err != nil || len(fields) != 2 {
 		t.Errorf("complete record: %q, %v", fields, err)
 	}
@@ -116,11 +116,11 @@ func TestBrokenFileEndsWithItsError(t *testing.T) {
 
 // BenchmarkFields compares the scanner with encoding/csv, without parsing values.
 func BenchmarkFields(b *testing.B) {
-	content := table(100_000)
+	content := tableCSV(100_000)
 	b.Run("here", func(b *testing.B) {
 		b.SetBytes(int64(len(content)))
 		for b.Loop() {
-			r := fieldReader{separator: ',', in: strings.NewReader(content)}
+			r := scanner{separator: ',', in: strings.NewReader(content)}
 			for err := error(nil); err == nil; {
 				_, err = r.read()
 			}

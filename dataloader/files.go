@@ -23,7 +23,7 @@ func sortFiles(files []File, e edition.Edition) ([]File, error) {
 }
 
 // commonFormat returns the format of the files, or an error if they differ.
-func oneFormat(files []File) (string, error) {
+func commonFormat(files []File) (string, error) {
 	first, err := files[0].format()
 	if err != nil {
 		return "", fmt.Errorf("data: %w", err)

@@ -20,22 +20,22 @@ const (
 	maxFooterBytes = 64 << 20
 	// MaxLoadedBytes limits the part of a file that must be in memory at once, such as a Parquet row group, in a
 	// process without a memory limit.
-	maxBlockBytes = 1 << 30
+	maxLoadedBytes = 1 << 30
 )
 
 // maxGroupBytes returns the memory limit for a row group: three quarters of GOMEMLIMIT if that is set, so that a large
 // group causes an error rather than an OOM kill.
-func blockBytes() int64 {
+func maxGroupBytes() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 { // A negative argument only queries the limit.
 		return limit / 4 * 3
 	}
-	return maxBlockBytes
+	return maxLoadedBytes
 }
 
 // openFile reads the footer, which describes all columns and row groups. stored is the metadata as written; that of
 // file may have been rewritten for the library (see decodeFooter).
-func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err error) {
-	defer recoverDamage(&err)
+func openFooter(in Input) (file *parquet.File, stored *format.FileMetaData, err error) {
+	defer recoverCorruption(&err)
 	size := in.Size()
 	tail := make([]byte, 8) // footer length and magic number
 	if size < int64(len(parquetMagic)+len(tail)) {
@@ -64,7 +64,7 @@ func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err
 	}
 	var content io.ReaderAt = in
 	if replacement != nil {
-		repaired := replacedEnd{in, size - int64(len(tail)) - length, append(binary.LittleEndian.AppendUint32(replacement, uint32(len(replacement))), parquetMagic...)}
+		repaired := patchedFile{in, size - int64(len(tail)) - length, append(binary.LittleEndian.AppendUint32(replacement, uint32(len(replacement))), parquetMagic...)}
 		content, size = repaired, repaired.offset+int64(len(repaired.end))
 	}
 	file, err = parquet.OpenFile(content, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
@@ -72,7 +72,7 @@ func openParquet(in Input) (file *parquet.File, stored *format.FileMetaData, err
 }
 
 // recoverCorruption converts a panic, which the library can raise on a corrupt file, to an error. It must be deferred.
-func recoverDamage(err *error) {
+func recoverCorruption(err *error) {
 	if reason := recover(); reason != nil {
 		*err = fmt.Errorf("the file is damaged: %v", reason)
 	}
@@ -80,16 +80,16 @@ func recoverDamage(err *error) {
 
 // chunk holds the raw bytes of a column chunk: one column of one row group.
 type chunk struct {
-	first int64 // offset in the file
-	data  []byte
+	offset int64 // offset in the file
+	data   []byte
 }
 
 // ReadAt implements io.ReaderAt. offset is relative to the file, not to the chunk.
 func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
-	if offset < c.first || offset-c.first > int64(len(c.data)) {
+	if offset < c.offset || offset-c.offset > int64(len(c.data)) {
 		return 0, errors.New("corrupt Parquet file: a page starts outside its column chunk")
 	}
-	n := copy(p, c.data[offset-c.first:])
+	n := copy(p, c.data[offset-c.offset:])
 	if n < len(p) {
 		return n, errors.New("corrupt Parquet file: a page extends past the end of its column chunk")
 	}
@@ -97,7 +97,7 @@ func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 // chunkRange returns the offset and size of a column chunk, after checking that it is inside the file.
-func locate(column *format.ColumnMetaData, fileBytes int64) (first, size int64, err error) {
+func chunkRange(column *format.ColumnMetaData, fileBytes int64) (first, size int64, err error) {
 	first, size = column.DataPageOffset, column.TotalCompressedSize
 	if column.DictionaryPageOffset != 0 {
 		first = column.DictionaryPageOffset
@@ -148,12 +148,12 @@ func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) 
 		values += count
 		largest = max(largest, int64(header.UncompressedPageSize)+valueBytes*count)
 	}
-	return values, largest + dictionary, c.mend(empty)
+	return values, largest + dictionary, c.fixEmptyPages(empty)
 }
 
 // decodeThrift decodes the struct at the start of b into target and returns its encoded length.
 func decodeThrift(b []byte, target any) (length int, err error) {
-	defer recoverDamage(&err)
+	defer recoverCorruption(&err)
 	if length, err = thriftLength(b, thriftStruct, 0); err != nil {
 		return 0, err
 	}

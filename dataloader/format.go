@@ -29,7 +29,7 @@ const (
 )
 
 // TabExtension is the extension of tab-separated files.
-const tabbed = ".tsv"
+const tabExtension = ".tsv"
 
 // formatsWithoutHeader are those whose records name their columns.
 var formatsWithoutHeader = []string{formatJSON, formatLibSVM, formatTFRecord}
@@ -38,7 +38,7 @@ var formatsWithoutHeader = []string{formatJSON, formatLibSVM, formatTFRecord}
 var formatsWithHeader = []string{formatCSV, formatXLSX, formatParquet}
 
 // fallbackExtensions are also common for files that are not tables, or are not meant to be read.
-var fallbackEndings = []string{".txt", ".json", ".xlsx", ".zip"}
+var fallbackExtensions = []string{".txt", ".json", ".xlsx", ".zip"}
 
 // endings tells the formats by the ends of names. Those that are read from front to back may be compressed.
 var endings = []struct {
@@ -46,7 +46,7 @@ var endings = []struct {
 	compressed     bool
 }{
 	{".csv", formatCSV, true},
-	{tabbed, formatCSV, true},
+	{tabExtension, formatCSV, true},
 	{".txt", formatCSV, true},
 	{".json", formatJSON, true},
 	{".jsonl", formatJSON, true},
@@ -63,34 +63,34 @@ var endings = []struct {
 }
 
 // shardSuffix matches the suffix that TensorFlow appends to the files of a sharded dataset.
-var shardNumber = regexp.MustCompile(`-\d{5}-of-\d{5}$`)
+var shardSuffix = regexp.MustCompile(`-\d{5}-of-\d{5}$`)
 
 // FormatOf returns the format that a file's name indicates, ignoring case. If there is none, the error lists the
 // supported extensions.
 func FormatOf(path string) (string, error) {
-	if idxName.MatchString(nameOf(path)) {
+	if idxName.MatchString(baseName(path)) {
 		return formatIDX, nil
 	}
-	name := strings.ToLower(nameOf(path))
-	bare, _ := compressionOf(name)
-	whole := shardNumber.ReplaceAllString(bare, "")
+	name := strings.ToLower(baseName(path))
+	bare, _ := cutCompression(name)
+	whole := shardSuffix.ReplaceAllString(bare, "")
 	for _, e := range endings {
 		if strings.HasSuffix(whole, e.ending) && (e.compressed || bare == name) {
 			return e.format, nil
 		}
 	}
-	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", nameOf(path), Endings())
+	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", baseName(path), Endings())
 }
 
 // RankOf returns how likely a file in a directory is to hold records: 2 for an extension such as .csv; 1 for an
 // extension such as .txt or .json, which is read only if no file has rank 2; and 0 for hidden files and unsupported
 // formats.
 func RankOf(path string) int {
-	name := strings.ToLower(nameOf(path))
+	name := strings.ToLower(baseName(path))
 	if _, err := FormatOf(path); err != nil || strings.HasPrefix(name, ".") {
 		return int(directory.Never)
 	}
-	if !hasEnding(name, fallbackEndings...) {
+	if !hasExtension(name, fallbackExtensions...) {
 		return int(directory.Always)
 	}
 	for _, prefix := range []string{"_", "~$", "readme", "license", "licence"} { // ~$ starts Excel's lock files.
@@ -102,9 +102,9 @@ func RankOf(path string) int {
 }
 
 // hasExtension reports whether name has one of the extensions, ignoring a compression or shard suffix.
-func hasEnding(name string, endings ...string) bool {
-	bare, _ := compressionOf(strings.ToLower(name))
-	return slices.Contains(endings, filepath.Ext(shardNumber.ReplaceAllString(bare, "")))
+func hasExtension(name string, extensions ...string) bool {
+	bare, _ := cutCompression(strings.ToLower(name))
+	return slices.Contains(extensions, filepath.Ext(shardSuffix.ReplaceAllString(bare, "")))
 }
 
 // Endings lists the supported file extensions, for use in messages.
@@ -121,7 +121,7 @@ func Endings() string {
 }
 
 // CutCompression splits a trailing .gz or .zst from a file name.
-func compressionOf(name string) (bare, compression string) {
+func cutCompression(name string) (bare, compression string) {
 	for _, ending := range []string{".gz", ".zst"} {
 		if bare, found := strings.CutSuffix(name, ending); found {
 			return bare, ending
@@ -131,7 +131,7 @@ func compressionOf(name string) (bare, compression string) {
 }
 
 // baseName returns the last element of a path, or of a URL without its query.
-func nameOf(path string) string {
+func baseName(path string) string {
 	if strings.Contains(path, "://") {
 		path, _, _ = strings.Cut(path, "?")
 	}
@@ -141,7 +141,7 @@ func nameOf(path string) string {
 // Compressed returns a writer that compresses as the extension of name indicates. Closing it flushes the compressor,
 // but does not close w.
 func Compressed(name string, w io.Writer) (io.WriteCloser, error) {
-	switch _, compression := compressionOf(name); compression {
+	switch _, compression := cutCompression(name); compression {
 	case ".gz":
 		return gzip.NewWriter(w), nil
 	case ".zst":

@@ -22,7 +22,7 @@ import (
 // loaded is everything that a training job gets from its files: the schema, and the training and test sets.
 type loaded struct {
 	schema model.Schema
-	halves [2]*Table
+	sets   [2]*Table
 }
 
 func load(t *testing.T, d Description) loaded {
@@ -32,8 +32,8 @@ func load(t *testing.T, d Description) loaded {
 		t.Fatal(err)
 	}
 	l := loaded{schema: train.Schema}
-	for i, half := range []Dataset{train, test} {
-		if l.halves[i], err = Open(t.Context(), openFile, half); err != nil {
+	for i, set := range []Dataset{train, test} {
+		if l.sets[i], err = Open(t.Context(), openFile, set); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -41,7 +41,7 @@ func load(t *testing.T, d Description) loaded {
 }
 
 // firstStrings returns the columns of a file, and its first records as strings.
-func firstTexts(t *testing.T, path string, records int) (columns []string, rows [][]string) {
+func firstStrings(t *testing.T, path string, records int) (columns []string, rows [][]string) {
 	t.Helper()
 	files, err := joinLabels([]File{{Path: path}})
 	if err != nil {
@@ -52,22 +52,22 @@ func firstTexts(t *testing.T, path string, records int) (columns []string, rows 
 		t.Fatal(err)
 	}
 	defer in.close()
-	r, err := in.decoder()
+	r, err := in.newReader()
 	for err == nil && len(rows) < records {
 		var texts []string
-		if texts, err = r.texts(); err == nil {
+		if texts, err = r.ReadStrings(); err == nil {
 			rows = append(rows, slices.Clone(texts))
 		}
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	return r.columns().header, rows
+	return r.Columns().header, rows
 }
 
 // testdata/types.* contain the same records; numpy 2.4.6 wrote the arrays and tfrecord 1.14.6 the examples. All must
 // yield bit-identical tables.
-func TestFormatsAreOneTable(t *testing.T) {
+func TestFormatsYieldIdenticalTables(t *testing.T) {
 	content, err := os.ReadFile("testdata/types.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestFormatsAreOneTable(t *testing.T) {
 	if err := os.WriteFile(compressed, zstandard(t, content), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	inOrder, byName := File{Path: "testdata/types.csv"}, write(t, "types.csv", sortedColumns(t, content))
+	inOrder, byName := File{Path: "testdata/types.csv"}, writeFile(t, "types.csv", sortedColumns(t, content))
 	for name, d := range map[string]Description{
 		"classes":             {Label: "label", Categories: []string{"city", "hour(when) * city", "month(day)", "bin(double, 10)"}, Ignore: []string{"int8"}},
 		"numbers":             {Label: "double", Predict: "number", Ignore: []string{"city", "when", "day", "label"}},
@@ -93,7 +93,7 @@ func TestFormatsAreOneTable(t *testing.T) {
 				want := load(t, d)
 				d.Files = []File{{Path: path}}
 				if got := load(t, d); !reflect.DeepEqual(got, want) {
-					t.Errorf("%+v\n%+v\n%+v\ndiffers from\n%+v\n%+v\n%+v", got.schema, got.halves[0], got.halves[1], want.schema, want.halves[0], want.halves[1])
+					t.Errorf("%+v\n%+v\n%+v\ndiffers from\n%+v\n%+v\n%+v", got.schema, got.sets[0], got.sets[1], want.schema, want.sets[0], want.sets[1])
 				}
 			})
 		}
@@ -136,23 +136,23 @@ func TestListsAreCategories(t *testing.T) {
 		frame(example(feature("x", 2, floats(2)), feature("genres", 1, message(1, []byte("drama"))))) +
 		frame(example(feature("x", 2, floats(3))))
 	var want loaded
-	for i, c := range []wrongFile{
+	for i, c := range []invalidFile{
 		{name: "a.csv", content: "x,genres\n1,comedy|drama\n2,drama\n3,\n"},
 		{name: "a.jsonl", content: `{"x": 1, "genres": ["comedy", "drama"]}` + "\n" + `{"x": 2, "genres": ["drama"]}` + "\n" + `{"x": 3, "genres": []}`},
 		{name: "a.tfrecord", content: examples},
 	} {
-		file := write(t, c.name, c.content)
-		got := load(t, Description{Files: []File{file}, Test: []File{write(t, "test-"+c.name, c.content)}, Label: "x", Categories: []string{"each(genres)"}})
+		file := writeFile(t, c.name, c.content)
+		got := load(t, Description{Files: []File{file}, Test: []File{writeFile(t, "test-"+c.name, c.content)}, Label: "x", Categories: []string{"each(genres)"}})
 		if i == 0 {
 			want = got
 		}
-		if !reflect.DeepEqual(got, want) || len(got.halves[0].Keys()) != 2 {
-			t.Errorf("%s: %+v, want %+v", c.name, got.halves[0], want.halves[0])
+		if !reflect.DeepEqual(got, want) || len(got.sets[0].Keys()) != 2 {
+			t.Errorf("%s: %+v, want %+v", c.name, got.sets[0], want.sets[0])
 		}
 	}
 }
 
-func TestFormatsAreToldByName(t *testing.T) {
+func TestFormatOf(t *testing.T) {
 	for path, want := range map[string]string{
 		"a.csv": "csv", "a.tsv.gz": "csv", "dir.csv/b.ndjson.zst": "jsonl", "s3://bucket/a.svm.gz?region=x": "libsvm", "a.tfrecord-00001-of-00010": "tfrecord",
 		"a.tfrecords.gz": "tfrecord", "a.npz": "npz", "train-images-idx3-ubyte.gz": "idx", "a.parquet": "parquet",
@@ -168,7 +168,7 @@ func TestFormatsAreToldByName(t *testing.T) {
 	}
 }
 
-func TestNamesAreInTheOrderOfPeople(t *testing.T) {
+func TestCompareNamesUsesNaturalOrder(t *testing.T) {
 	names := []string{"f10", "label", "f0", "x2y10", "f9", "f09a", "x2y9", "f", "f100"}
 	slices.SortFunc(names, compareNames)
 	if want := []string{"f", "f0", "f9", "f09a", "f10", "f100", "label", "x2y9", "x2y10"}; !slices.Equal(names, want) {
@@ -177,9 +177,9 @@ func TestNamesAreInTheOrderOfPeople(t *testing.T) {
 }
 
 // invalidFile is a file that must be rejected, with a substring of the expected error.
-type wrongFile struct{ name, content, message string }
+type invalidFile struct{ name, content, message string }
 
-func checkWrong(t *testing.T, files []wrongFile) {
+func checkRejected(t *testing.T, files []invalidFile) {
 	t.Helper()
 	for _, c := range files {
 		_, _, err := Describe(t.Context(), openBytes([]byte(c.content)), Description{Files: []File{{Path: c.name}}, Label: "y", Holdout: 0.5})
@@ -205,7 +205,7 @@ func checkRows(t *testing.T, open func() (*rowReader, error)) (records int) {
 	}
 	var texts []string
 	for err == nil {
-		if texts, err = r.texts(); err == nil {
+		if texts, err = r.ReadStrings(); err == nil {
 			records++
 			if len(texts) != len(r.header) {
 				t.Fatalf("%d texts for %d columns", len(texts), len(r.header))
@@ -225,7 +225,7 @@ func checkRows(t *testing.T, open func() (*rowReader, error)) (records int) {
 	}
 	features := make([]float32, len(columns)-1)
 	for {
-		label, err := r.next(features)
+		label, err := r.ReadRecord(features)
 		if err != nil {
 			named(err)
 			return records
@@ -248,7 +248,7 @@ func BenchmarkReadRows(b *testing.B) {
 		r := newJSONReader("a.jsonl", strings.NewReader(text.String()))
 		err := r.bind("y", false, []string{"x", "constant"})
 		for err == nil {
-			_, err = r.next(features)
+			_, err = r.ReadRecord(features)
 		}
 		if !errors.Is(err, io.EOF) {
 			b.Fatal(err)

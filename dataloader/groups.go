@@ -11,7 +11,7 @@ import (
 // Groups is safe for concurrent use.
 type Groups struct {
 	records []uint32 // concatenated groups, ordered by their first record
-	begins  []uint32 // offset of each group in records, followed by len(records)
+	starts  []uint32 // offset of each group in records, followed by len(records)
 
 	mu     sync.Mutex     // guards epochs
 	epochs [2]*groupOrder // the two most recent orders, because workers prefetch the next step, which may be in the next epoch
@@ -46,11 +46,11 @@ func (t *Table) GroupBy(category int) *Groups {
 		}
 		sizes[*number]++
 	}
-	g := &Groups{records: make([]uint32, t.records), begins: make([]uint32, len(sizes)+1)}
+	g := &Groups{records: make([]uint32, t.records), starts: make([]uint32, len(sizes)+1)}
 	for i, size := range sizes {
-		g.begins[i+1] = g.begins[i] + size
+		g.starts[i+1] = g.starts[i] + size
 	}
-	next := slices.Clone(g.begins)
+	next := slices.Clone(g.starts)
 	for r := range t.records {
 		number := numbers[valueOf(r)]
 		g.records[next[number]] = uint32(r)
@@ -62,7 +62,7 @@ func (t *Table) GroupBy(category int) *Groups {
 // Draw is like Plan.Draw, but keeps groups contiguous. Each epoch permutes the groups, unless p.InOrder is set.
 func (g *Groups) Draw(p Plan, dst []int, t uint64, replica int) []int {
 	dst = dst[:0]
-	from, to := p.places(t, replica)
+	from, to := p.replicaRange(t, replica)
 	if p.InOrder {
 		for _, record := range g.records[from:to] {
 			dst = append(dst, int(record))
@@ -73,7 +73,7 @@ func (g *Groups) Draw(p Plan, dst []int, t uint64, replica int) []int {
 	for i := sort.Search(len(o.ends), func(i int) bool { return int(o.ends[i]) > from }); from < to; i++ {
 		group := o.groups.at(i)
 		last := min(int(o.ends[i]), to)
-		end := int(g.begins[group+1]) - (int(o.ends[i]) - last)
+		end := int(g.starts[group+1]) - (int(o.ends[i]) - last)
 		for _, record := range g.records[end-(last-from) : end] {
 			dst = append(dst, int(record))
 		}
@@ -91,12 +91,12 @@ func (g *Groups) order(p Plan, epoch int) *groupOrder {
 			return o
 		}
 	}
-	n := len(g.begins) - 1
+	n := len(g.starts) - 1
 	o := &groupOrder{plan: p, epoch: epoch, groups: newPermutation(n, p.shuffleKey(uint64(epoch))), ends: make([]uint32, n)}
 	end := uint32(0)
 	for i := range n {
 		group := o.groups.at(i)
-		end += g.begins[group+1] - g.begins[group]
+		end += g.starts[group+1] - g.starts[group]
 		o.ends[i] = end
 	}
 	g.epochs[0], g.epochs[1] = o, g.epochs[0]

@@ -20,7 +20,7 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 	}
 	bad := &badRecords{allowed: d.BadRecords}
 	for _, f := range d.Files {
-		_, err := scan(ctx, open, f, d.rules(), b.begin(bad), func(read *block) error {
+		_, err := scan(ctx, open, f, d.rules(), b.binder(bad), func(read *block) error {
 			if err := b.add(read); err != nil || b.records < n {
 				return err
 			}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestHeadIsTheStartOfTheTable(t *testing.T) {
-	files := []File{write(t, "a.csv", table(10)), write(t, "b.csv", table(200_000))}
+func TestHeadReturnsFirstRecords(t *testing.T) {
+	files := []File{writeFile(t, "a.csv", tableCSV(10)), writeFile(t, "b.csv", tableCSV(200_000))}
 	train, _, err := Describe(t.Context(), openFile, Description{Files: files, Label: "y", Ignore: []string{"note"}, Holdout: 0.25, Seed: 3})
 	if err != nil {
 		t.Fatal(err)

@@ -15,22 +15,22 @@ import (
 // NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
 // The caller binds the layout next.
 func newCSVReader(name string, text io.Reader, rules rules, options FileOptions) (c *csvReader, err error) {
-	c = &csvReader{layout: layout{name: name}, text: fieldReader{in: options.lines(text)}, options: options}
-	isLoose := rules.edition.Has(edition.LooseText)
-	given := rules.header
-	if given == nil && rules.asked != nil && !c.text.namesAny(rules.asked) {
-		given = rules.asked
+	c = &csvReader{layout: layout{name: name}, scanner: scanner{in: options.lines(text)}, options: options}
+	lenient := rules.edition.Has(edition.LooseText)
+	given := rules.givenHeader
+	if given == nil && rules.requested != nil && !c.scanner.firstLineHasAny(rules.requested) {
+		given = rules.requested
 	}
 	if len(given) > 0 {
-		c.text.loose = isLoose
+		c.scanner.lenient = lenient
 		return c, c.useHeader(given)
 	}
 	if options.Separator != "" {
-		c.text.separator, c.text.loose = options.Separator[0], isLoose
-	} else if c.text.separator, err = separatorOf(name, &c.text, isLoose); err != nil {
+		c.scanner.separator, c.scanner.lenient = options.Separator[0], lenient
+	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient); err != nil {
 		return nil, err
 	}
-	first, below := c.text.peek(c.text.separator)
+	first, below := c.scanner.peek(c.scanner.separator)
 	if given != nil {
 		for i := range first {
 			first[i] = "column" + strconv.Itoa(i+1)
@@ -42,8 +42,8 @@ func newCSVReader(name string, text io.Reader, rules rules, options FileOptions)
 	if err != nil {
 		return nil, err
 	}
-	if isLoose {
-		columns = withoutSurplus(columns, below)
+	if lenient {
+		columns = trimTrailingColumns(columns, below)
 	}
 	c.layout, err = newLayout(name, columns)
 	return c, err
@@ -51,9 +51,9 @@ func newCSVReader(name string, text io.Reader, rules rules, options FileOptions)
 
 // readHeader returns the column names in the first line.
 func (c *csvReader) readHeader() ([]string, error) {
-	fields, err := c.read()
+	fields, err := c.readFields()
 	if errors.Is(err, io.EOF) {
-		return nil, &emptyFile{c.name + " is empty; it needs a header line with the column names"}
+		return nil, &emptyFileError{c.name + " is empty; it needs a header line with the column names"}
 	}
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (c *csvReader) readHeader() ([]string, error) {
 
 // useHeader names the columns of a file whose first line is a record.
 func (c *csvReader) useHeader(columns []string) (err error) {
-	if c.text.separator, err = separatorFor(c.name, &c.text, columns, cmp.Or(c.options.Separator, separators)); err != nil {
+	if c.scanner.separator, err = separatorFor(c.name, &c.scanner, columns, cmp.Or(c.options.Separator, separators)); err != nil {
 		return err
 	}
 	c.layout, err = newLayout(c.name, columns)
@@ -76,12 +76,12 @@ func (c *csvReader) useHeader(columns []string) (err error) {
 
 // trimTrailingColumns drops the trailing columns that have neither a name nor a value in the first record. Spreadsheets
 // write such trailing separators.
-func withoutSurplus(columns, below []string) []string {
+func trimTrailingColumns(columns, below []string) []string {
 	end := len(columns)
 	for end > 1 && columns[end-1] == "" {
 		end--
 	}
-	if len(below) > end && slices.ContainsFunc(below[end:], holdsText) {
+	if len(below) > end && slices.ContainsFunc(below[end:], isNonBlank) {
 		return columns // The first line may be a title above the header.
 	}
 	return columns[:end]

@@ -17,10 +17,10 @@ type Histogram struct {
 }
 
 const (
-	maxSpread  = 1024 // sample size of a histogram; smaller in wide tables
-	minSpread  = 64
-	maxBars    = 24
-	farOutside = 0.01 // fraction of values at each end that may be excluded as extreme
+	maxHistogramSample = 1024 // sample size of a histogram; smaller in wide tables
+	minHistogramSample = 64
+	maxBins            = 24
+	tailFraction       = 0.01 // fraction of values at each end that may be excluded as extreme
 )
 
 // evenSample keeps an evenly spaced sample of a stream of values. When it is full, it drops every second value and
@@ -39,7 +39,7 @@ func (s *evenSample) add(x float64) {
 	if s.seen++; (s.seen-1)%s.stride != 0 {
 		return
 	}
-	if s.values = append(s.values, x); len(s.values) < max(s.limit, minSpread) {
+	if s.values = append(s.values, x); len(s.values) < max(s.limit, minHistogramSample) {
 		return
 	}
 	kept := 0
@@ -53,7 +53,7 @@ func (s *evenSample) add(x float64) {
 
 // histogram returns nil if the sample is empty. If the values are integers in a small range, each bin covers the same
 // number of integers.
-func (s *evenSample) histogram(whole bool) *Histogram {
+func (s *evenSample) histogram(integers bool) *Histogram {
 	if len(s.values) == 0 {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (s *evenSample) histogram(whole bool) *Histogram {
 	last := len(sorted) - 1
 	low, high := sorted[0], sorted[last]
 	// Exclude a tail that extends farther than the inner range is wide.
-	cut := int(math.Ceil(farOutside * float64(last)))
+	cut := int(math.Ceil(tailFraction * float64(last)))
 	if inner := sorted[last-cut] - sorted[cut]; inner > 0 {
 		if low < sorted[cut]-inner {
 			low = sorted[cut]
@@ -71,26 +71,26 @@ func (s *evenSample) histogram(whole bool) *Histogram {
 		}
 	}
 	h := &Histogram{From: low, To: high}
-	bars := maxBars
+	bins := maxBins
 	switch {
-	case whole && high-low < maxBars*maxBars: // In a wider range, unequal numbers of integers per bin are not visible.
-		width := math.Ceil((high - low + 1) / maxBars)
-		bars = int(math.Ceil((high - low + 1) / width))
-		h.From, h.To = low-0.5, low-0.5+float64(float64(bars)*width)
+	case integers && high-low < maxBins*maxBins: // In a wider range, unequal numbers of integers per bin are not visible.
+		width := math.Ceil((high - low + 1) / maxBins)
+		bins = int(math.Ceil((high - low + 1) / width))
+		h.From, h.To = low-0.5, low-0.5+float64(float64(bins)*width)
 	case low == high:
-		bars = 1
+		bins = 1
 	}
-	h.Shares = make([]float64, bars)
-	width := (h.To - h.From) / float64(bars)
+	h.Shares = make([]float64, bins)
+	width := (h.To - h.From) / float64(bins)
 	for _, x := range sorted {
 		if x < low || x > high {
 			continue
 		}
-		bar := 0
+		bin := 0
 		if width > 0 {
-			bar = min(int((x-h.From)/width), bars-1)
+			bin = min(int((x-h.From)/width), bins-1)
 		}
-		h.Shares[bar]++
+		h.Shares[bin]++
 	}
 	for i := range h.Shares {
 		h.Shares[i] /= float64(len(sorted))

@@ -21,14 +21,14 @@ const (
 var idxName = regexp.MustCompile(`idx([1-4])-ubyte(\.gz)?$`)
 
 // isLabelFile reports whether path names an IDX label file rather than an image file.
-func holdsLabels(path string) bool {
-	match := idxName.FindStringSubmatch(nameOf(path))
+func isLabelFile(path string) bool {
+	match := idxName.FindStringSubmatch(baseName(path))
 	return match != nil && match[1] == "1"
 }
 
 // labelPath returns the path of the label file that belongs to an IDX image file.
-func labelsOf(path string) (string, error) {
-	name := nameOf(path)
+func labelPath(path string) (string, error) {
+	name := baseName(path)
 	at := strings.LastIndex(name, "images")
 	if at < 0 {
 		return "", fmt.Errorf("data: no label file found for %s; name the files …images-idx3-ubyte and …labels-idx1-ubyte", path)
@@ -36,8 +36,8 @@ func labelsOf(path string) (string, error) {
 	labels := name[:at] + "labels" + name[at+len("images"):]
 	dimensions := idxName.FindStringSubmatchIndex(labels)[2]
 	labels = labels[:dimensions] + "1" + labels[dimensions+1:]
-	folder := strings.LastIndex(path, name)
-	return path[:folder] + labels + path[folder+len(name):], nil
+	dir := strings.LastIndex(path, name)
+	return path[:dir] + labels + path[dir+len(name):], nil
 }
 
 // joinLabels attaches a label file to every IDX image file: the one in files if the run recorded both, or else the one
@@ -46,17 +46,17 @@ func joinLabels(files []File) ([]File, error) {
 	labels := make(map[string]File)
 	var joined []File
 	for _, f := range files {
-		if holdsLabels(f.Path) {
+		if isLabelFile(f.Path) {
 			labels[f.Path] = f
 		} else {
 			joined = append(joined, f)
 		}
 	}
 	for i, f := range joined {
-		if f.Labels != nil || !idxName.MatchString(nameOf(f.Path)) { // Prepare may have joined them already.
+		if f.Labels != nil || !idxName.MatchString(baseName(f.Path)) { // Prepare may have joined them already.
 			continue
 		}
-		path, err := labelsOf(f.Path)
+		path, err := labelPath(f.Path)
 		if err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func newIDXArray(name string, content io.Reader) (*idxArray, error) {
 	a := &idxArray{arrayFile: arrayFile{name: name, content: bufio.NewReader(content)}, size: 1}
 	var head [4]byte
 	if _, err := io.ReadFull(a.content, head[:]); err != nil {
-		return nil, a.shortened(err, "the header")
+		return nil, a.readError(err, "the header")
 	}
 	if head[0] != 0 || head[1] != 0 || head[3] == 0 || head[3] > maxIDXDimensions {
 		return nil, fmt.Errorf("%s is not an IDX file: it starts with % x", name, head)
@@ -97,7 +97,7 @@ func newIDXArray(name string, content io.Reader) (*idxArray, error) {
 	for i := range int(head[3]) {
 		var dimension [4]byte
 		if _, err := io.ReadFull(a.content, dimension[:]); err != nil {
-			return nil, a.shortened(err, "the header")
+			return nil, a.readError(err, "the header")
 		}
 		n := int64(binary.BigEndian.Uint32(dimension[:]))
 		if i == 0 {
@@ -134,9 +134,9 @@ func newIDXReader(images, labels *idxArray) (*rowReader, error) {
 	return newFixedReader(images.name, append(columns, idxLabel), &idxSource{images: images, labels: labels, values: make([]byte, images.size+1)})
 }
 
-func (s *idxSource) place() string { return fmt.Sprintf("%s, record %d", s.images.name, s.record-1) }
+func (s *idxSource) Position() string { return fmt.Sprintf("%s, record %d", s.images.name, s.record-1) }
 
-func (s *idxSource) next() error {
+func (s *idxSource) Next() error {
 	pixels, label := s.values[:s.images.size], s.values[s.images.size:]
 	end := s.images.readInto(pixels, s.record)
 	if end != nil && !errors.Is(end, io.EOF) {
@@ -149,11 +149,11 @@ func (s *idxSource) next() error {
 	return nil
 }
 
-func (s *idxSource) field(column int) field {
-	return field{kind: integer, integer: int64(s.values[column])}
+func (s *idxSource) Value(column int) Value {
+	return Value{kind: Integer, Int: int64(s.values[column])}
 }
 
-func (s *idxSource) numbers(dst []float32, columns []int) (wrong int, err error) {
+func (s *idxSource) Numbers(dst []float32, columns []int) (wrong int, err error) {
 	for i, column := range columns {
 		dst[i] = float32(s.values[column])
 	}

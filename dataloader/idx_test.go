@@ -13,7 +13,7 @@ import (
 )
 
 // idxFile returns an IDX file of unsigned bytes.
-func idx(values []byte, dimensions ...uint32) string {
+func idxFile(values []byte, dimensions ...uint32) string {
 	var b bytes.Buffer
 	b.Write([]byte{0, 0, idxUnsignedByte, byte(len(dimensions))})
 	for _, n := range dimensions {
@@ -26,18 +26,18 @@ func idx(values []byte, dimensions ...uint32) string {
 // writeIDX writes an image file and its label file to one directory, and returns the path of the image file.
 func writeIDX(t testing.TB, part, images, labels string) string {
 	t.Helper()
-	path := write(t, part+"-images-idx3-ubyte.gz", images).Path
+	path := writeFile(t, part+"-images-idx3-ubyte.gz", images).Path
 	moved := filepath.Join(filepath.Dir(path), part+"-labels-idx1-ubyte.gz")
-	if err := os.Rename(write(t, "labels.gz", labels).Path, moved); err != nil {
+	if err := os.Rename(writeFile(t, "labels.gz", labels).Path, moved); err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-func TestImagesMeetTheirLabels(t *testing.T) {
-	images := writeIDX(t, "train", idx([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 250, 255}, 3, 2, 2), idx([]byte{7, 10, 7}, 3))
-	held := writeIDX(t, "t10k", idx([]byte{9, 9, 9, 9}, 1, 2, 2), idx([]byte{10}, 1))
-	labels, err := labelsOf(images)
+func TestIDXImagesArePairedWithLabels(t *testing.T) {
+	images := writeIDX(t, "train", idxFile([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 250, 255}, 3, 2, 2), idxFile([]byte{7, 10, 7}, 3))
+	held := writeIDX(t, "t10k", idxFile([]byte{9, 9, 9, 9}, 1, 2, 2), idxFile([]byte{10}, 1))
+	labels, err := labelPath(images)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,17 +52,17 @@ func TestImagesMeetTheirLabels(t *testing.T) {
 		if train.Records != 3 || test.Records != 1 || !slices.Equal(train.Schema.Classes, []string{"7", "10"}) || train.Files[0].Labels.SHA256 == "" {
 			t.Errorf("described as %+v and %+v", train, test)
 		}
-		for _, half := range []struct {
+		for _, set := range []struct {
 			Dataset
 			features []float32
 			labels   []int32
 		}{{train, []float32{0, 2, 3, 4, 6, 7, 8, 250, 255}, []int32{0, 1, 0}}, {test, []float32{9, 9, 9}, []int32{1}}} {
-			table, err := Open(t.Context(), openFile, half.Dataset)
+			table, err := Open(t.Context(), openFile, set.Dataset)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if all := table.Block(0, table.Records()); !slices.Equal(all.Features, half.features) || !slices.Equal(all.Labels, half.labels) {
-				t.Errorf("records %+v, want %v with labels %v", all, half.features, half.labels)
+			if all := table.Block(0, table.Records()); !slices.Equal(all.Features, set.features) || !slices.Equal(all.Labels, set.labels) {
+				t.Errorf("records %+v, want %v with labels %v", all, set.features, set.labels)
 			}
 		}
 		if err := os.WriteFile(labels, []byte("others"), 0o600); err != nil {
@@ -71,29 +71,29 @@ func TestImagesMeetTheirLabels(t *testing.T) {
 		if _, err := Open(t.Context(), openFile, train); err == nil || !strings.Contains(err.Error(), "labels-idx1-ubyte.gz changed during the run") {
 			t.Errorf("with other labels: %v", err)
 		}
-		if err := os.Rename(write(t, "labels.gz", idx([]byte{7, 10, 7}, 3)).Path, labels); err != nil {
+		if err := os.Rename(writeFile(t, "labels.gz", idxFile([]byte{7, 10, 7}, 3)).Path, labels); err != nil {
 			t.Fatal(err)
 		}
 	}
-	columns, rows := firstTexts(t, held, 5)
+	columns, rows := firstStrings(t, held, 5)
 	if !slices.Equal(columns, []string{"pixel0", "pixel1", "pixel2", "pixel3", "label"}) ||
 		len(rows) != 1 || !slices.Equal(rows[0], []string{"9", "9", "9", "9", "10"}) {
 		t.Errorf("%v %v", columns, rows)
 	}
 }
 
-func TestWrongIDXFiles(t *testing.T) {
-	images, labels := idx([]byte{1, 2, 3, 4}, 2, 1, 2), idx([]byte{0, 1}, 2)
+func TestInvalidIDXIsRejected(t *testing.T) {
+	images, labels := idxFile([]byte{1, 2, 3, 4}, 2, 1, 2), idxFile([]byte{0, 1}, 2)
 	for _, c := range []struct{ images, labels, message string }{
 		{images[:len(images)-1], labels, "x-images-idx3-ubyte.gz is truncated in record 1 of 2; copy or download the file again"},
 		{images + "x", labels, "x-images-idx3-ubyte.gz has extra data after the 2 records that its header declares"},
 		{images, labels[:len(labels)-1], "x-labels-idx1-ubyte.gz is truncated in record 1 of 2"},
-		{images, idx([]byte{0}, 1), "x-images-idx3-ubyte.gz has 2 records, but x-labels-idx1-ubyte.gz has 1; check that the files belong together"},
+		{images, idxFile([]byte{0}, 1), "x-images-idx3-ubyte.gz has 2 records, but x-labels-idx1-ubyte.gz has 1; check that the files belong together"},
 		{images, images, "x-labels-idx1-ubyte.gz has 2 values per record; a label file must have 1"},
 		{"label\n1\n", labels, "x-images-idx3-ubyte.gz is not an IDX file: it starts with 6c 61 62 65"},
 		{"\x00\x00\x0d\x01", labels, "x-images-idx3-ubyte.gz has elements of type 0x0d; only unsigned bytes (0x08) are supported"},
 		{images[:9], labels, "x-images-idx3-ubyte.gz is truncated in the header"},
-		{idx(nil, 2, 1<<31, 1<<31), labels, "x-images-idx3-ubyte.gz: invalid record size 1 × 2147483648: a record must have between 1 and 16383 values"},
+		{idxFile(nil, 2, 1<<31, 1<<31), labels, "x-images-idx3-ubyte.gz: invalid record size 1 × 2147483648: a record must have between 1 and 16383 values"},
 	} {
 		_, _, err := Describe(t.Context(), openFile, Description{
 			Files: []File{{Path: writeIDX(t, "x", c.images, c.labels)}}, Label: "label", Holdout: 0.5,
@@ -115,10 +115,10 @@ func TestWrongIDXFiles(t *testing.T) {
 
 // For any input, the reader returns records of the right length, or an error that names the file.
 func FuzzIDX(f *testing.F) {
-	images, labels := idx([]byte{1, 2, 3, 4}, 2, 1, 2), idx([]byte{0, 1}, 2)
+	images, labels := idxFile([]byte{1, 2, 3, 4}, 2, 1, 2), idxFile([]byte{0, 1}, 2)
 	f.Add(images, labels)
 	f.Add(images[:17], labels)
-	f.Add(idx(nil, 1<<31, 1<<31, 1<<31), idx(nil, 1<<31))
+	f.Add(idxFile(nil, 1<<31, 1<<31, 1<<31), idxFile(nil, 1<<31))
 	f.Fuzz(func(t *testing.T, images, labels string) {
 		var arrays [2]*idxArray
 		for i, content := range []string{images, labels} {
@@ -135,7 +135,7 @@ func FuzzIDX(f *testing.F) {
 			return
 		}
 		for records := 0; ; records++ {
-			fields, err := r.texts()
+			fields, err := r.ReadStrings()
 			if errors.Is(err, io.EOF) && records != arrays[0].records {
 				t.Errorf("%d records, the header has %d", records, arrays[0].records)
 			}
@@ -150,9 +150,9 @@ func FuzzIDX(f *testing.F) {
 }
 
 func TestNormalizeTogether(t *testing.T) {
-	file := write(t, "a.csv", "a,b,y\n1,5,0\n3,7,1\n")
+	file := writeFile(t, "a.csv", "a,b,y\n1,5,0\n3,7,1\n")
 	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{file}, Test: []File{write(t, "b.csv", "a,b,y\n9,9,1\n")}, Label: "y", Normalize: "together",
+		Files: []File{file}, Test: []File{writeFile(t, "b.csv", "a,b,y\n9,9,1\n")}, Label: "y", Normalize: "together",
 	})
 	if err != nil {
 		t.Fatal(err)

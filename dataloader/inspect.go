@@ -126,7 +126,7 @@ type ValueCount struct {
 }
 
 // addSpelling records another spelling of the value.
-func (v *ValueCount) respell(text string) {
+func (v *ValueCount) addSpelling(text string) {
 	switch {
 	case text < v.Value:
 		v.Value, v.other = strings.Clone(text), v.Value
@@ -136,7 +136,7 @@ func (v *ValueCount) respell(text string) {
 }
 
 // truncate shortens a value for display.
-func shortened(text string) string {
+func truncate(text string) string {
 	if len(text) <= maxShownBytes {
 		return text
 	}
@@ -157,8 +157,8 @@ const (
 
 // Limits on the lists in a Profile.
 const (
-	listedErrors = 5
-	listedValues = 5
+	maxListedErrors = 5
+	maxListedValues = 5
 )
 
 // Inspect profiles files of one format in a single pass, using memory that does not depend on their size. It stops
@@ -194,21 +194,21 @@ func (l Look) Inspect(ctx context.Context, open Opener, paths []string) (*Profil
 
 // InspectFiles is Inspect for the result of Preparation.Prepare.
 func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes []string) (_ *Profile, err error) {
-	p := profiler{limit: l.Records, values: l.Values, rules: rules{edition: edition.Newest, header: l.Header}}
-	p.markers, p.Notes = p.rules.markers(), notes
-	if p.Format, err = oneFormat(files); err != nil {
+	p := profiler{recordLimit: l.Records, valueLimit: l.Values, rules: rules{edition: edition.Newest, givenHeader: l.Header}}
+	p.markers, p.Notes = p.rules.missingMarkers(), notes
+	if p.Format, err = commonFormat(files); err != nil {
 		return nil, err
 	}
 	for _, f := range files {
-		if p.Partial = p.enough(); p.Partial {
+		if p.Partial = p.limitReached(); p.Partial {
 			break
 		}
-		if err := p.file(ctx, open, f); err != nil {
+		if err := p.addFile(ctx, open, f); err != nil {
 			return nil, err
 		}
 	}
 	if len(p.Empty) == len(files) && !slices.Contains(formatsWithoutHeader, p.Format) {
-		return nil, errOnlyEmpty(files[0].Path)
+		return nil, errAllEmpty(files[0].Path)
 	}
 	for i := range p.columns {
 		column := p.columns[i].describe(p.Records)
@@ -216,7 +216,7 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 		column.Appended = slices.ContainsFunc(files[0].options().Constants, func(c Constant) bool { return c.Name == column.Name })
 		p.Columns = append(p.Columns, column)
 	}
-	p.pandas.describe(p.Columns)
+	p.pandas.annotate(p.Columns)
 	p.MissingValues = missingValues(p.columns)
 	if l.Header != nil {
 		for _, c := range p.Columns {
@@ -229,29 +229,29 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 // profiler builds a Profile from a stream of records.
 type profiler struct {
 	Profile
-	limit   int // maximum number of records; 0 for no limit
-	values  int // maximum number of values; 0 for no limit
-	rules   rules
-	markers model.Markers
-	columns []columnProfiler
-	places  map[string]int // index in columns, by name
-	stride  int            // distance between sampled records
-	pandas  pandasMetadata // of the first file
+	recordLimit int // maximum number of records; 0 for no limit
+	valueLimit  int // maximum number of values; 0 for no limit
+	rules       rules
+	markers     model.Markers
+	columns     []columnProfiler
+	indexes     map[string]int // index in columns, by name
+	stride      int            // distance between sampled records
+	pandas      pandasMetadata // of the first file
 }
 
 // limitReached reports whether the requested number of records or values has been read.
-func (p *profiler) enough() bool {
-	return p.limit > 0 && p.Records == p.limit || p.values > 0 && p.Records*len(p.columns) >= p.values
+func (p *profiler) limitReached() bool {
+	return p.recordLimit > 0 && p.Records == p.recordLimit || p.valueLimit > 0 && p.Records*len(p.columns) >= p.valueLimit
 }
 
-func (p *profiler) file(ctx context.Context, open Opener, f File) error {
+func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 	in, err := openInput(ctx, open, f, p.rules)
 	if err != nil {
 		return err
 	}
 	defer in.close()
-	r, err := in.decoder()
-	if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+	r, err := in.newReader()
+	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 		p.Empty = append(p.Empty, f.Path)
 		return nil
 	}
@@ -262,11 +262,11 @@ func (p *profiler) file(ctx context.Context, open Opener, f File) error {
 	if known == 0 {
 		p.pandas = readPandas(r)
 	}
-	places, err := p.records(ctx, r)
-	if !r.columns().open {
-		p.compare(nameOf(f.Path), known, places)
+	places, err := p.addRecords(ctx, r)
+	if !r.Columns().openEnded {
+		p.compareHeader(baseName(f.Path), known, places)
 	}
-	for column, shape := range r.columns().shapes {
+	for column, shape := range r.Columns().shapes {
 		if column < len(places) { // Only an invalid record may have named the column.
 			c := &p.columns[places[column]]
 			c.shape = max(c.shape, shape)
@@ -277,7 +277,7 @@ func (p *profiler) file(ctx context.Context, open Opener, f File) error {
 
 // compareHeader records which columns a file lacks, and which of its columns the first file lacks. known is the number
 // of columns before this file was read.
-func (p *profiler) compare(file string, known int, places []int) {
+func (p *profiler) compareHeader(file string, known int, places []int) {
 	if p.first == "" {
 		p.first = file
 		return
@@ -293,35 +293,35 @@ func (p *profiler) compare(file string, known int, places []int) {
 }
 
 // addRecords profiles the records of a file. It returns the index in p.columns of each of the file's columns.
-func (p *profiler) records(ctx context.Context, r blockReader) (places []int, err error) {
-	places = p.extend(nil, r.columns())
+func (p *profiler) addRecords(ctx context.Context, r Reader) (places []int, err error) {
+	places = p.addColumns(nil, r.Columns())
 	totals, lastTotal := 0, -1
 	for ctx.Err() == nil {
-		if p.Partial = p.enough(); p.Partial {
+		if p.Partial = p.limitReached(); p.Partial {
 			return places, nil
 		}
-		texts, err := r.texts()
-		if err == nil && !slices.ContainsFunc(texts, holdsText) {
-			err = r.wrong(0, errEmptyRecord)
+		texts, err := r.ReadStrings()
+		if err == nil && !slices.ContainsFunc(texts, isNonBlank) {
+			err = r.WrapError(0, errEmptyRecord)
 		}
 		if wrong := (*recordError)(nil); errors.As(err, &wrong) {
-			if p.Unreadable++; p.Unreadable <= listedErrors {
+			if p.Unreadable++; p.Unreadable <= maxListedErrors {
 				p.Errors = append(p.Errors, err.Error())
 			}
 			continue
 		}
 		if errors.Is(err, io.EOF) {
-			if totals == 1 && lastTotal == p.Records-1 && r.columns().foreign != nil { // CSV or a sheet
-				p.Notes = append(p.Notes, r.columns().name+": the last row looks like a total, but is read as a record; delete it if it is a total")
+			if totals == 1 && lastTotal == p.Records-1 && r.Columns().transcoder != nil { // CSV or a sheet
+				p.Notes = append(p.Notes, r.Columns().name+": the last row looks like a total, but is read as a record; delete it if it is a total")
 			}
 			return places, nil
 		}
 		if err != nil {
 			return places, err
 		}
-		places = p.extend(places, r.columns())
+		places = p.addColumns(places, r.Columns())
 		for i, text := range texts {
-			p.columns[places[i]].add(text, func(err error) string { return r.wrong(i, err).Error() })
+			p.columns[places[i]].add(text, func(err error) string { return r.WrapError(i, err).Error() })
 		}
 		if isTotal(texts) {
 			totals, lastTotal = totals+1, p.Records
@@ -341,31 +341,31 @@ func isTotal(fields []string) bool {
 var totalCaptions = []string{"total", "totals", "grand total", "sum", "summe", "gesamt", "totale"}
 
 // IsNonBlank reports whether a field contains anything but white space.
-func holdsText(field string) bool { return strings.TrimSpace(field) != "" }
+func isNonBlank(field string) bool { return strings.TrimSpace(field) != "" }
 
 // addColumns appends the indexes of the columns that the file has added to its header since the last call.
-func (p *profiler) extend(places []int, l *layout) []int {
+func (p *profiler) addColumns(places []int, l *layout) []int {
 	for _, name := range l.header[len(places):] {
-		places = append(places, p.place(name, l))
+		places = append(places, p.columnIndex(name, l))
 	}
 	return places
 }
 
 // columnIndex returns the index of a column in p.columns, adding the column if it is new.
-func (p *profiler) place(name string, l *layout) int {
-	if place, known := p.places[name]; known {
+func (p *profiler) columnIndex(name string, l *layout) int {
+	if place, known := p.indexes[name]; known {
 		return place
 	}
-	if p.places == nil {
-		p.places = make(map[string]int)
+	if p.indexes == nil {
+		p.indexes = make(map[string]int)
 	}
-	p.places[name] = len(p.columns)
+	p.indexes[name] = len(p.columns)
 	p.columns = append(p.columns, newColumnProfiler(name, len(l.header), &p.markers))
 	c := &p.columns[len(p.columns)-1]
 	c.decimalAdvice = l.decimalAdvice()
 	if l.sparse { // Earlier records have an implicit 0 in this column.
 		for range p.Records {
-			c.add(l.unnamed(), error.Error)
+			c.add(l.absentText(), error.Error)
 		}
 	}
 	return len(p.columns) - 1
@@ -387,11 +387,11 @@ const (
 // with a given number of trailing zero bits. It finds frequent values with the Misra-Gries algorithm (1982): when the
 // map is full, all counts are decremented and those at zero are evicted.
 type valueCounter struct {
-	limit  int
-	counts map[uint64]*ValueCount // by hash
-	sample map[uint64]struct{}    // sampled hashes; nil while counts is exact
-	zeros  uint                   // trailing zero bits of every hash in sample
-	fallen int                    // how often all counts were decremented
+	limit      int
+	counts     map[uint64]*ValueCount // by hash
+	sample     map[uint64]struct{}    // sampled hashes; nil while counts is exact
+	zeros      uint                   // trailing zero bits of every hash in sample
+	decrements int                    // how often all counts were decremented
 }
 
 func newValueCounter(columns int) valueCounter {
@@ -404,26 +404,26 @@ func (c *valueCounter) add(text string) { c.addMany(text, 1) }
 func (c *valueCounter) addMany(text string, records int) {
 	hash := xxhash.Sum64String(model.PlainValue(text))
 	if c.sample != nil {
-		c.draw(hash)
+		c.sampleHash(hash)
 	}
 	if known := c.counts[hash]; known != nil {
 		if known.Records += records; known.Value != text {
-			known.respell(shortened(text))
+			known.addSpelling(truncate(text))
 		}
 		return
 	}
 	if len(c.counts) < c.limit {
-		c.counts[hash] = &ValueCount{Value: strings.Clone(shortened(text)), Records: records}
+		c.counts[hash] = &ValueCount{Value: strings.Clone(truncate(text)), Records: records}
 		return
 	}
 	if c.sample == nil {
 		c.sample = make(map[uint64]struct{})
 		for known := range c.counts {
-			c.draw(known)
+			c.sampleHash(known)
 		}
-		c.draw(hash)
+		c.sampleHash(hash)
 	}
-	c.fallen++
+	c.decrements++
 	for known, value := range c.counts {
 		if value.Records--; value.Records == 0 {
 			delete(c.counts, known)
@@ -432,7 +432,7 @@ func (c *valueCounter) addMany(text string, records int) {
 }
 
 // sampleHash adds a hash to the sample if it qualifies, and halves the sample if it is too large.
-func (c *valueCounter) draw(hash uint64) {
+func (c *valueCounter) sampleHash(hash uint64) {
 	if hash&(1<<c.zeros-1) != 0 {
 		return
 	}
@@ -451,7 +451,7 @@ func (c *valueCounter) draw(hash uint64) {
 // values.
 func (c *valueCounter) summary(listed int) (distinct int, estimated bool, frequent []ValueCount) {
 	for _, value := range c.counts {
-		if value.Records > c.fallen { // A lower count may only mean that the value arrived late.
+		if value.Records > c.decrements { // A lower count may only mean that the value arrived late.
 			frequent = append(frequent, *value)
 		}
 	}

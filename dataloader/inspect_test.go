@@ -23,11 +23,11 @@ func TestInspect(t *testing.T) {
 			text.WriteString("1,2,3\nshort\n") // two invalid records
 		}
 	}
-	p, err := Inspect(t.Context(), openFile, []string{write(t, "a.csv.gz", text.String()).Path}, 0)
+	p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv.gz", text.String()).Path}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.Records != 10_000 || p.Unreadable != 6 || len(p.Errors) != listedErrors || !strings.HasPrefix(p.Errors[1], "a.csv.gz:5: the record has 1 columns") {
+	if p.Records != 10_000 || p.Unreadable != 6 || len(p.Errors) != maxListedErrors || !strings.HasPrefix(p.Errors[1], "a.csv.gz:5: the record has 1 columns") {
 		t.Errorf("%d records, %d unreadable: %q", p.Records, p.Unreadable, p.Errors)
 	}
 	id, when, price, city, empty := p.Columns[0], p.Columns[1], p.Columns[2], p.Columns[3], p.Columns[4]
@@ -77,7 +77,7 @@ func TestInspectFormats(t *testing.T) {
 }
 
 // As a string, a one-element list looks like a number and a struct is empty, so the reader must report their types.
-func TestInspectKnowsListsAndStructures(t *testing.T) {
+func TestInspectDetectsListsAndStructs(t *testing.T) {
 	type place struct{ X int64 }
 	type record struct {
 		IDs   []int64 `parquet:",list"`
@@ -107,7 +107,7 @@ func TestInspectKnowsListsAndStructures(t *testing.T) {
 }
 
 // A few mismatching values do not change a column's type, wherever they are. The first is reported as in a split.
-func TestInspectOddValues(t *testing.T) {
+func TestInspectTypeMismatches(t *testing.T) {
 	var text, lines strings.Builder
 	text.WriteString("x;day;mixed;price\n")
 	for i := range 2000 {
@@ -128,7 +128,7 @@ func TestInspectOddValues(t *testing.T) {
 	text.WriteString(";;;\n")
 	lines.WriteString("{}\n")
 	for name, content := range map[string]string{"a.csv": text.String(), "a.jsonl": lines.String()} {
-		p, err := Inspect(t.Context(), openFile, []string{write(t, name, content).Path}, 0)
+		p, err := Inspect(t.Context(), openFile, []string{writeFile(t, name, content).Path}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,13 +149,13 @@ func TestInspectOddValues(t *testing.T) {
 			}
 		}
 	}
-	if n, err := Inspect(t.Context(), openFile, []string{write(t, "a.csv", text.String()).Path}, 10); err != nil || n.Records != 10 || !n.Partial {
+	if n, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", text.String()).Path}, 10); err != nil || n.Records != 10 || !n.Partial {
 		t.Errorf("%+v, %v: want 10 records", n, err)
 	}
 }
 
 // Parquet rows are read in blocks, and numbered from 0 across them.
-func TestInspectNamesRowsOfParquet(t *testing.T) {
+func TestInspectReportsParquetRowNumbers(t *testing.T) {
 	type record struct{ X string }
 	records := make([]record, 2*blockRows+9)
 	for i := range records {
@@ -175,9 +175,9 @@ func TestInspectNamesRowsOfParquet(t *testing.T) {
 // A file without records still reports its columns.
 func TestInspectNoRecords(t *testing.T) {
 	for name, content := range map[string]string{
-		"a.csv": "x,y\n", "b.csv": "x,y\n1\n", "a.npy": npy("[('x', '<f4'), ('y', '|u1')]", "0", false, ""), "a.jsonl": "{\n", "a.svm": "", "a.tfrecord": "",
+		"a.csv": "x,y\n", "b.csv": "x,y\n1\n", "a.npy": npyFile("[('x', '<f4'), ('y', '|u1')]", "0", false, ""), "a.jsonl": "{\n", "a.svm": "", "a.tfrecord": "",
 	} {
-		p, err := Inspect(t.Context(), openFile, []string{write(t, name, content).Path}, 0)
+		p, err := Inspect(t.Context(), openFile, []string{writeFile(t, name, content).Path}, 0)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -198,7 +198,7 @@ func TestInspectManyValues(t *testing.T) {
 		}
 		fmt.Fprintf(&text, "1 %d:1 # %s\n", 1+i/10_000, value)
 	}
-	p, err := Inspect(t.Context(), openFile, []string{write(t, "a.svm", text.String()).Path}, 0)
+	p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.svm", text.String()).Path}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +216,7 @@ func TestInspectManyValues(t *testing.T) {
 }
 
 func BenchmarkInspect(b *testing.B) {
-	content := table(100_000)
+	content := tableCSV(100_000)
 	b.SetBytes(int64(len(content)))
 	for b.Loop() {
 		if _, err := Inspect(b.Context(), openBytes([]byte(content)), []string{"a.csv"}, 0); err != nil {

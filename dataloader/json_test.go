@@ -9,19 +9,19 @@ import (
 
 // A field may be missing from some records or whole files, and may first appear late.
 func TestJSONFieldsMayBeMissing(t *testing.T) {
-	first := write(t, "a.jsonl", `{"x": 1, "y": "a", "tags": ["p", {"q": 1}]}`+"\n\n"+`{"y": "b", "x": -2.5e0, "city": "Oslo"}`+"\n")
-	second := write(t, "b.ndjson.gz", `{"x":3,"y":"a"}`)
+	first := writeFile(t, "a.jsonl", `{"x": 1, "y": "a", "tags": ["p", {"q": 1}]}`+"\n\n"+`{"y": "b", "x": -2.5e0, "city": "Oslo"}`+"\n")
+	second := writeFile(t, "b.ndjson.gz", `{"x":3,"y":"a"}`)
 	d := Description{Files: []File{first, second}, Label: "y", Ignore: []string{"tags"}, Categories: []string{"city"}, Normalize: "none", Holdout: 0.5}
-	d.Test = []File{write(t, "c.jsonl", `{"x": 4, "y": "b", "city": null}`)}
+	d.Test = []File{writeFile(t, "c.jsonl", `{"x": 4, "y": "b", "city": null}`)}
 	got := load(t, d)
-	all := got.halves[0].Block(0, 3)
+	all := got.sets[0].Block(0, 3)
 	if !slices.Equal(all.Features, []float32{1, -2.5, 3}) || !slices.Equal(all.Labels, []int32{0, 1, 0}) {
 		t.Errorf("features %v, labels %v", all.Features, all.Labels)
 	}
 	if c := all.Categories; c[0] != c[2] || c[0] == c[1] {
 		t.Errorf("categories %v: the first and the last record have no city", c)
 	}
-	columns, rows := firstTexts(t, first.Path, 5)
+	columns, rows := firstStrings(t, first.Path, 5)
 	if !slices.Equal(columns, []string{"x", "y", "tags", "city"}) || !slices.Equal(rows[0], []string{"1", "a", ""}) {
 		t.Errorf("%q %q", columns, rows)
 	}
@@ -29,7 +29,7 @@ func TestJSONFieldsMayBeMissing(t *testing.T) {
 
 // A field that differs from a requested column only in case is an error. Otherwise all its values would be read as
 // missing.
-func TestFieldsInAnotherCaseAreNotMissing(t *testing.T) {
+func TestFieldCaseMismatchIsRejected(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"city": "Oslo"}` + "\n" + `{"size": "L", "late": 1}`: "",
 		`{"city": "Oslo", "City": 7}`:                          "",
@@ -43,7 +43,7 @@ func TestFieldsInAnotherCaseAreNotMissing(t *testing.T) {
 }
 
 // Some programs write NaN and Infinity, which are not valid JSON.
-func TestNotANumberIsMissingInJSON(t *testing.T) {
+func TestJSONNaNIsMissing(t *testing.T) {
 	content := `{"x": NaN, "n": 1}` + "\n" + `{"x": -Infinity, "n": 2}` + "\n" + `{"x": [NaN, 1.5], "n": 3}`
 	var got []string
 	err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"x", "n"}, false, func(fields []string, _ func(int, error) error) error {
@@ -53,15 +53,15 @@ func TestNotANumberIsMissingInJSON(t *testing.T) {
 	if want := []string{" 1", "-Infinity 2", "|1.5 3"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%q, %v, want %q", got, err, want)
 	}
-	released := newJSONReader("a.jsonl", strings.NewReader(content))
-	if _, err := released.texts(); err == nil || !strings.Contains(err.Error(), `"NaN" is not a JSON value`) {
+	edition1 := newJSONReader("a.jsonl", strings.NewReader(content))
+	if _, err := edition1.ReadStrings(); err == nil || !strings.Contains(err.Error(), `"NaN" is not a JSON value`) {
 		t.Errorf("edition 1 must reject NaN, got error %v", err)
 	}
 }
 
-func TestWrongJSONLines(t *testing.T) {
+func TestInvalidJSONLinesAreRejected(t *testing.T) {
 	good := `{"x": 1, "y": "a"}` + "\n"
-	checkWrong(t, []wrongFile{
+	checkRejected(t, []invalidFile{
 		{"a.jsonl", good + `{"x": [1], "y": "b"}`, "a.jsonl:2: column x: expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'"},
 		{"a.jsonl", good + `{"x": {"a": [1]}, "y": "b"}`, "a.jsonl:2: column x: the value is a struct, not a scalar; add the column to 'ignore'"},
 		{"a.jsonl", good + `{"x": [1 2], "y": "b"}`, "a.jsonl:2:10: expected a comma or ] after a list element"},
@@ -90,7 +90,7 @@ func FuzzJSON(f *testing.F) {
 		checkRows(t, func() (*rowReader, error) { return newJSONReader("fuzz", strings.NewReader(line)), nil })
 		line = strings.TrimSpace(strings.ReplaceAll(line, "\n", " "))
 		r := newJSONReader("fuzz", strings.NewReader(line))
-		texts, err := r.texts()
+		texts, err := r.ReadStrings()
 		var want map[string]any
 		decoder := json.NewDecoder(strings.NewReader(line))
 		decoder.UseNumber()
@@ -108,12 +108,12 @@ func FuzzJSON(f *testing.F) {
 		for i, column := range r.header {
 			switch value := want[column].(type) {
 			case string:
-				if r.fields[i].string != value {
-					t.Errorf("%q, %s: %q", line, column, r.fields[i].string)
+				if r.values[i].str != value {
+					t.Errorf("%q, %s: %q", line, column, r.values[i].str)
 				}
 			case json.Number:
-				if r.fields[i].string != string(value) {
-					t.Errorf("%q, %s: %q", line, column, r.fields[i].string)
+				if r.values[i].str != string(value) {
+					t.Errorf("%q, %s: %q", line, column, r.values[i].str)
 				}
 			case bool:
 				if (texts[i] == "true") != value {

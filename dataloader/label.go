@@ -44,7 +44,7 @@ func (d Description) validateClasses() error {
 
 // classify returns the index of a label in Classes if that is set. Otherwise it numbers each spelling in order of
 // appearance: spellings can only be merged into classes after all records have been read and the invalid ones skipped.
-func (s *survey) classify(class string) (int32, error) {
+func (s *splitter) classify(class string) (int32, error) {
 	if number, known := s.classes.find(class); known {
 		return number, nil
 	}
@@ -55,7 +55,7 @@ func (s *survey) classify(class string) (int32, error) {
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &classError{errManyClasses}
 	}
-	if !s.classes.joinsSpellings() && !utf8.ValidString(class) { // The schema could not store the name.
+	if !s.classes.mergesSpellings() && !utf8.ValidString(class) { // The schema could not store the name.
 		return 0, &classError{fmt.Errorf("the label %s is not valid UTF-8; save the file as UTF-8", excerpt(class))}
 	}
 	return s.addClass(class), nil
@@ -64,21 +64,21 @@ func (s *survey) classify(class string) (int32, error) {
 var errManyClasses = fmt.Errorf("the label has more than %d distinct values; check that it is the right column; if the label is numeric, set 'predict: number' or 'threshold'", maxClasses)
 
 // maxSpellings returns the limit on distinct label strings.
-func (s *survey) maxSpellings() int {
-	if s.classes.joinsSpellings() {
+func (s *splitter) maxSpellings() int {
+	if s.classes.mergesSpellings() {
 		return maxSpellings
 	}
 	return maxClasses
 }
 
-func (s *survey) addClass(class string) int32 {
+func (s *splitter) addClass(class string) int32 {
 	number := int32(len(s.seen))
-	s.classes.numbers[strings.Clone(class)], s.seen, s.perClass = number, append(s.seen, false), append(s.perClass, 0)
+	s.classes.byText[strings.Clone(class)], s.seen, s.perClass = number, append(s.seen, false), append(s.perClass, 0)
 	return number
 }
 
 // collectClasses returns the classes of all valid records, in the order of the model's outputs.
-func (s *survey) nameClasses() []string {
+func (s *splitter) collectClasses() []string {
 	var texts []string
 	if s.Classes != nil {
 		for i, class := range s.Classes {
@@ -88,7 +88,7 @@ func (s *survey) nameClasses() []string {
 		}
 		return texts
 	}
-	for text, number := range s.classes.numbers {
+	for text, number := range s.classes.byText {
 		if s.seen[number] {
 			texts = append(texts, text)
 		}
@@ -101,12 +101,12 @@ func (s *survey) nameClasses() []string {
 }
 
 // classRecords returns the number of training records in each class.
-func (s *survey) classRecords() []int {
+func (s *splitter) classRecords() []int {
 	if s.Classes != nil {
 		return s.perClass
 	}
-	records, classes := make([]int, len(s.names)), newClassFinder(s.Edition, s.names)
-	for text, number := range s.classes.numbers {
+	records, classes := make([]int, len(s.classNames)), newClassIndex(s.Edition, s.classNames)
+	for text, number := range s.classes.byText {
 		if class, known := classes.find(text); known {
 			records[class] += s.perClass[number]
 		}
@@ -115,14 +115,14 @@ func (s *survey) classRecords() []int {
 }
 
 // checkClasses rejects labels that are unlikely to be meant as classes, unless Predict or Classes is set.
-func (s *survey) checkClasses() error {
-	if len(s.names) > maxClasses {
+func (s *splitter) checkClasses() error {
+	if len(s.classNames) > maxClasses {
 		return fmt.Errorf("column %q: %w", s.Label, errManyClasses)
 	}
 	if s.Predict != "" || s.Classes != nil {
 		return nil
 	}
-	if merged, alike := mergeCase(s.names, s.classRecords()); len(alike) > 0 && s.classes.joinsSpellings() {
+	if merged, variants := mergeCase(s.classNames, s.classRecords()); len(variants) > 0 && s.classes.mergesSpellings() {
 		const listed = 20
 		var list []string
 		for _, class := range merged[:min(len(merged), listed)] {
@@ -132,19 +132,19 @@ func (s *survey) checkClasses() error {
 			list = append(list, "…")
 		}
 		return fmt.Errorf("column %q has classes that differ only in case: %s; to merge them, set 'classes: [%s]'; to keep them separate, set 'predict: class'",
-			s.Label, strings.Join(alike, ", "), strings.Join(list, ", "))
+			s.Label, strings.Join(variants, ", "), strings.Join(list, ", "))
 	}
 	whole := true
-	for _, class := range s.names {
+	for _, class := range s.classNames {
 		x, err := strconv.ParseFloat(class, 64)
 		if err != nil {
 			return nil
 		}
 		whole = whole && x == math.Trunc(x)
 	}
-	if !HoldsNumbers(len(s.names), s.records, whole) {
+	if !HoldsNumbers(len(s.classNames), s.records, whole) {
 		return nil
 	}
 	return fmt.Errorf("column %q has %d distinct numbers; set 'predict: number' for regression, 'threshold' for binary classification, or 'predict: class' if the numbers are class names",
-		s.Label, len(s.names))
+		s.Label, len(s.classNames))
 }

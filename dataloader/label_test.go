@@ -13,7 +13,7 @@ import (
 )
 
 // labelCSV returns CSV text with the given number of records and generated labels.
-func labels(records int, label func(i int) string) string {
+func labelCSV(records int, label func(i int) string) string {
 	var text strings.Builder
 	text.WriteString("x,y\n")
 	for i := range records {
@@ -22,7 +22,7 @@ func labels(records int, label func(i int) string) string {
 	return text.String()
 }
 
-func TestManyNumbersAreNoClassesByThemselves(t *testing.T) {
+func TestNumericLookingLabelRequiresPredict(t *testing.T) {
 	for name, c := range map[string]struct {
 		label   func(i int) string
 		refused string
@@ -34,7 +34,7 @@ func TestManyNumbersAreNoClassesByThemselves(t *testing.T) {
 		"many classes": {func(i int) string { return fmt.Sprint(i % 200) }, ""},
 		"words":        {func(i int) string { return fmt.Sprintf("n%d", i) }, ""},
 	} {
-		content := []byte(labels(900, c.label))
+		content := []byte(labelCSV(900, c.label))
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5}
 		_, _, err := Describe(t.Context(), openBytes(content), d)
 		if (err != nil) != (c.refused != "") || err != nil && !strings.Contains(err.Error(), c.refused) {
@@ -74,7 +74,7 @@ func TestGivenClasses(t *testing.T) {
 	}
 }
 
-func TestGivenClassesThatCannotBe(t *testing.T) {
+func TestInvalidClassesAreRejected(t *testing.T) {
 	threshold := float32(1)
 	for message, d := range map[string]Description{
 		"'classes' must have between 2": {Classes: []string{"1"}},
@@ -107,9 +107,9 @@ func parquetLabels(t *testing.T, labels ...int64) string {
 	return content.String()
 }
 
-func TestClassesThatDifferInCaseAlone(t *testing.T) {
-	answers := []string{"No", "Yes", "no", "YES", "No", "yes", "Yes"}
-	content := []byte(labels(700, func(i int) string { return answers[i%len(answers)] }))
+func TestClassesThatDifferOnlyInCase(t *testing.T) {
+	spellings := []string{"No", "Yes", "no", "YES", "No", "yes", "Yes"}
+	content := []byte(labelCSV(700, func(i int) string { return spellings[i%len(spellings)] }))
 	d := Description{Edition: edition.Newest, Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5}
 	const message = `classes that differ only in case: No, no; to merge them, set 'classes: [No, Yes]'; to keep them separate, set 'predict: class'`
 	if _, _, err := Describe(t.Context(), openBytes(content), d); err == nil || !strings.Contains(err.Error(), message) {
@@ -146,7 +146,7 @@ func TestClassesThatDifferInCaseAlone(t *testing.T) {
 // Classes are ordered by value regardless of spelling, and the records of all spellings are counted together.
 func TestSpellingsOfAClassAreCountedTogether(t *testing.T) {
 	spellings := []string{"10.0", "2", "2.0", "1.00", "10", "1"}
-	content := []byte(labels(600, func(i int) string { return spellings[i%len(spellings)] }))
+	content := []byte(labelCSV(600, func(i int) string { return spellings[i%len(spellings)] }))
 	train, test, err := Describe(t.Context(), openBytes(content), Description{Edition: edition.Newest, Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5})
 	if err != nil {
 		t.Fatal(err)

@@ -19,9 +19,9 @@ type layout struct {
 	// Constants are the trailing columns of Header, which the file does not store. If records name their columns, the
 	// constants are added to each record instead.
 	constants []Constant
-	places    map[string]int // index in Header, by name; built lazily
+	indexes   map[string]int // index in Header, by name; built lazily
 	// OpenEnded is set while there is no fixed header: records name their columns, so any requested column may exist.
-	open bool
+	openEnded bool
 	// Collect adds every column that a record names to Header.
 	collect bool
 	// Sparse means that a column that a record omits is 0 rather than missing.
@@ -29,21 +29,21 @@ type layout struct {
 
 	// Shapes records the columns in which ReadStrings has found lists or nested values, because the strings do not show
 	// that.
-	shapes map[int]kind
-	worded map[int]bool // columns in which an exact read has found a string, in formats that distinguish strings from numbers
+	shapes     map[int]Kind
+	hasStrings map[int]bool // columns in which an exact read has found a string, in formats that distinguish strings from numbers
 
-	lists map[int]*vectorLists // statistics of list columns, gathered while Collect is set
+	lists map[int]*listStats // statistics of list columns, gathered while Collect is set
 	// VectorLength returns the number of numeric columns into which a list column expands, or 0. It is nil for formats
 	// whose header has no lists.
 	vectorLength func(column int) (int, error)
-	parts        map[int]vectorPart // the columns after the file's own, each of which is one element of a vector
+	elements     map[int]vectorElement // the columns after the file's own, each of which is one element of a vector
 
-	wanted    []int        // columns that ReadStrings must return; nil for all
-	foreign   *foreignText // nil for formats that define their text encoding
-	label     int          // index of the label column; -1 if the label is numeric
-	threshold *float32     // if not nil, turns a numeric label into two classes
-	below     string       // class name for numbers below the threshold; set lazily
-	reaches   string       // class name for the other numbers
+	projection []int       // columns that ReadStrings must return; nil for all
+	transcoder *Transcoder // nil for formats that define their text encoding
+	label      int         // index of the label column; -1 if the label is numeric
+	threshold  *float32    // if not nil, turns a numeric label into two classes
+	belowClass string      // class name for numbers below the threshold; set lazily
+	aboveClass string      // class name for the other numbers
 	// Classify returns the index of a class. It can reject a single record with an ordinary error, or the whole read
 	// with a ClassError. It is called at least once for each class that a record has, and for no others.
 	classify   func(class string) (int32, error)
@@ -52,17 +52,17 @@ type layout struct {
 	optional   []bool      // features that may be missing, and are then NaN; nil for none
 	categories *model.Keys
 	keys       []uint64 // category keys of the last record
-	lately     []*memo  // for each categorical column; nil where parsing is as fast as a lookup
+	caches     []*Cache // for each categorical column; nil where parsing is as fast as a lookup
 	// Markers are the strings that denote a missing value. Quantities are the categorical columns that hold only
 	// numbers or times, in which placeholders such as "?" are missing too. NumericLabels means that the same applies to
 	// the label, except for the strings in Classes.
-	markers      model.Markers
-	quantities   []string
-	countsLabels bool
-	classes      []string
-	sightings    []*sighting // for each categorical column; nil unless the caller collects them
-	naming       []bool      // categorical columns whose values a term uses as names, so that numbers must be valid names
-	separable    []bool      // categorical columns whose list elements can be converted to keys independently
+	markers       model.Markers
+	quantities    []string
+	numericLabels bool
+	classes       []string
+	traits        []*columnTraits // for each categorical column; nil unless the caller collects them
+	nominal       []bool          // categorical columns whose values a term uses as names, so that numbers must be valid names
+	separable     []bool          // categorical columns whose list elements can be converted to keys independently
 }
 
 // NewLayout returns the layout of a file with the given header. It rejects duplicate names and too many columns.
@@ -87,7 +87,7 @@ func newLayout(name string, columns []string) (layout, error) {
 
 // NumericColumns returns, in file order, the names of all columns except the label, the ignored columns and the
 // categorical columns.
-func (l *layout) numeric(label string, ignore []string, categories []model.Category) ([]string, error) {
+func (l *layout) numericColumns(label string, ignore []string, categories []model.Category) ([]string, error) {
 	if err := l.bindCategories(categories); err != nil {
 		return nil, err
 	}
@@ -135,14 +135,14 @@ func (l *layout) bindCategories(categories []model.Category) (err error) {
 	}
 	l.categories.UseMarkers(l.markers, l.quantities)
 	n := l.categories.NumColumns()
-	l.lately, l.naming, l.separable = make([]*memo, n), make([]bool, n), make([]bool, n)
-	for i := range l.lately {
+	l.caches, l.nominal, l.separable = make([]*Cache, n), make([]bool, n), make([]bool, n)
+	for i := range l.caches {
 		column := l.header[l.categories.Place(i)]
-		l.naming[i] = anyTerm(categories, column, model.Term.TakesNames)
-		l.separable[i] = len(l.categories.Values(i)) == 1 && !anyTerm(categories, column, isWhole)
-		if !l.categories.HasLists() && anyTerm(categories, column, isParsed) {
-			m := newMemo(len(l.categories.Values(i)))
-			l.lately[i] = &m
+		l.nominal[i] = anyTerm(categories, column, model.Term.TakesNames)
+		l.separable[i] = len(l.categories.Values(i)) == 1 && !anyTerm(categories, column, needsWholeField)
+		if !l.categories.HasLists() && anyTerm(categories, column, needsParsing) {
+			m := newCache(len(l.categories.Values(i)))
+			l.caches[i] = &m
 		}
 	}
 	return nil
@@ -156,50 +156,50 @@ func anyTerm(categories []model.Category, column string, is func(model.Term) boo
 }
 
 // needsParsing reports whether a term parses its field as a time or a number.
-func isParsed(t model.Term) bool { return t.Function != "" }
+func needsParsing(t model.Term) bool { return t.Function != "" }
 
 // needsWholeField reports whether a term needs the whole field, rather than the elements between each ListSeparator.
-func isWhole(t model.Term) bool { return t.Separator != listSeparator }
+func needsWholeField(t model.Term) bool { return t.Separator != listSeparator }
 
 // SetCategoryCached is SetCategory with a cache, for columns that are expensive to parse.
-func (l *layout) setField(i int, field string) error {
-	m := l.lately[i]
+func (l *layout) setCategoryCached(i int, field string) error {
+	m := l.caches[i]
 	if m == nil {
-		return l.set(i, field)
+		return l.setCategory(i, field)
 	}
-	hash, text := xxhash.Sum64String(field), bytesIn(field)
+	hash, text := xxhash.Sum64String(field), stringBytes(field)
 	known, ok := m.find(hash, text)
 	if ok {
 		l.categories.Restore(i, known)
 		return nil
 	}
-	if err := l.set(i, field); err != nil {
+	if err := l.setCategory(i, field); err != nil {
 		return err
 	}
 	copy(known, l.categories.Values(i))
-	m.keep(hash, text)
+	m.store(hash, text)
 	return nil
 }
 
 // lookup returns the index of a column that is already in the header.
-func (l *layout) placeOf(name string) (place int, known bool) {
-	if l.places == nil {
-		l.places = make(map[string]int, len(l.header))
+func (l *layout) lookup(name string) (place int, known bool) {
+	if l.indexes == nil {
+		l.indexes = make(map[string]int, len(l.header))
 	}
-	for i := len(l.places); i < len(l.header); i++ { // Names are unique, so the map's size is the number of columns indexed.
-		l.places[l.header[i]] = i
+	for i := len(l.indexes); i < len(l.header); i++ { // Names are unique, so the map's size is the number of columns indexed.
+		l.indexes[l.header[i]] = i
 	}
-	place, known = l.places[name]
+	place, known = l.indexes[name]
 	return place, known
 }
 
 // Column returns the index of the named column. It adds the column to the header if the layout is open-ended or the
 // name refers to a vector element. Otherwise the error suggests similar names.
 func (l *layout) column(name string) (int, error) {
-	if i, known := l.placeOf(name); known {
+	if i, known := l.lookup(name); known {
 		return i, nil
 	}
-	if l.open {
+	if l.openEnded {
 		l.header = append(l.header, name)
 		return len(l.header) - 1, nil
 	}
@@ -214,7 +214,7 @@ func (l *layout) column(name string) (int, error) {
 // vectorColumn adds a column for a name that refers to a vector element, such as embedding3.
 func (l *layout) vectorColumn(name string) (column int, ok bool, err error) {
 	for vector, header := range l.header {
-		place, ok := placeIn(header, name)
+		place, ok := elementIndex(header, name)
 		if !ok {
 			continue
 		}
@@ -224,11 +224,11 @@ func (l *layout) vectorColumn(name string) (column int, ok bool, err error) {
 			}
 			continue
 		}
-		if l.parts == nil {
-			l.parts = make(map[int]vectorPart)
+		if l.elements == nil {
+			l.elements = make(map[int]vectorElement)
 		}
 		l.header = append(l.header, name)
-		l.parts[len(l.header)-1] = vectorPart{vector, place}
+		l.elements[len(l.header)-1] = vectorElement{vector, place}
 		return len(l.header) - 1, true, nil
 	}
 	return 0, false, nil
@@ -236,29 +236,29 @@ func (l *layout) vectorColumn(name string) (column int, ok bool, err error) {
 
 // NoteShape records that a column holds lists or nested values. Nested takes precedence, because such a column is
 // unusable.
-func (l *layout) noteShape(column int, shape kind) {
+func (l *layout) noteShape(column int, shape Kind) {
 	if l.shapes[column] >= shape {
 		return
 	}
 	if l.shapes == nil {
-		l.shapes = make(map[int]kind)
+		l.shapes = make(map[int]Kind)
 	}
 	l.shapes[column] = shape
 }
 
 // noteString records that a column has a value of type string, even if it looks like a number.
-func (l *layout) noteWord(column int) {
-	if l.worded[column] {
+func (l *layout) noteString(column int) {
+	if l.hasStrings[column] {
 		return
 	}
-	if l.worded == nil {
-		l.worded = make(map[int]bool)
+	if l.hasStrings == nil {
+		l.hasStrings = make(map[int]bool)
 	}
-	l.worded[column] = true
+	l.hasStrings[column] = true
 }
 
 // AbsentText returns the string for a column that a record omits.
-func (l *layout) unnamed() string {
+func (l *layout) absentText() string {
 	if l.sparse {
 		return "0"
 	}
@@ -266,12 +266,12 @@ func (l *layout) unnamed() string {
 }
 
 // IsLabel reports whether a column is the label. A numeric label is the last feature.
-func (l *layout) predicts(column int) bool {
+func (l *layout) isLabel(column int) bool {
 	return column == l.label || l.label < 0 && len(l.features) > 0 && column == l.features[len(l.features)-1]
 }
 
 // IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.
-func (l *layout) isMissing(i int, value float32) bool {
+func (l *layout) isAllowedMissing(i int, value float32) bool {
 	return value != value && i < len(l.optional) && l.optional[i]
 }
 
@@ -286,14 +286,14 @@ func (l *layout) class(text string) (string, error) {
 	case l.threshold == nil:
 		return text, nil
 	}
-	if l.below == "" {
-		l.below, l.reaches = model.ThresholdClasses(*l.threshold)
+	if l.belowClass == "" {
+		l.belowClass, l.aboveClass = model.ThresholdClasses(*l.threshold)
 	}
 	number, err := parseNumber(text)
 	if number < *l.threshold {
-		return l.below, err
+		return l.belowClass, err
 	}
-	return l.reaches, err
+	return l.aboveClass, err
 }
 
 // Suggest returns a suffix for an error about an unknown name: the closest match, if any, and the available names.

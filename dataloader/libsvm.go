@@ -13,8 +13,8 @@ import (
 // source decodes one line per record.
 type libsvmSource struct {
 	lineReader
-	places  []int // column index of f0, f1, …, or unresolved
-	begun   bool  // query, list and bits are set.
+	columns []int // column index of f0, f1, …, or unresolved
+	started bool  // query, list and bits are set.
 	query   int   // index of the qid column, or -1
 	list    int   // index of the features column, or -1
 	indexes []byte
@@ -27,7 +27,7 @@ const (
 	libsvmQuery   = "qid"
 	libsvmIndexes = "features"
 	// unresolved marks a feature whose column has not been looked up yet.
-	unasked = -2
+	unresolved = -2
 )
 
 // NewReader returns a reader for LibSVM text. name is used in messages.
@@ -37,9 +37,9 @@ func newLibSVMReader(name string, content io.Reader) *rowReader {
 	return r
 }
 
-func (s *libsvmSource) next() error {
+func (s *libsvmSource) Next() error {
 	for {
-		if err := s.lineReader.next(); err != nil {
+		if err := s.lineReader.Next(); err != nil {
 			return err
 		}
 		s.line, _, _ = strings.Cut(s.line, "#")
@@ -49,16 +49,16 @@ func (s *libsvmSource) next() error {
 	}
 }
 
-func (s *libsvmSource) decode(r *rowReader) error {
+func (s *libsvmSource) Decode(r *rowReader) error {
 	label, err := r.find(libsvmLabel)
 	if err != nil {
 		return err
 	}
-	if !s.begun {
+	if !s.started {
 		if s.bits = 63; r.edition.Has(edition.WideIndexes) {
 			s.bits = 64
 		}
-		s.begun, s.query, s.list = true, r.asked(libsvmQuery), r.asked(libsvmIndexes)
+		s.started, s.query, s.list = true, r.index(libsvmQuery), r.index(libsvmIndexes)
 	}
 	s.indexes = s.indexes[:0]
 	first := true
@@ -69,7 +69,7 @@ func (s *libsvmSource) decode(r *rowReader) error {
 		case first && !isFeature:
 			value = part
 		case index == libsvmQuery && isFeature:
-			if err := r.fill(s.query, field{kind: decimal, string: value}); err != nil {
+			if err := r.fill(s.query, Value{kind: Decimal, str: value}); err != nil {
 				return err
 			}
 			continue
@@ -82,23 +82,23 @@ func (s *libsvmSource) decode(r *rowReader) error {
 			first = false
 			continue
 		default:
-			if place, err = s.find(r, index); err != nil {
+			if place, err = s.findColumn(r, index); err != nil {
 				return err
 			}
 		}
-		if err := r.fill(place, field{kind: decimal, string: value}); err != nil {
+		if err := r.fill(place, Value{kind: Decimal, str: value}); err != nil {
 			return err
 		}
 		first = false
 	}
 	// In a sparse layout, an omitted label or query id would be read as 0.
-	if label >= 0 && r.fields[label].kind == absent {
+	if label >= 0 && r.values[label].kind == Absent {
 		return errors.New("the label is missing")
 	}
-	if s.query >= 0 && r.fields[s.query].kind == absent {
+	if s.query >= 0 && r.values[s.query].kind == Absent {
 		return errors.New("the query id is missing; write qid:number after the label")
 	}
-	return r.fill(s.list, field{kind: list, string: string(s.indexes)})
+	return r.fill(s.list, Value{kind: List, str: string(s.indexes)})
 }
 
 // addIndex appends a feature index to the record's list if its value is 1. It ignores 0 and rejects other values.
@@ -133,7 +133,7 @@ func (s *libsvmSource) parseIndex(text string) (uint64, error) {
 }
 
 // findColumn returns the column of a feature index, or -1 if the caller did not request it.
-func (s *libsvmSource) find(r *rowReader, text string) (int, error) {
+func (s *libsvmSource) findColumn(r *rowReader, text string) (int, error) {
 	index, err := s.parseIndex(text)
 	if err != nil {
 		return 0, err
@@ -144,18 +144,18 @@ func (s *libsvmSource) find(r *rowReader, text string) (int, error) {
 		}
 		return -1, nil
 	}
-	for from := len(s.places); from <= int(index); from++ {
-		s.places = append(s.places, unasked)
+	for from := len(s.columns); from <= int(index); from++ {
+		s.columns = append(s.columns, unresolved)
 		if from > 0 { // Add all lower features too, so that the columns are dense and in order.
-			if s.places[from], err = r.find("f" + strconv.Itoa(from)); err != nil {
+			if s.columns[from], err = r.find("f" + strconv.Itoa(from)); err != nil {
 				return 0, err
 			}
 		}
 	}
-	if s.places[index] == unasked {
-		if s.places[index], err = r.find("f0"); s.places[index] < 0 && r.rules.asked != nil && r.asked("f1") >= 0 {
+	if s.columns[index] == unresolved {
+		if s.columns[index], err = r.find("f0"); s.columns[index] < 0 && r.rules.requested != nil && r.index("f1") >= 0 {
 			return 0, errors.New("feature indexes must start at 1, but this record has feature 0; if the file is zero-based, add 1 to all indexes")
 		}
 	}
-	return s.places[index], err
+	return s.columns[index], err
 }

@@ -20,7 +20,7 @@ func DescribeLike(ctx context.Context, open Opener, files []File, schema model.S
 		return Dataset{}, err
 	}
 	d := Dataset{Files: files, Schema: schema}
-	if d.Format, err = oneFormat(files); err != nil {
+	if d.Format, err = commonFormat(files); err != nil {
 		return Dataset{}, err
 	}
 	b, err := newBuilder(d)
@@ -29,7 +29,7 @@ func DescribeLike(ctx context.Context, open Opener, files []File, schema model.S
 	}
 	count := func(read *block) error { d.Records += read.rows; return nil }
 	for i, f := range files {
-		if files[i], err = scan(ctx, open, f, d.rules(), b.begin(&badRecords{}), count); err != nil {
+		if files[i], err = scan(ctx, open, f, d.rules(), b.binder(&badRecords{}), count); err != nil {
 			return Dataset{}, fmt.Errorf("read the data with the model's schema: %w", err)
 		}
 	}

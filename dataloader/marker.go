@@ -13,56 +13,56 @@ import (
 
 // ColumnTraits records what kinds of values a categorical column contains. If it has only numbers and times,
 // placeholders such as "?" denote missing values; among words they are ordinary values.
-type sighting struct {
-	words       bool
-	code, empty bool // The column contains model.AmbiguousMarker; it contains an empty field.
+type columnTraits struct {
+	hasWords          bool
+	hasCode, hasEmpty bool // The column contains model.AmbiguousMarker; it contains an empty field.
 }
 
-func (s *sighting) add(text string, markers *model.Markers) {
-	s.code, s.empty = s.code || text == model.AmbiguousMarker, s.empty || text == ""
-	if s.words {
+func (s *columnTraits) add(text string, markers *model.Markers) {
+	s.hasCode, s.hasEmpty = s.hasCode || text == model.AmbiguousMarker, s.hasEmpty || text == ""
+	if s.hasWords {
 		return
 	}
 	text = strings.TrimSpace(text)
-	s.words = !markers.Missing(text, true) && !model.IsQuantity(text)
+	s.hasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
 }
 
 // trackTraits makes a file's reader collect the traits of its categorical columns, if the markers depend on them.
-func (s *survey) watch(l *layout) {
-	if markers := s.rules().markers(); !markers.HavePlaceholders() {
+func (s *splitter) trackTraits(l *layout) {
+	if markers := s.rules().missingMarkers(); !markers.HavePlaceholders() {
 		return
 	}
-	if s.sightings == nil {
-		s.sightings = make(map[string]*sighting)
+	if s.traits == nil {
+		s.traits = make(map[string]*columnTraits)
 	}
-	l.sightings = make([]*sighting, l.categories.NumColumns())
-	for i := range l.sightings {
+	l.traits = make([]*columnTraits, l.categories.NumColumns())
+	for i := range l.traits {
 		column := l.header[l.categories.Place(i)]
-		if s.sightings[column] == nil {
-			s.sightings[column] = new(sighting)
+		if s.traits[column] == nil {
+			s.traits[column] = new(columnTraits)
 		}
-		l.sightings[i] = s.sightings[column]
+		l.traits[i] = s.traits[column]
 	}
 }
 
 // reportCodes reports the string columns in which NA and empty fields become the same category.
-func (s *survey) tellCodes() {
-	for _, column := range slices.Sorted(maps.Keys(s.sightings)) {
-		if seen := s.sightings[column]; seen.words && seen.code && seen.empty && s.Code != nil {
+func (s *splitter) reportCodes() {
+	for _, column := range slices.Sorted(maps.Keys(s.traits)) {
+		if seen := s.traits[column]; seen.hasWords && seen.hasCode && seen.hasEmpty && s.Code != nil {
 			s.Code(column)
 		}
 	}
 }
 
 // quantities returns the categorical columns that hold only numbers or times, followed by the label if it does too.
-func (s *survey) quantities() []string {
-	markers := s.rules().markers()
+func (s *splitter) quantities() []string {
+	markers := s.rules().missingMarkers()
 	if !markers.HavePlaceholders() {
 		return nil
 	}
 	var columns []string
-	for column, seen := range s.sightings {
-		if !seen.words {
+	for column, seen := range s.traits {
+		if !seen.hasWords {
 			columns = append(columns, column)
 		}
 	}
@@ -73,18 +73,18 @@ func (s *survey) quantities() []string {
 }
 
 var (
-	errCountedLabels = errors.New("all labels are numbers or times")
-	errPlaceholder   = fmt.Errorf("%w", errUnlabelled) // a placeholder among numeric or time labels
+	errNumericLabels = errors.New("all labels are numbers or times")
+	errPlaceholder   = fmt.Errorf("%w", errUnlabeled) // a placeholder among numeric or time labels
 )
 
 // labelsAreQuantities reports whether all labels are numbers or times, apart from placeholders.
-func (s *survey) labelsAreQuantities() bool {
-	markers := s.rules().markers()
+func (s *splitter) labelsAreQuantities() bool {
+	markers := s.rules().missingMarkers()
 	if s.Classes != nil || s.Threshold != nil || s.Predict == "number" || !markers.HavePlaceholders() {
 		return false
 	}
 	found := false
-	for class := range s.classes.numbers {
+	for class := range s.classes.byText {
 		if markers.Placeholder(class) {
 			continue
 		}
@@ -97,11 +97,11 @@ func (s *survey) labelsAreQuantities() bool {
 
 // hasPlaceholderClass reports whether a placeholder was taken for a class although the other labels are numbers or
 // times.
-func (s *survey) mistakesLabels() bool {
-	markers := s.rules().markers()
-	for class := range s.classes.numbers {
+func (s *splitter) hasPlaceholderClass() bool {
+	markers := s.rules().missingMarkers()
+	for class := range s.classes.byText {
 		if markers.Placeholder(class) {
-			return !s.countsLabels && s.labelsAreQuantities()
+			return !s.numericLabels && s.labelsAreQuantities()
 		}
 	}
 	return false
@@ -118,7 +118,7 @@ func (l *layout) number(field string) (float32, error) {
 			return parseNumber(number)
 		}
 	}
-	if wrong, ok := err.(*valueError); ok && wrong.advice != "" && l.asked == nil {
+	if wrong, ok := err.(*valueError); ok && wrong.advice != "" && l.requested == nil {
 		wrong.advice += l.decimalAdvice()
 	}
 	return v, err
@@ -127,7 +127,7 @@ func (l *layout) number(field string) (float32, error) {
 // DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's
 // format has one.
 func (l *layout) decimalAdvice() string {
-	if l.foreign == nil || !l.edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
+	if l.transcoder == nil || !l.edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
 		return ""
 	}
 	return `, or set read: {decimal: ","} for 1.234,5 or read: {thousands: ","} for 1,234.5`
@@ -135,7 +135,7 @@ func (l *layout) decimalAdvice() string {
 
 // MaskSentinels replaces numeric missing-value markers, such as -999, with NaN. It returns the index of the first such
 // feature that is not optional, or -1.
-func (l *layout) missNumbers(numbers []float32) int {
+func (l *layout) maskSentinels(numbers []float32) int {
 	if !l.markers.HasNumbers() {
 		return -1
 	}
@@ -143,7 +143,7 @@ func (l *layout) missNumbers(numbers []float32) int {
 		if !l.markers.MissingNumber(x) {
 			continue
 		}
-		if numbers[i] = missingNumber; !l.isMissing(i, missingNumber) {
+		if numbers[i] = missingNumber; !l.isAllowedMissing(i, missingNumber) {
 			return i
 		}
 	}
@@ -151,9 +151,9 @@ func (l *layout) missNumbers(numbers []float32) int {
 }
 
 // SetCategory passes the field of categorical column i to the categories.
-func (l *layout) set(i int, field string) error {
-	if l.sightings != nil {
-		l.sightings[i].add(field, &l.markers)
+func (l *layout) setCategory(i int, field string) error {
+	if l.traits != nil {
+		l.traits[i].add(field, &l.markers)
 	}
 	return l.categories.Set(i, field)
 }
@@ -163,12 +163,12 @@ func (l *layout) checkLabel(text string) error {
 	if l.markers.Ordinary(text) {
 		return nil
 	}
-	reason := errUnlabelled
+	reason := errUnlabeled
 	switch {
 	case text == "":
-		return errUnlabelled
+		return errUnlabeled
 	case l.markers.Missing(text, false):
-	case (l.threshold != nil || l.countsLabels) && l.markers.Placeholder(text):
+	case (l.threshold != nil || l.numericLabels) && l.markers.Placeholder(text):
 		reason = errPlaceholder
 	default:
 		return nil
@@ -180,7 +180,7 @@ func (l *layout) checkLabel(text string) error {
 }
 
 // ErrUnlabeled is the error for a record without a label.
-var errUnlabelled error = &valueError{"the label is empty", ""}
+var errUnlabeled error = &valueError{"the label is empty", ""}
 
 // IsUnlabelled reports whether err means that a record has no label.
-func IsUnlabelled(err error) bool { return errors.Is(err, errUnlabelled) }
+func IsUnlabelled(err error) bool { return errors.Is(err, errUnlabeled) }

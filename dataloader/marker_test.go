@@ -15,7 +15,7 @@ import (
 
 // markedCSV returns records with missing values in each column. They are written as word in the string column, and as
 // marker in the numeric, numeric categorical and label columns.
-func marked(marker, word string) string {
+func markedCSV(marker, word string) string {
 	var text strings.Builder
 	text.WriteString("x,zip,city,y\n")
 	for i := range 200 {
@@ -43,15 +43,15 @@ func markedDescription(file File) Description {
 }
 
 // All default markers are equivalent to an empty field.
-func TestMarkersOfMissingValues(t *testing.T) {
-	want := load(t, markedDescription(write(t, "a.csv", marked("", ""))))
+func TestDefaultMissingValueMarkers(t *testing.T) {
+	want := load(t, markedDescription(writeFile(t, "a.csv", markedCSV("", ""))))
 	for _, marker := range []string{"NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL", " NA ", "None", "?", "-", "."} {
 		word := marker
 		if slices.Contains([]string{"None", "?", "-", "."}, marker) {
 			word = "" // In a string column, these are ordinary values.
 		}
 		unlabelled := 0
-		d := markedDescription(write(t, "a.csv", marked(marker, word)))
+		d := markedDescription(writeFile(t, "a.csv", markedCSV(marker, word)))
 		d.LeftOut = func(err error) {
 			if IsUnlabelled(err) {
 				unlabelled++
@@ -61,38 +61,38 @@ func TestMarkersOfMissingValues(t *testing.T) {
 			t.Errorf("%s: %d records without a label, and %+v, want %+v", marker, unlabelled, got.schema, want.schema)
 		}
 	}
-	if got := load(t, markedDescription(write(t, "a.csv", marked("", "?")))); len(got.halves[0].Keys()) != len(want.halves[0].Keys()) || reflect.DeepEqual(got, want) {
-		t.Errorf("? in a string column is not a separate value: %d keys", len(got.halves[0].Keys()))
+	if got := load(t, markedDescription(writeFile(t, "a.csv", markedCSV("", "?")))); len(got.sets[0].Keys()) != len(want.sets[0].Keys()) || reflect.DeepEqual(got, want) {
+		t.Errorf("? in a string column is not a separate value: %d keys", len(got.sets[0].Keys()))
 	}
 }
 
 // MissingValues replaces the default markers in both numeric and string columns.
-func TestMarkersOfTheUser(t *testing.T) {
-	want := load(t, markedDescription(write(t, "a.csv", marked("", ""))))
+func TestCustomMissingValueMarkers(t *testing.T) {
+	want := load(t, markedDescription(writeFile(t, "a.csv", markedCSV("", ""))))
 	want.schema.MissingValues = []string{"-999", "none"}
 	want.schema.Quantities = nil // All columns have the same list.
-	for name, content := range map[string]string{"a.csv": marked("-999.0", "none"), "b.csv": marked("none", "-999")} {
-		d := markedDescription(write(t, name, content))
+	for name, content := range map[string]string{"a.csv": markedCSV("-999.0", "none"), "b.csv": markedCSV("none", "-999")} {
+		d := markedDescription(writeFile(t, name, content))
 		d.MissingValues = []string{"-999", "none"}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got.schema, want.schema)
 		}
 	}
-	d := markedDescription(write(t, "a.csv", marked("", "NA")))
+	d := markedDescription(writeFile(t, "a.csv", markedCSV("", "NA")))
 	d.MissingValues = []string{}
-	if got := load(t, d); len(got.schema.Classes) != 3 || reflect.DeepEqual(got.halves, want.halves) {
+	if got := load(t, d); len(got.schema.Classes) != 3 || reflect.DeepEqual(got.sets, want.sets) {
 		t.Errorf("NA is missing although MissingValues is empty: %+v", got.schema)
 	}
 }
 
-type reading struct {
+type markerRow struct {
 	X int64  `parquet:"x"`
 	C string `parquet:"c"`
 	Y string `parquet:"y"`
 }
 
 func TestMarkersInAllFormats(t *testing.T) {
-	rows := []reading{{1, "a", "k"}, {-1, "NA", "l"}, {3, "b", "k"}, {4, "a", "l"}, {5, "", "k"}}
+	rows := []markerRow{{1, "a", "k"}, {-1, "NA", "l"}, {3, "b", "k"}, {4, "a", "l"}, {5, "", "k"}}
 	var text, lines strings.Builder
 	text.WriteString("x,c,y\n")
 	for _, r := range rows {
@@ -104,25 +104,25 @@ func TestMarkersInAllFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	var want loaded
-	for i, c := range []wrongFile{{name: "a.csv", content: text.String()}, {name: "a.jsonl", content: lines.String()}, {name: "a.parquet", content: columns.String()}} {
+	for i, c := range []invalidFile{{name: "a.csv", content: text.String()}, {name: "a.jsonl", content: lines.String()}, {name: "a.parquet", content: columns.String()}} {
 		got := load(t, Description{
-			Edition: edition.Newest, Files: []File{write(t, c.name, c.content)}, Label: "y", Categories: []string{"c"}, HoldOut: "last", Holdout: 0.2,
+			Edition: edition.Newest, Files: []File{writeFile(t, c.name, c.content)}, Label: "y", Categories: []string{"c"}, HoldOut: "last", Holdout: 0.2,
 			Missing: map[string]string{"x": "mean"}, MissingIndicator: true, MissingValues: []string{"NA", "-1"}, Normalize: "none",
 		})
 		if i == 0 {
 			want = got
 		}
-		if !reflect.DeepEqual(got, want) || !slices.Equal(got.halves[0].features, []float32{1, 0, 8. / 3, 1, 3, 0, 4, 0}) {
-			t.Errorf("%s: %+v %v, want %+v", c.name, got.schema, got.halves[0].features, want.schema)
+		if !reflect.DeepEqual(got, want) || !slices.Equal(got.sets[0].features, []float32{1, 0, 8. / 3, 1, 3, 0, 4, 0}) {
+			t.Errorf("%s: %+v %v, want %+v", c.name, got.schema, got.sets[0].features, want.schema)
 		}
 	}
 }
 
 // Datasets of edition 1 keep their interpretation.
 func TestFirstEditionHasNoMarkers(t *testing.T) {
-	d := markedDescription(write(t, "a.csv", marked("NA", "NA")))
+	d := markedDescription(writeFile(t, "a.csv", markedCSV("NA", "NA")))
 	d.Edition, d.BadRecords, d.Ignore, d.Missing = 0, 0, []string{"x"}, nil
-	if got := load(t, d); len(got.schema.Classes) != 4 || len(got.halves[0].Keys()) != 6+3 {
-		t.Errorf("%d classes and %d keys", len(got.schema.Classes), len(got.halves[0].Keys()))
+	if got := load(t, d); len(got.schema.Classes) != 4 || len(got.sets[0].Keys()) != 6+3 {
+		t.Errorf("%d classes and %d keys", len(got.schema.Classes), len(got.sets[0].Keys()))
 	}
 }

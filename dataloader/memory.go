@@ -17,7 +17,7 @@ func bytesOf[T number](values []T) []byte {
 }
 
 // stringBytes returns the memory of a string without copying it. The caller must not modify it.
-func bytesIn(text string) []byte { return unsafe.Slice(unsafe.StringData(text), len(text)) }
+func stringBytes(text string) []byte { return unsafe.Slice(unsafe.StringData(text), len(text)) }
 
 // valuesIn is the inverse of bytesOf. It panics unless memory is an aligned array of T.
 func valuesIn[T number](memory []byte) []T {

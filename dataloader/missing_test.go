@@ -39,7 +39,7 @@ func missingFiles(t *testing.T) map[string][]byte {
 }
 
 // The last record is the test set, so the means are over the first four.
-func TestMissingNumbersAreReplaced(t *testing.T) {
+func TestMissingNumbersAreImputed(t *testing.T) {
 	for name, content := range missingFiles(t) {
 		d := Description{
 			Files: []File{{Path: name}}, Label: "y", HoldOut: "last", Holdout: 0.2, Normalize: "none",
@@ -59,11 +59,11 @@ func TestMissingNumbersAreReplaced(t *testing.T) {
 		}; !reflect.DeepEqual(train.Schema.Features, want) {
 			t.Errorf("%s: features %+v", name, train.Schema.Features)
 		}
-		for half, want := range map[*Dataset][]float32{
+		for set, want := range map[*Dataset][]float32{
 			&train: {20, 0, 5, 0, 1, 0, 30, 1, -1, 1, 3, 1, 30, 1, 7, 0, 3, 0, 40, 0, -1, 1, 5, 0},
 			&test:  {60, 0, 9, 0, 7, 0},
 		} {
-			table, err := Open(t.Context(), openBytes(content), *half)
+			table, err := Open(t.Context(), openBytes(content), *set)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
@@ -76,7 +76,7 @@ func TestMissingNumbersAreReplaced(t *testing.T) {
 
 // The mean and deviation are computed over the present values, and a missing value becomes the mean.
 func TestMissingNumbersAreNormalized(t *testing.T) {
-	for _, normalize := range []string{standard, together} {
+	for _, normalize := range []string{normalizeStandard, normalizeTogether} {
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.2, HoldOut: "last", Normalize: normalize, Missing: map[string]string{"x": "mean"}}
 		train, _, err := Describe(t.Context(), openBytes([]byte("x,y\n1,a\n,b\n3,a\n,b\n9,a\n")), d)
 		if err != nil {
@@ -88,7 +88,7 @@ func TestMissingNumbersAreNormalized(t *testing.T) {
 	}
 }
 
-func TestMissingNumbersThatCannotBeReplaced(t *testing.T) {
+func TestImputationErrors(t *testing.T) {
 	for message, missing := range map[string]map[string]string{
 		`a.csv:3: column x: the value is missing`:             nil,
 		`a.csv:3: column z: the value is missing`:             {"x": "mean"},

@@ -17,7 +17,7 @@ func (m *moments) add(v, n float64) {
 }
 
 // standardize returns the offset and scale that give n values mean 0 and deviation 1. A constant column maps to 0.
-func (m *moments) standard(n float64) (offset, scale float32) {
+func (m *moments) standardize(n float64) (offset, scale float32) {
 	scale = float32(1 / math.Sqrt(m.squares/n))
 	if m.squares <= 0 || math.IsInf(float64(scale), 0) {
 		scale = 1

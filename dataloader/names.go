@@ -10,24 +10,24 @@ import (
 )
 
 // discoverColumns determines the columns of headerless files.
-func (s *survey) nameColumns(ctx context.Context, open Opener, files []File, format string) (err error) {
+func (s *splitter) discoverColumns(ctx context.Context, open Opener, files []File, format string) (err error) {
 	if format == formatLibSVM {
 		for _, column := range model.Columns(s.categories) {
 			if column == libsvmQuery || column == libsvmIndexes {
-				s.named = append(s.named, column)
+				s.discovered = append(s.discovered, column)
 			}
 		}
-		if slices.Contains(s.named, libsvmIndexes) { // The list replaces the numeric columns, so only the label remains.
-			s.named = append(s.named, libsvmLabel)
+		if slices.Contains(s.discovered, libsvmIndexes) { // The list replaces the numeric columns, so only the label remains.
+			s.discovered = append(s.discovered, libsvmLabel)
 			return nil
 		}
 	}
-	names, lists, err := namedColumns(ctx, open, files, s.rules(), s.BadRecords)
+	names, lists, err := collectColumns(ctx, open, files, s.rules(), s.BadRecords)
 	if err != nil {
 		return err
 	}
 	used := slices.Concat(model.Columns(s.categories), s.Ignore, []string{s.Label})
-	names, err = spread(names, func(name string) (int, error) {
+	names, err = expandVectors(names, func(name string) (int, error) {
 		if slices.Contains(used, name) {
 			return 0, nil
 		}
@@ -36,21 +36,21 @@ func (s *survey) nameColumns(ctx context.Context, open Opener, files []File, for
 	if format != formatJSON { // Only JSON has a field order that is visible to the user.
 		slices.SortFunc(names, compareNames)
 	}
-	s.named = append(names, s.named...)
+	s.discovered = append(names, s.discovered...)
 	return err
 }
 
 // collectColumns reads headerless files and returns the union of the columns that their records name.
-func namedColumns(ctx context.Context, open Opener, files []File, rules rules, allowed int) (names []string, lists map[int]*vectorLists, err error) {
+func collectColumns(ctx context.Context, open Opener, files []File, rules rules, allowed int) (names []string, lists map[int]*listStats, err error) {
 	bad := &badRecords{allowed: allowed}
 	for _, f := range files {
 		var l *layout
-		begin := func(of *layout) error {
-			l = of
+		bind := func(layout *layout) error {
+			l = layout
 			l.header, l.lists, l.collect, l.bad = names, lists, true, bad
 			return nil
 		}
-		if _, err := scan(ctx, open, f, rules, begin, func(*block) error { return nil }); err != nil {
+		if _, err := scan(ctx, open, f, rules, bind, func(*block) error { return nil }); err != nil {
 			return nil, nil, err
 		}
 		if l != nil { // The file is not empty.

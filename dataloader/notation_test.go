@@ -7,7 +7,7 @@ import (
 )
 
 // The notation of a column distinguishes thousands separators from decimal points.
-func TestNotationOfNumbers(t *testing.T) {
+func TestInspectDetectsThousandsSeparators(t *testing.T) {
 	for name, c := range map[string]struct {
 		write     func(i int) string
 		thousands string

@@ -27,55 +27,55 @@ const (
 
 // array streams the records of one NumPy array.
 type npyArray struct {
-	arrayFile           // Name includes the name of the array within an archive.
-	items     []npyItem // elements of a record, excluding padding
-	size      int       // bytes per record
-	buffer    []byte    // the current record, or the whole array if columnMajor is set
-	columns   bool      // Fortran order
+	arrayFile             // Name includes the name of the array within an archive.
+	items       []npyItem // elements of a record, excluding padding
+	size        int       // bytes per record
+	buffer      []byte    // the current record, or the whole array if columnMajor is set
+	columnMajor bool      // Fortran order
 }
 
 // item describes one element of a record.
 type npyItem struct {
 	column string
-	at     int // byte offset in the record
+	offset int // byte offset in the record
 	npyType
 }
 
 // dtype describes the encoding of an element.
 type npyType struct {
 	size   int
-	decode func(element []byte) field // nil for the alignment padding of a structured type
+	decode func(element []byte) Value // nil for the alignment padding of a structured type
 }
 
 // newArray reads the header of an array. Columns without a name are named after prefix.
 func newNPYArray(name, prefix string, content io.Reader) (*npyArray, error) {
-	a := &npyArray{arrayFile: arrayFile{name: name, content: bufio.NewReaderSize(content, firstChunkBytes)}}
+	a := &npyArray{arrayFile: arrayFile{name: name, content: bufio.NewReaderSize(content, BufferBytes)}}
 	header, err := a.readHeader()
 	if err != nil {
 		return nil, err
 	}
-	if a.items, a.records, a.columns, err = parseNPYHeader(header, prefix); err != nil {
+	if a.items, a.records, a.columnMajor, err = parseNPYHeader(header, prefix); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	for i := range a.items {
-		a.items[i].at = a.size
+		a.items[i].offset = a.size
 		a.size += a.items[i].size
 	}
 	a.items = slices.DeleteFunc(a.items, func(item npyItem) bool { return item.decode == nil })
-	if !a.columns {
+	if !a.columnMajor {
 		a.buffer = make([]byte, a.size)
 		return a, nil
 	}
-	if a.size > 0 && a.records > maxBlockBytes/a.size {
+	if a.size > 0 && a.records > maxLoadedBytes/a.size {
 		return nil, fmt.Errorf("%s is stored in column-major order and needs more than %d MiB of memory to read; convert it with numpy.ascontiguousarray before saving",
-			name, maxBlockBytes>>20)
+			name, maxLoadedBytes>>20)
 	}
 	a.buffer, err = io.ReadAll(io.LimitReader(a.content, int64(a.records)*int64(a.size)))
 	if err == nil && len(a.buffer) < a.records*a.size {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return nil, a.shortened(err, "the array")
+		return nil, a.readError(err, "the array")
 	}
 	return a, nil
 }
@@ -83,7 +83,7 @@ func newNPYArray(name, prefix string, content io.Reader) (*npyArray, error) {
 func (a *npyArray) readHeader() (string, error) {
 	var head [12]byte
 	if _, err := io.ReadFull(a.content, head[:10]); err != nil {
-		return "", a.shortened(err, "the header")
+		return "", a.readError(err, "the header")
 	}
 	if string(head[:6]) != npyMagic || head[6] < 1 || head[6] > 3 {
 		return "", fmt.Errorf("%s is not a NumPy array: it starts with % x", a.name, head[:8])
@@ -91,7 +91,7 @@ func (a *npyArray) readHeader() (string, error) {
 	length := int(binary.LittleEndian.Uint16(head[8:]))
 	if head[6] > 1 {
 		if _, err := io.ReadFull(a.content, head[10:]); err != nil {
-			return "", a.shortened(err, "the header")
+			return "", a.readError(err, "the header")
 		}
 		if wide := binary.LittleEndian.Uint32(head[8:]); wide > maxNPYHeaderBytes {
 			return "", fmt.Errorf("%s: the header is too large: got %d bytes, the limit is %d MiB", a.name, wide, maxNPYHeaderBytes>>20)
@@ -101,7 +101,7 @@ func (a *npyArray) readHeader() (string, error) {
 	}
 	header := make([]byte, length)
 	if _, err := io.ReadFull(a.content, header); err != nil {
-		return "", a.shortened(err, "the header")
+		return "", a.readError(err, "the header")
 	}
 	return string(header), nil
 }
@@ -114,7 +114,7 @@ var (
 )
 
 // parseHeader returns the elements of a record, the number of records, and whether the array is in column-major order.
-func parseNPYHeader(header, prefix string) (items []npyItem, records int, columns bool, err error) {
+func parseNPYHeader(header, prefix string) (items []npyItem, records int, columnMajor bool, err error) {
 	descr, shape := npyDescr.FindStringSubmatch(header), npyShape.FindStringSubmatch(header)
 	if descr == nil || shape == nil {
 		return nil, 0, false, fmt.Errorf("invalid header %s", excerpt(header))
@@ -140,33 +140,33 @@ func parseNPYHeader(header, prefix string) (items []npyItem, records int, column
 		dimensions++
 	}
 	if records < 0 {
-		return nil, 0, false, errNoDimension
+		return nil, 0, false, errScalar
 	}
-	if columns = npyColumns.MatchString(header) && dimensions > 1; columns && dimensions > 2 {
+	if columnMajor = npyColumns.MatchString(header) && dimensions > 1; columnMajor && dimensions > 2 {
 		return nil, 0, false, errors.New("arrays in Fortran order are supported only up to two dimensions; convert the array with numpy.ascontiguousarray before saving")
 	}
 	if descr[2] != "" {
 		if dimensions > 1 {
 			return nil, 0, false, errors.New("a structured array must be one-dimensional")
 		}
-		items, err = structItems(descr[2])
-		return items, records, columns, err
+		items, err = parseStructType(descr[2])
+		return items, records, columnMajor, err
 	}
-	element, err := npyTypeOf(descr[1])
+	element, err := parseDtype(descr[1])
 	if err != nil {
 		return nil, 0, false, err
 	}
 	for i := range width {
-		items = append(items, npyItem{column: listColumn(prefix, i, width), npyType: element})
+		items = append(items, npyItem{column: elementName(prefix, i, width), npyType: element})
 	}
-	return items, records, columns, nil
+	return items, records, columnMajor, nil
 }
 
 // errScalar rejects a zero-dimensional array.
-var errNoDimension = errors.New("the array is a scalar; expected at least one dimension, with one row per record")
+var errScalar = errors.New("the array is a scalar; expected at least one dimension, with one row per record")
 
 // parseStructType parses the fields of a structured type, such as ('x', '<f4'), ('y', '<i8').
-func structItems(descr string) (items []npyItem, err error) {
+func parseStructType(descr string) (items []npyItem, err error) {
 	described := npyItemDescr.FindAllStringSubmatch(descr, maxColumns+1)
 	if len(described) != strings.Count(descr, "(") || len(described) == 0 {
 		return nil, fmt.Errorf("structured type [%.80s] is not supported; all fields must be scalars", descr)
@@ -177,7 +177,7 @@ func structItems(descr string) (items []npyItem, err error) {
 		if isPadding {
 			descr = "|S" + descr[2:] // a byte string of the same size
 		}
-		element, err := npyTypeOf(descr)
+		element, err := parseDtype(descr)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", d[1], err)
 		}
@@ -195,14 +195,14 @@ func structItems(descr string) (items []npyItem, err error) {
 }
 
 // parseDtype parses an element type such as <f4: byte order, kind and size.
-func npyTypeOf(descr string) (npyType, error) {
-	wrong := fmt.Errorf("element type %s is not supported; use numbers, booleans or strings", excerpt(descr))
+func parseDtype(descr string) (npyType, error) {
+	unsupported := fmt.Errorf("element type %s is not supported; use numbers, booleans or strings", excerpt(descr))
 	if len(descr) < 3 {
-		return npyType{}, wrong
+		return npyType{}, unsupported
 	}
 	size, err := strconv.Atoi(descr[2:])
 	if err != nil || size < 1 || size > maxNPYItemBytes {
-		return npyType{}, wrong
+		return npyType{}, unsupported
 	}
 	var order binary.ByteOrder = binary.LittleEndian
 	if descr[0] == '>' {
@@ -211,45 +211,45 @@ func npyTypeOf(descr string) (npyType, error) {
 	t := npyType{size: size}
 	switch kind := descr[1:2]; kind {
 	case "S":
-		t.decode = func(b []byte) field { return field{kind: word, string: strings.TrimRight(string(b), "\x00")} }
+		t.decode = func(b []byte) Value { return Value{kind: String, str: strings.TrimRight(string(b), "\x00")} }
 	case "U": // UTF-32
 		t.size *= 4
-		t.decode = func(b []byte) field { return field{kind: word, string: utf32Text(b, order)} }
+		t.decode = func(b []byte) Value { return Value{kind: String, str: utf32Text(b, order)} }
 	default:
 		if t.decode = npyNumbers(order)[descr[1:]]; t.decode == nil {
-			return npyType{}, wrong
+			return npyType{}, unsupported
 		}
 	}
 	return t, nil
 }
 
-func npyNumbers(order binary.ByteOrder) map[string]func([]byte) field {
-	whole := func(x int64) field { return field{kind: integer, integer: x} }
-	return map[string]func([]byte) field{
-		"b1": func(b []byte) field { return field{kind: boolean, integer: int64(min(b[0], 1))} },
-		"i1": func(b []byte) field { return whole(int64(int8(b[0]))) },
-		"i2": func(b []byte) field { return whole(int64(int16(order.Uint16(b)))) },
-		"i4": func(b []byte) field { return whole(int64(int32(order.Uint32(b)))) },
-		"i8": func(b []byte) field { return whole(int64(order.Uint64(b))) },
-		"u1": func(b []byte) field { return whole(int64(b[0])) },
-		"u2": func(b []byte) field { return whole(int64(order.Uint16(b))) },
-		"u4": func(b []byte) field { return whole(int64(order.Uint32(b))) },
-		"u8": func(b []byte) field {
+func npyNumbers(order binary.ByteOrder) map[string]func([]byte) Value {
+	integer := func(x int64) Value { return Value{kind: Integer, Int: x} }
+	return map[string]func([]byte) Value{
+		"b1": func(b []byte) Value { return Value{kind: Boolean, Int: int64(min(b[0], 1))} },
+		"i1": func(b []byte) Value { return integer(int64(int8(b[0]))) },
+		"i2": func(b []byte) Value { return integer(int64(int16(order.Uint16(b)))) },
+		"i4": func(b []byte) Value { return integer(int64(int32(order.Uint32(b)))) },
+		"i8": func(b []byte) Value { return integer(int64(order.Uint64(b))) },
+		"u1": func(b []byte) Value { return integer(int64(b[0])) },
+		"u2": func(b []byte) Value { return integer(int64(order.Uint16(b))) },
+		"u4": func(b []byte) Value { return integer(int64(order.Uint32(b))) },
+		"u8": func(b []byte) Value {
 			if x := order.Uint64(b); x > math.MaxInt64 {
-				return field{kind: decimal, string: strconv.FormatUint(x, 10)}
+				return Value{kind: Decimal, str: strconv.FormatUint(x, 10)}
 			} else {
-				return whole(int64(x))
+				return integer(int64(x))
 			}
 		},
-		"f2": func(b []byte) field {
+		"f2": func(b []byte) Value {
 			wide := [1]float32{}
 			kernel.FromFloat16(wide[:], []uint16{order.Uint16(b)})
-			return field{kind: float32Number, float: float64(wide[0])}
+			return Value{kind: Float32, float: float64(wide[0])}
 		},
-		"f4": func(b []byte) field {
-			return field{kind: float32Number, float: float64(math.Float32frombits(order.Uint32(b)))}
+		"f4": func(b []byte) Value {
+			return Value{kind: Float32, float: float64(math.Float32frombits(order.Uint32(b)))}
 		},
-		"f8": func(b []byte) field { return field{kind: float64Number, float: math.Float64frombits(order.Uint64(b))} },
+		"f8": func(b []byte) Value { return Value{kind: Float64, float: math.Float64frombits(order.Uint64(b))} },
 	}
 }
 
@@ -263,7 +263,7 @@ func utf32Text(b []byte, order binary.ByteOrder) string {
 
 // read advances to the given record. It returns io.EOF after the last one.
 func (a *npyArray) read(record int) error {
-	if a.columns && record < a.records {
+	if a.columnMajor && record < a.records {
 		return nil
 	}
 	return a.readInto(a.buffer, record)
@@ -273,10 +273,10 @@ func (a *npyArray) read(record int) error {
 func (a *npyArray) elements() []npyElement {
 	elements := make([]npyElement, len(a.items))
 	for i, item := range a.items {
-		elements[i] = npyElement{array: a, at: item.at, npyType: item.npyType}
-		if a.columns { // All elements have the same size.
-			elements[i].at *= a.records
-			elements[i].step = item.size
+		elements[i] = npyElement{array: a, offset: item.offset, npyType: item.npyType}
+		if a.columnMajor { // All elements have the same size.
+			elements[i].offset *= a.records
+			elements[i].stride = item.size
 		}
 	}
 	return elements
@@ -285,11 +285,11 @@ func (a *npyArray) elements() []npyElement {
 // element locates one column's values in the buffer of its array.
 type npyElement struct {
 	npyType
-	array    *npyArray
-	at, step int // offset for record 0, and stride between records
+	array          *npyArray
+	offset, stride int // offset for record 0, and stride between records
 }
 
-func (e *npyElement) field(record int) field {
-	at := e.at + record*e.step
+func (e *npyElement) value(record int) Value {
+	at := e.offset + record*e.stride
 	return e.decode(e.array.buffer[at : at+e.size])
 }

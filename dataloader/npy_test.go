@@ -12,7 +12,7 @@ import (
 )
 
 // npyFile returns an array as numpy.save writes it.
-func npy(descr, shape string, columns bool, elements string) string {
+func npyFile(descr, shape string, columns bool, elements string) string {
 	order := "False"
 	if columns {
 		order = "True"
@@ -22,7 +22,7 @@ func npy(descr, shape string, columns bool, elements string) string {
 }
 
 // npzFile returns an archive. arrays alternates names and contents.
-func npz(t testing.TB, arrays ...string) string {
+func npzFile(t testing.TB, arrays ...string) string {
 	t.Helper()
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
@@ -39,60 +39,60 @@ func npz(t testing.TB, arrays ...string) string {
 	return b.String()
 }
 
-func TestArraysOfNumPy(t *testing.T) {
+func TestNumPyArrays(t *testing.T) {
 	rows, columns := "\x01\x02\x03\x04\x05\x06\x07\x08", "\x01\x05\x02\x06\x03\x07\x04\x08"
-	apart := npz(t, "X", npy("'|u1'", "2, 3", false, "\x01\x02\x03\x05\x06\x07"), "n", npy("'<i8'", "", false, "12345678"), "y", npy("'<i2'", "2, 1", false, "\x04\x00\x08\x00"))
+	apart := npzFile(t, "X", npyFile("'|u1'", "2, 3", false, "\x01\x02\x03\x05\x06\x07"), "n", npyFile("'<i8'", "", false, "12345678"), "y", npyFile("'<i2'", "2, 1", false, "\x04\x00\x08\x00"))
 	for name, c := range map[string]struct {
 		ending, content string
 		label           string
 		header          []string
 	}{
-		"rows":                 {".npy", npy("'|u1'", "2, 4", false, rows), "f3", []string{"f0", "f1", "f2"}},
-		"columns":              {".npy.gz", npy("'|u1'", "2, 4", true, columns), "f3", []string{"f0", "f1", "f2"}},
-		"three dimensions":     {".npy", npy("'|i1'", "2, 2, 2", false, rows), "f3", []string{"f0", "f1", "f2"}},
-		"structures":           {".npy", npy("[('a', '|u1'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1')]", "2,", false, rows), "d", []string{"a", "b", "c"}},
-		"padded structures":    {".npy", npy("[('a', '|u1'), ('', '|V3'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1'), ('', '|V2')]", "2,", false, "\x01xxx\x02\x03\x04xx\x05xxx\x06\x07\x08xx"), "d", []string{"a", "b", "c"}},
+		"rows":                 {".npy", npyFile("'|u1'", "2, 4", false, rows), "f3", []string{"f0", "f1", "f2"}},
+		"columns":              {".npy.gz", npyFile("'|u1'", "2, 4", true, columns), "f3", []string{"f0", "f1", "f2"}},
+		"three dimensions":     {".npy", npyFile("'|i1'", "2, 2, 2", false, rows), "f3", []string{"f0", "f1", "f2"}},
+		"structures":           {".npy", npyFile("[('a', '|u1'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1')]", "2,", false, rows), "d", []string{"a", "b", "c"}},
+		"padded structures":    {".npy", npyFile("[('a', '|u1'), ('', '|V3'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1'), ('', '|V2')]", "2,", false, "\x01xxx\x02\x03\x04xx\x05xxx\x06\x07\x08xx"), "d", []string{"a", "b", "c"}},
 		"features and a label": {".npz", apart, "y", []string{"X0", "X1", "X2"}},
 	} {
-		train, test := write(t, "train"+c.ending, c.content), write(t, "test"+c.ending, c.content)
+		train, test := writeFile(t, "train"+c.ending, c.content), writeFile(t, "test"+c.ending, c.content)
 		got := load(t, Description{Files: []File{train}, Test: []File{test}, Label: c.label, Normalize: "none"})
 		var header []string
 		for _, f := range got.schema.Features {
 			header = append(header, f.Name)
 		}
-		if !slices.Equal(header, c.header) || !slices.Equal(got.halves[0].features, []float32{1, 2, 3, 5, 6, 7}) || !slices.Equal(got.schema.Classes, []string{"4", "8"}) {
-			t.Errorf("%s: %v %v %v", name, header, got.halves[0].features, got.schema.Classes)
+		if !slices.Equal(header, c.header) || !slices.Equal(got.sets[0].features, []float32{1, 2, 3, 5, 6, 7}) || !slices.Equal(got.schema.Classes, []string{"4", "8"}) {
+			t.Errorf("%s: %v %v %v", name, header, got.sets[0].features, got.schema.Classes)
 		}
 	}
 }
 
-func TestWrongArraysOfNumPy(t *testing.T) {
-	one := npy("'|u1'", "2", false, "\x01\x02")
-	checkWrong(t, []wrongFile{
+func TestInvalidNumPyArraysAreRejected(t *testing.T) {
+	one := npyFile("'|u1'", "2", false, "\x01\x02")
+	checkRejected(t, []invalidFile{
 		{"a.npy", "x,y\n1,2\n1,2\n", "a.npy is not a NumPy array"},
 		{"a.npy", one[:30], "a.npy is truncated in the header; copy or download the file again"},
-		{"a.npz", npz(t, "y", one[:len(one)-1], "x", one), "a.npz, array y is truncated in record 1 of 2; copy or download the file again"},
-		{"a.npz", npz(t, "y", one+"x", "x", one), "a.npz, array y has extra data after the 2 records that its header declares"},
-		{"a.npz", npz(t, "y", one, "x", npy("'|u1'", "3", false, "abc")), "a.npz, array y has 2 records, but a.npz, array x has 3; save arrays of different lengths"},
+		{"a.npz", npzFile(t, "y", one[:len(one)-1], "x", one), "a.npz, array y is truncated in record 1 of 2; copy or download the file again"},
+		{"a.npz", npzFile(t, "y", one+"x", "x", one), "a.npz, array y has extra data after the 2 records that its header declares"},
+		{"a.npz", npzFile(t, "y", one, "x", npyFile("'|u1'", "3", false, "abc")), "a.npz, array y has 2 records, but a.npz, array x has 3; save arrays of different lengths"},
 		{"a.npz", one, "a.npz is not an .npz archive"},
-		{"a.npz", npz(t), "a.npz has no array"},
-		{"a.npy", npy("'|O'", "2", false, ""), `a.npy: element type "|O" is not supported; use numbers, booleans or strings`},
-		{"a.npy", npy("'<f4'", "2, 99999999999", false, ""), "invalid record size 1 × 99999999999: a record must have between 1 and 16384 values"},
-		{"a.npy", npy("'<f4'", "99999999999999999999", false, ""), "is out of range"},
-		{"a.npy", npy("'<f4'", "9999999999, 2", true, ""), "needs more than 1024 MiB of memory to read; convert it with numpy.ascontiguousarray"},
-		{"a.npy", npy("'<f4'", "2, 2, 2", true, ""), "convert the array with numpy.ascontiguousarray"},
-		{"a.npy", npy("'<f4'", "", false, "1234"), "the array is a scalar; expected at least one dimension, with one row per record"},
-		{"a.npy", npy("[('a', '<f4', (2,))]", "2", false, ""), "structured type"},
-		{"a.npy", npy("[('', '|V4')]", "2", false, "12345678"), "has no fields"},
-		{"a.npy", npy("[('', '|V99999999'), ('a', '<f4')]", "2", false, ""), "is not supported"},
+		{"a.npz", npzFile(t), "a.npz has no array"},
+		{"a.npy", npyFile("'|O'", "2", false, ""), `a.npy: element type "|O" is not supported; use numbers, booleans or strings`},
+		{"a.npy", npyFile("'<f4'", "2, 99999999999", false, ""), "invalid record size 1 × 99999999999: a record must have between 1 and 16384 values"},
+		{"a.npy", npyFile("'<f4'", "99999999999999999999", false, ""), "is out of range"},
+		{"a.npy", npyFile("'<f4'", "9999999999, 2", true, ""), "needs more than 1024 MiB of memory to read; convert it with numpy.ascontiguousarray"},
+		{"a.npy", npyFile("'<f4'", "2, 2, 2", true, ""), "convert the array with numpy.ascontiguousarray"},
+		{"a.npy", npyFile("'<f4'", "", false, "1234"), "the array is a scalar; expected at least one dimension, with one row per record"},
+		{"a.npy", npyFile("[('a', '<f4', (2,))]", "2", false, ""), "structured type"},
+		{"a.npy", npyFile("[('', '|V4')]", "2", false, "12345678"), "has no fields"},
+		{"a.npy", npyFile("[('', '|V99999999'), ('a', '<f4')]", "2", false, ""), "is not supported"},
 	})
 }
 
 func FuzzNPY(f *testing.F) {
-	f.Add([]byte(npy("'<f4'", "2, 2", true, "0123456789abcdef")), false)
-	f.Add([]byte(npy("[('a', '<f2'), ('b', '>u8'), ('c', '<U1')]", "1,", false, "0123456789abcdef")), false)
-	f.Add([]byte(npy("[('a', '|i1'), ('', '|V3'), ('b', '<f4')]", "2,", false, "0123456789abcdef")), false)
-	f.Add([]byte(npz(f, "X", npy("'|u1'", "2, 3", false, "012345"), "y", npy("'|b1'", "2", false, "01"))), true)
+	f.Add([]byte(npyFile("'<f4'", "2, 2", true, "0123456789abcdef")), false)
+	f.Add([]byte(npyFile("[('a', '<f2'), ('b', '>u8'), ('c', '<U1')]", "1,", false, "0123456789abcdef")), false)
+	f.Add([]byte(npyFile("[('a', '|i1'), ('', '|V3'), ('b', '<f4')]", "2,", false, "0123456789abcdef")), false)
+	f.Add([]byte(npzFile(f, "X", npyFile("'|u1'", "2, 3", false, "012345"), "y", npyFile("'|b1'", "2", false, "01"))), true)
 	if archive, err := os.ReadFile("testdata/types.npz"); err == nil {
 		f.Add(archive, true)
 	}

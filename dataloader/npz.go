@@ -53,7 +53,7 @@ func newNPZReader(name string, in Input) (*rowReader, error) {
 			return nil, fmt.Errorf("%s, array %s: %w", name, column, err)
 		}
 		a, err := newNPYArray(name+", array "+column, column, content)
-		if errors.Is(err, errNoDimension) {
+		if errors.Is(err, errScalar) {
 			continue
 		}
 		if err != nil {
@@ -86,9 +86,9 @@ func newNPYRows(name string, arrays []*npyArray) (*rowReader, error) {
 	return newFixedReader(name, columns, source)
 }
 
-func (s *npySource) place() string { return fmt.Sprintf("%s, record %d", s.name, s.record-1) }
+func (s *npySource) Position() string { return fmt.Sprintf("%s, record %d", s.name, s.record-1) }
 
-func (s *npySource) next() error {
+func (s *npySource) Next() error {
 	var end error // All arrays have the same length.
 	for _, a := range s.arrays {
 		if end = a.read(s.record); end != nil && !errors.Is(end, io.EOF) {
@@ -99,11 +99,11 @@ func (s *npySource) next() error {
 	return end
 }
 
-func (s *npySource) field(column int) field { return s.elements[column].field(s.record - 1) }
+func (s *npySource) Value(column int) Value { return s.elements[column].value(s.record - 1) }
 
-func (s *npySource) numbers(dst []float32, columns []int) (wrong int, err error) {
+func (s *npySource) Numbers(dst []float32, columns []int) (wrong int, err error) {
 	for i, column := range columns {
-		value := s.elements[column].field(s.record - 1)
+		value := s.elements[column].value(s.record - 1)
 		if dst[i], err = value.number(); err != nil {
 			return i, err
 		}

@@ -41,7 +41,7 @@ func (o ReadOptions) Validate() error {
 }
 
 // checkApplicable rejects options that the format would ignore.
-func (o ReadOptions) applyTo(name, format string) error {
+func (o ReadOptions) checkApplicable(name, format string) error {
 	switch {
 	case o.Sheet != "" && format != formatXLSX:
 		return fmt.Errorf("%s: read.sheet applies only to .xlsx files; remove it", name)
@@ -54,7 +54,7 @@ func (o ReadOptions) applyTo(name, format string) error {
 }
 
 // decimalMark returns the decimal mark that the options specify, or 0.
-func (o ReadOptions) mark() byte {
+func (o ReadOptions) decimalMark() byte {
 	return cmp.Or(o.Decimal, map[string]string{".": ",", ",": "."}[o.Thousands], "\x00")[0]
 }
 
@@ -105,7 +105,7 @@ func (f File) format() (string, error) {
 // AddConstants appends to the header the constant columns that the file does not store.
 func (l *layout) addConstants(constants []Constant) {
 	for _, c := range constants {
-		if _, stored := l.placeOf(c.Name); !stored {
+		if _, stored := l.lookup(c.Name); !stored {
 			l.header, l.constants = append(slices.Clip(l.header), c.Name), append(l.constants, c)
 		}
 	}
@@ -126,14 +126,14 @@ func (r *rowReader) fillConstants() error {
 		if err != nil {
 			return err
 		}
-		if place < 0 || r.fields[place].kind != absent {
+		if place < 0 || r.values[place].kind != Absent {
 			continue
 		}
-		value := field{kind: word, string: c.Value}
+		value := Value{kind: String, str: c.Value}
 		if c.Value == "" {
-			value.kind = missing
+			value.kind = Null
 		} else if c.Storage != StoreText && isJSONNumber(c.Value) {
-			value.kind = decimal
+			value.kind = Decimal
 		}
 		if err := r.fill(place, value); err != nil {
 			return err

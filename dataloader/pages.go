@@ -16,8 +16,8 @@ import (
 
 // columnReader decodes the values of one column to 64-bit words: the bits of a feature, a class index, or the values of
 // a category's terms. Each dictionary entry is converted once per row group, however many records use it.
-type parquetColumn struct {
-	place     int // index in the header
+type columnReader struct {
+	index     int // index in the header
 	leaf      *parquet.Column
 	logical   format.LogicalTypeValue // nil for plain numbers and bytes
 	edition   edition.Edition
@@ -28,12 +28,12 @@ type parquetColumn struct {
 	isOptional bool
 	layout     *layout // nil if the conversion does not depend on it
 	// convert computes the words of a value. An error means that the value is invalid.
-	translate func(v *parquet.Value, words []uint64) error
-	lists     [][]uint64 // indexed by the word, if values convert to a variable number of words
-	texts     []string   // indexed by the word, if the column is read as strings
-	words     []uint64   // output of the last readWords
-	wrong     []wrongValue
-	done      int // rows of words that are complete
+	convert func(v *parquet.Value, words []uint64) error
+	lists   [][]uint64 // indexed by the word, if values convert to a variable number of words
+	texts   []string   // indexed by the word, if the column is read as strings
+	words   []uint64   // output of the last readWords
+	invalid []invalidValue
+	done    int // rows of words that are complete
 
 	constant *Constant     // set instead of leaf for a column that the file does not store
 	elements *listElements // set for a list column, whose pages it reads
@@ -49,9 +49,9 @@ type parquetColumn struct {
 	others  parquet.ValueReader
 
 	dictionary parquet.Dictionary
-	translated []uint64 // words of each dictionary entry
+	converted  []uint64 // words of each dictionary entry
 	known      []bool   // which entries have been converted
-	lately     memo     // for values that are not in a dictionary
+	cache      Cache    // for values that are not in a dictionary
 	bits       [blockRows]uint64
 
 	values  []parquet.Value
@@ -59,53 +59,53 @@ type parquetColumn struct {
 }
 
 // invalidValue is a value that could not be converted, with its row in the output of readWords.
-type wrongValue struct {
+type invalidValue struct {
 	row int
 	err error
 }
 
 // setLeaf sets the leaf column to read and determines its logical type.
-func (c *parquetColumn) setLeaf(r *parquetReader, leaf *parquet.Column) {
+func (c *columnReader) setLeaf(r *parquetReader, leaf *parquet.Column) {
 	c.layout, c.leaf, c.edition = &r.layout, leaf, r.edition
 	if logical := leaf.Type().LogicalType(); logical != nil {
 		c.logical = logical.Value
 	} else if leaf.Type().Kind() == parquet.FixedLenByteArray && leaf.Type().Length() == 2 {
-		c.logical = r.halfFloats(leaf.Index())
+		c.logical = r.float16Type(leaf.Index())
 	}
 }
 
 // float16Type returns the logical type of a leaf column if it is Float16, or else nil. The library does not report that
 // type (parquet-go v0.32, schemaElementTypeOf).
-func (r *parquetReader) halfFloats(leaf int) format.LogicalTypeValue {
+func (r *parquetReader) float16Type(leaf int) format.LogicalTypeValue {
 	for _, element := range r.file.Metadata().Schema {
 		if !element.Type.Valid { // a group
 			continue
 		}
-		if half, ok := element.LogicalType.Value.(*format.Float16Type); ok && leaf == 0 {
-			return half
+		if set, ok := element.LogicalType.Value.(*format.Float16Type); ok && leaf == 0 {
+			return set
 		}
 		leaf--
 	}
 	return nil
 }
 
-func (c *parquetColumn) metadata(r *parquetReader) *format.ColumnMetaData {
+func (c *columnReader) metadata(r *parquetReader) *format.ColumnMetaData {
 	return &r.stored.RowGroups[r.group].Columns[c.leaf.Index()].MetaData
 }
 
 // load reads the column chunk of the current row group and validates its page headers. It returns the memory needed to
 // decode it.
-func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
-	defer recoverDamage(&err)
+func (c *columnReader) load(r *parquetReader) (decoded int64, err error) {
+	defer recoverCorruption(&err)
 	if c.elements != nil {
 		c.elements.rows = r.left
 		return c.elements.load(r)
 	}
-	first, size, err := locate(c.metadata(r), r.in.Size())
+	first, size, err := chunkRange(c.metadata(r), r.in.Size())
 	if err != nil {
 		return 0, err
 	}
-	c.stored.first, c.stored.data = first, sparse.Resize(c.stored.data, int(size))
+	c.stored.offset, c.stored.data = first, sparse.Resize(c.stored.data, int(size))
 	if _, err := r.in.ReadAt(c.stored.data, first); err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
@@ -141,7 +141,7 @@ func (c *parquetColumn) load(r *parquetReader) (decoded int64, err error) {
 	}
 	c.release()
 	c.pages = column.PagesFrom(&c.stored)
-	c.forget()
+	c.clearRetained()
 	return decoded, nil
 }
 
@@ -150,18 +150,18 @@ const listBytes = 48
 
 // maxRetained limits the lists or strings that a column retains for repeated values, in addition to those of its
 // dictionary.
-const maxKept = 1 << 16
+const maxRetained = 1 << 16
 
 // clearRetained drops the retained lists or strings, and the cached words that index them.
-func (c *parquetColumn) forget() {
+func (c *columnReader) clearRetained() {
 	if c.lists != nil || c.texts != nil {
-		c.lists, c.texts, c.lately = c.lists[:0], c.texts[:0], memo{}
+		c.lists, c.texts, c.cache = c.lists[:0], c.texts[:0], Cache{}
 		clear(c.known)
 	}
 }
 
 // release returns the memory of the current page to the library.
-func (c *parquetColumn) release() {
+func (c *columnReader) release() {
 	if c.page != nil {
 		parquet.Release(c.page)
 	}
@@ -170,15 +170,15 @@ func (c *parquetColumn) release() {
 
 // readWords decodes the next rows into c.words and lists invalid values in c.invalid. An error means that the file is
 // corrupt after the first c.done rows.
-func (c *parquetColumn) readWords(rows int) (err error) {
-	defer recoverDamage(&err)
+func (c *columnReader) readWords(rows int) (err error) {
+	defer recoverCorruption(&err)
 	if c.elements != nil {
 		return c.readLists(rows)
 	}
-	if len(c.texts) > maxKept || len(c.lists) > maxKept+len(c.known) {
-		c.forget()
+	if len(c.texts) > maxRetained || len(c.lists) > maxRetained+len(c.known) {
+		c.clearRetained()
 	}
-	c.words, c.wrong, c.done = sparse.Resize(c.words, rows*c.width), c.wrong[:0], 0
+	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
 	if c.constant != nil {
 		c.readConstant(rows)
 	}
@@ -188,8 +188,8 @@ func (c *parquetColumn) readWords(rows int) (err error) {
 				return err
 			}
 		}
-		if c.entries == nil && c.lately.numbers == nil {
-			c.lately = newMemo(c.width)
+		if c.entries == nil && c.cache.keys == nil {
+			c.cache = newCache(c.width)
 		}
 		n := min(c.left, rows-c.done)
 		words := c.words[c.done*c.width : (c.done+n)*c.width]
@@ -211,12 +211,12 @@ func (c *parquetColumn) readWords(rows int) (err error) {
 }
 
 // reject marks the value at an offset from c.done as invalid.
-func (c *parquetColumn) reject(place int, err error) {
-	c.wrong = append(c.wrong, wrongValue{c.done + place, err})
+func (c *columnReader) reject(place int, err error) {
+	c.invalid = append(c.invalid, invalidValue{c.done + place, err})
 	clear(c.words[(c.done+place)*c.width:][:c.width])
 }
 
-func (c *parquetColumn) nextPage() error {
+func (c *columnReader) nextPage() error {
 	c.release()
 	page, err := c.pages.ReadPage()
 	if err != nil {
@@ -242,12 +242,12 @@ func (c *parquetColumn) nextPage() error {
 }
 
 // useDictionary allocates words for the entries of a dictionary, plus a final entry for null.
-func (c *parquetColumn) useDictionary(dictionary parquet.Dictionary) {
+func (c *columnReader) useDictionary(dictionary parquet.Dictionary) {
 	if c.dictionary == dictionary {
 		return
 	}
 	c.dictionary = dictionary
-	c.translated = sparse.Resize(c.translated, (dictionary.Len()+1)*c.width)
+	c.converted = sparse.Resize(c.converted, (dictionary.Len()+1)*c.width)
 	c.known = sparse.Resize(c.known, dictionary.Len()+1)
 	clear(c.known)
 }
@@ -265,14 +265,14 @@ func withNulls(entries []int32, levels []byte, present byte, missing int32) []in
 }
 
 // readEntries decodes dictionary indexes, converting each entry on first use.
-func (c *parquetColumn) readEntries(words []uint64, entries []int32) {
+func (c *columnReader) readEntries(words []uint64, entries []int32) {
 	for i, entry := range entries {
 		if !c.known[entry] {
 			var v parquet.Value
 			if int(entry) < c.dictionary.Len() {
 				v = c.dictionary.Index(entry)
 			}
-			if err := c.translate(&v, c.translated[int(entry)*c.width:][:c.width]); err != nil {
+			if err := c.convert(&v, c.converted[int(entry)*c.width:][:c.width]); err != nil {
 				c.reject(i, err)
 				continue
 			}
@@ -281,12 +281,12 @@ func (c *parquetColumn) readEntries(words []uint64, entries []int32) {
 	}
 	if c.width == 1 {
 		for i, entry := range entries {
-			words[i] = c.translated[entry]
+			words[i] = c.converted[entry]
 		}
 		return
 	}
 	for i, entry := range entries {
-		copy(words[i*c.width:(i+1)*c.width], c.translated[int(entry)*c.width:])
+		copy(words[i*c.width:(i+1)*c.width], c.converted[int(entry)*c.width:])
 	}
 }
 
@@ -302,7 +302,7 @@ func numberBytes(kind parquet.Kind) int {
 }
 
 // readNumbers decodes rows of a page of packed numbers.
-func (c *parquetColumn) readNumbers(words []uint64, rows int) {
+func (c *columnReader) readNumbers(words []uint64, rows int) {
 	kind := c.leaf.Type().Kind()
 	size := numberBytes(kind)
 	data := c.numbers[:rows*size]
@@ -310,7 +310,7 @@ func (c *parquetColumn) readNumbers(words []uint64, rows int) {
 	if c.isFeature && c.isPlain() && !c.layout.markers.HasNumbers() {
 		for place := 0; place < rows; place++ {
 			read, err := plainFeatures(words[place:], data[place*size:], kind, c.isUnsigned())
-			if place += read; err != nil && !c.isMissing(words[place]) {
+			if place += read; err != nil && !c.isAllowedMissing(words[place]) {
 				c.reject(place, err)
 			}
 		}
@@ -326,25 +326,25 @@ func (c *parquetColumn) readNumbers(words []uint64, rows int) {
 			numbers[i] = binary.LittleEndian.Uint64(data[8*i:])
 		}
 	}
-	seen := c.lately.numbers
-	var single *[memoEntries]uint64 // the cache's words, in the common case of one word per value
+	seen := c.cache.keys
+	var single *[cacheSlots]uint64 // the cache's words, in the common case of one word per value
 	if c.width == 1 {
-		single = (*[memoEntries]uint64)(c.lately.words)
+		single = (*[cacheSlots]uint64)(c.cache.words)
 	}
 	for i, number := range numbers {
-		if entry := entryOf(number); single != nil && seen[entry] == number {
+		if entry := slotOf(number); single != nil && seen[entry] == number {
 			words[i] = single[entry]
 			continue
 		}
-		known, ok := c.lately.find(number, nil)
+		known, ok := c.cache.find(number, nil)
 		if !ok {
 			v := numberValue(kind, number)
-			if err := c.translate(&v, known); err != nil {
-				c.lately.forget(number)
+			if err := c.convert(&v, known); err != nil {
+				c.cache.invalidate(number)
 				c.reject(i, err)
 				continue
 			}
-			c.lately.keep(number, nil)
+			c.cache.store(number, nil)
 		}
 		copy(words[i*c.width:(i+1)*c.width], known)
 	}
@@ -381,17 +381,17 @@ func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool
 }
 
 // isAllowedMissing reports whether word is a missing number in an optional column.
-func (c *parquetColumn) isMissing(word uint64) bool {
+func (c *columnReader) isAllowedMissing(word uint64) bool {
 	return c.isOptional && math.IsNaN(float64(math.Float32frombits(uint32(word))))
 }
 
 // readOthers decodes rows of a page that has strings, nulls or an uncommon type.
-func (c *parquetColumn) readOthers(words []uint64, rows int) error {
+func (c *columnReader) readOthers(words []uint64, rows int) error {
 	c.values = sparse.Resize(c.values, rows)
 	for read := 0; read < rows; {
 		n, end := c.others.ReadValues(c.values[:rows-read])
 		for i := range c.values[:n] {
-			if err := c.translateOther(&c.values[i], words[read*c.width:(read+1)*c.width]); err != nil {
+			if err := c.convertCached(&c.values[i], words[read*c.width:(read+1)*c.width]); err != nil {
 				c.reject(read, err)
 			}
 			read++
@@ -404,18 +404,18 @@ func (c *parquetColumn) readOthers(words []uint64, rows int) error {
 }
 
 // convertCached is convert with a cache.
-func (c *parquetColumn) translateOther(v *parquet.Value, words []uint64) error {
-	number, text, common := identify(v)
+func (c *columnReader) convertCached(v *parquet.Value, words []uint64) error {
+	number, text, common := cacheKey(v)
 	if !common {
-		return c.translate(v, words)
+		return c.convert(v, words)
 	}
-	known, ok := c.lately.find(number, text)
+	known, ok := c.cache.find(number, text)
 	if !ok {
-		if err := c.translate(v, known); err != nil {
-			c.lately.forget(number)
+		if err := c.convert(v, known); err != nil {
+			c.cache.invalidate(number)
 			return err
 		}
-		c.lately.keep(number, text)
+		c.cache.store(number, text)
 	}
 	copy(words, known)
 	return nil

@@ -18,7 +18,7 @@ type pandasMetadata struct {
 }
 
 // readPandas returns the pandas metadata of a Parquet file, or the zero value.
-func readPandas(r blockReader) (metadata pandasMetadata) {
+func readPandas(r Reader) (metadata pandasMetadata) {
 	if p, ok := r.(*parquetReader); ok {
 		text, _ := p.file.Lookup("pandas")
 		_ = json.Unmarshal([]byte(text), &metadata) // The values can be read without it.
@@ -27,7 +27,7 @@ func readPandas(r blockReader) (metadata pandasMetadata) {
 }
 
 // annotate marks the index and the categorical columns.
-func (m *pandasMetadata) describe(columns []Column) {
+func (m *pandasMetadata) annotate(columns []Column) {
 	categorical := make(map[string]bool)
 	for _, c := range m.Columns {
 		categorical[c.FieldName] = c.Type == "categorical"

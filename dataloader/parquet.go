@@ -22,12 +22,12 @@ type parquetReader struct {
 	stored   *format.FileMetaData // see openFile
 	maxBytes int64                // memory limit for a row group
 
-	numbers []*parquetColumn // feature columns; a vector column provides several features
-	sources []numberSource   // one per feature
-	terms   []*parquetColumn // categorical columns, in the order of model.Keys
-	classes *parquetColumn   // nil if the label is numeric
-	values  [][]uint64       // words of each column in terms
-	texted  *textRows        // nil unless ReadStrings is used
+	numbers     []*columnReader // feature columns; a vector column provides several features
+	sources     []featureSource // one per feature
+	terms       []*columnReader // categorical columns, in the order of model.Keys
+	labelColumn *columnReader   // nil if the label is numeric
+	values      [][]uint64      // words of each column in terms
+	stringRows  *stringRows     // nil unless ReadStrings is used
 
 	group int   // index of the current row group
 	row   int64 // index in the file of the next row
@@ -35,14 +35,14 @@ type parquetReader struct {
 }
 
 // featureSource locates a feature: a column, and the index of a word in each of its rows.
-type numberSource struct {
-	*parquetColumn
+type featureSource struct {
+	*columnReader
 	word int
 }
 
 // NewReader reads the footer of a file. name is used in messages. The caller binds the layout next.
 func newParquetReader(name string, in Input) (*parquetReader, error) {
-	file, stored, err := openParquet(in)
+	file, stored, err := openFooter(in)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -50,14 +50,14 @@ func newParquetReader(name string, in Input) (*parquetReader, error) {
 	for _, column := range file.Root().Columns() {
 		names = append(names, column.Name())
 	}
-	r := &parquetReader{in: in, file: file, stored: stored, maxBytes: blockBytes(), group: -1}
+	r := &parquetReader{in: in, file: file, stored: stored, maxBytes: maxGroupBytes(), group: -1}
 	r.layout, err = newLayout(name, names)
 	r.layout.vectorLength = r.vectorLength
 	return r, err
 }
 
 // Columns implements tabular.Reader.
-func (r *parquetReader) columns() *layout { return &r.layout }
+func (r *parquetReader) Columns() *layout { return &r.layout }
 
 // errorAt prefixes err with the row and the column of a value.
 func (r *parquetReader) errorAt(column int, row int64, err error) error {
@@ -65,35 +65,35 @@ func (r *parquetReader) errorAt(column int, row int64, err error) error {
 }
 
 // ReadBlock implements tabular.Reader. It decodes column by column, and a block never spans row groups.
-func (r *parquetReader) read(b *block) error {
+func (r *parquetReader) ReadBlock(b *block) error {
 	for r.left == 0 {
 		if err := r.nextGroup(); err != nil {
 			return err
 		}
 	}
 	rows := int(min(r.left, blockRows))
-	for _, c := range r.chosen() {
+	for _, c := range r.activeColumns() {
 		if err := c.readWords(rows); err != nil {
-			return r.errorAt(c.place, r.row+int64(c.done), err)
+			return r.errorAt(c.index, r.row+int64(c.done), err)
 		}
 	}
-	r.makeBlock(b, rows)
-	err := r.leaveOut(b)
+	r.fillBlock(b, rows)
+	err := r.dropInvalid(b)
 	r.left -= int64(rows)
 	r.row += int64(rows)
 	return err
 }
 
 // dropInvalid removes the records that have an invalid value, as far as the bad-record limit allows.
-func (r *parquetReader) leaveOut(b *block) error {
+func (r *parquetReader) dropInvalid(b *block) error {
 	var wrong map[int]error
-	for _, c := range r.chosen() {
-		for _, w := range c.wrong {
+	for _, c := range r.activeColumns() {
+		for _, w := range c.invalid {
 			if wrong == nil {
 				wrong = make(map[int]error)
 			}
 			if wrong[w.row] == nil {
-				wrong[w.row] = &recordError{r.errorAt(c.place, r.row+int64(w.row), w.err), r.predicts(c.place)}
+				wrong[w.row] = &recordError{r.errorAt(c.index, r.row+int64(w.row), w.err), r.isLabel(c.index)}
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func (r *parquetReader) leaveOut(b *block) error {
 		return nil
 	}
 	for _, row := range slices.Sorted(maps.Keys(wrong)) {
-		if err := r.bad.leaveOut(r.row+int64(row), wrong[row]); err != nil {
+		if err := r.bad.skip(r.row+int64(row), wrong[row]); err != nil {
 			return err
 		}
 	}
@@ -110,7 +110,7 @@ func (r *parquetReader) leaveOut(b *block) error {
 }
 
 // fillBlock transposes the words of the columns into a block.
-func (r *parquetReader) makeBlock(b *block, rows int) {
+func (r *parquetReader) fillBlock(b *block, rows int) {
 	b.rows = rows
 	b.features = sparse.Resize(b.features, rows*len(r.sources))
 	for i, c := range r.sources {
@@ -125,14 +125,14 @@ func (r *parquetReader) makeBlock(b *block, rows int) {
 		}
 	}
 	b.classes = b.classes[:0]
-	if r.classes != nil {
-		for _, class := range r.classes.words {
+	if r.labelColumn != nil {
+		for _, class := range r.labelColumn.words {
 			b.classes = append(b.classes, int32(class))
 		}
 	}
 	b.keys, b.counts = b.keys[:0], b.counts[:0]
 	if r.categories.HasLists() {
-		r.appendLists(b)
+		r.appendListKeys(b)
 		return
 	}
 	for i, c := range r.terms {
@@ -142,7 +142,7 @@ func (r *parquetReader) makeBlock(b *block, rows int) {
 }
 
 // appendListKeys computes the keys of a block whose categories may be lists.
-func (r *parquetReader) appendLists(b *block) {
+func (r *parquetReader) appendListKeys(b *block) {
 	for row := range b.rows {
 		for i, c := range r.terms {
 			r.categories.Restore(i, c.lists[c.words[row]])
@@ -155,7 +155,7 @@ func (r *parquetReader) appendLists(b *block) {
 // nextGroup loads the next row group. It returns io.EOF after the last one.
 func (r *parquetReader) nextGroup() error {
 	if r.group < 0 {
-		if err := r.choose(); err != nil {
+		if err := r.initColumns(); err != nil {
 			return err
 		}
 	}
@@ -166,10 +166,10 @@ func (r *parquetReader) nextGroup() error {
 	if r.left = groups[r.group].NumRows; r.left == 0 { // The chunks of an empty group may have invalid offsets.
 		return nil
 	}
-	columns := slices.DeleteFunc(slices.Clone(r.chosen()), func(c *parquetColumn) bool { return c.constant != nil })
+	columns := slices.DeleteFunc(slices.Clone(r.activeColumns()), func(c *columnReader) bool { return c.constant != nil })
 	var stored int64
 	for _, c := range columns {
-		_, size, err := locate(c.metadata(r), r.in.Size())
+		_, size, err := chunkRange(c.metadata(r), r.in.Size())
 		if err != nil {
 			return r.groupError(c, err)
 		}
@@ -188,8 +188,8 @@ func (r *parquetReader) nextGroup() error {
 	return r.checkMemory(stored)
 }
 
-func (r *parquetReader) groupError(c *parquetColumn, err error) error {
-	return fmt.Errorf("%s, row group %d, column %s: %w", r.name, r.group, r.header[c.place], err)
+func (r *parquetReader) groupError(c *columnReader, err error) error {
+	return fmt.Errorf("%s, row group %d, column %s: %w", r.name, r.group, r.header[c.index], err)
 }
 
 func (r *parquetReader) checkMemory(needed int64) error {
@@ -201,46 +201,46 @@ func (r *parquetReader) checkMemory(needed int64) error {
 }
 
 // initColumns creates a columnReader for each column that the layout selects.
-func (r *parquetReader) choose() error {
+func (r *parquetReader) initColumns() error {
 	for i, place := range r.features {
-		if part, ok := r.parts[place]; ok {
-			r.sources = append(r.sources, numberSource{r.addVector(part, r.isMissing(i, missingNumber)), part.place})
+		if part, ok := r.elements[place]; ok {
+			r.sources = append(r.sources, featureSource{r.vectorReader(part, r.isAllowedMissing(i, missingNumber)), part.index})
 			continue
 		}
-		c := &parquetColumn{place: place, width: 1, isFeature: true, isOptional: r.isMissing(i, missingNumber)}
-		c.translate = c.translateNumber
-		if r.texted != nil {
-			c.toText()
+		c := &columnReader{index: place, width: 1, isFeature: true, isOptional: r.isAllowedMissing(i, missingNumber)}
+		c.convert = c.convertNumber
+		if r.stringRows != nil {
+			c.decodeAsStrings()
 		}
 		r.numbers = append(r.numbers, c)
-		r.sources = append(r.sources, numberSource{c, 0})
+		r.sources = append(r.sources, featureSource{c, 0})
 	}
 	for i := range r.categories.NumColumns() {
-		c := &parquetColumn{place: r.categories.Place(i)}
-		r.toTerms(c, i)
+		c := &columnReader{index: r.categories.Place(i)}
+		r.decodeAsTerms(c, i)
 		r.terms = append(r.terms, c)
 	}
 	r.values = make([][]uint64, len(r.terms))
 	if r.label >= 0 {
-		r.classes = &parquetColumn{place: r.label, width: 1}
-		r.toClasses(r.classes)
+		r.labelColumn = &columnReader{index: r.label, width: 1}
+		r.decodeAsClasses(r.labelColumn)
 	}
-	for _, c := range r.chosen() {
-		if err := r.locateValues(c); err != nil {
-			return fmt.Errorf("%s: column %s: %w", r.name, r.header[c.place], err)
+	for _, c := range r.activeColumns() {
+		if err := r.resolveColumn(c); err != nil {
+			return fmt.Errorf("%s: column %s: %w", r.name, r.header[c.index], err)
 		}
 	}
 	for i, c := range r.terms {
 		if c.elements != nil && r.separable[i] {
 			c.elements.separate = true
-			r.toTerms(&c.elements.parquetColumn, i)
+			r.decodeAsTerms(&c.elements.columnReader, i)
 		}
 	}
 	return nil
 }
 
 // convertNumber converts a value to the bits of a float32.
-func (c *parquetColumn) translateNumber(v *parquet.Value, words []uint64) error {
+func (c *columnReader) convertNumber(v *parquet.Value, words []uint64) error {
 	number, err := c.number(v)
 	if v.Kind() == parquet.ByteArray && err != nil && err != errMissing {
 		number, err = c.layout.number(string(v.ByteArray()))
@@ -248,27 +248,27 @@ func (c *parquetColumn) translateNumber(v *parquet.Value, words []uint64) error 
 	if err == nil && c.layout.markers.MissingNumber(number) {
 		number, err = missingNumber, errMissing
 	}
-	if words[0] = uint64(math.Float32bits(number)); c.isMissing(words[0]) {
+	if words[0] = uint64(math.Float32bits(number)); c.isAllowedMissing(words[0]) {
 		return nil
 	}
 	return err
 }
 
 // setTerms passes a value of categorical column i to the categories.
-func (r *parquetReader) setTerms(c *parquetColumn, i int, v *parquet.Value) error {
-	if r.naming[i] {
+func (r *parquetReader) setTerms(c *columnReader, i int, v *parquet.Value) error {
+	if r.nominal[i] {
 		if err := c.checkName(v); err != nil {
 			return err
 		}
 	}
-	return r.set(i, c.text(v))
+	return r.setCategory(i, c.text(v))
 }
 
 // decodeAsTerms makes c convert values to the term values of categorical column i.
-func (r *parquetReader) toTerms(c *parquetColumn, i int) {
+func (r *parquetReader) decodeAsTerms(c *columnReader, i int) {
 	if r.categories.HasLists() { // A value has a variable number of term values, so its word indexes c.lists.
 		c.width = 1
-		c.translate = func(v *parquet.Value, words []uint64) error {
+		c.convert = func(v *parquet.Value, words []uint64) error {
 			err := r.setTerms(c, i, v)
 			words[0] = uint64(len(c.lists))
 			c.lists = append(c.lists, slices.Clone(r.categories.Values(i)))
@@ -277,7 +277,7 @@ func (r *parquetReader) toTerms(c *parquetColumn, i int) {
 		return
 	}
 	c.width = len(r.categories.Values(i))
-	c.translate = func(v *parquet.Value, words []uint64) error {
+	c.convert = func(v *parquet.Value, words []uint64) error {
 		err := r.setTerms(c, i, v)
 		copy(words, r.categories.Values(i))
 		return err
@@ -285,8 +285,8 @@ func (r *parquetReader) toTerms(c *parquetColumn, i int) {
 }
 
 // decodeAsClasses makes c convert values to class indexes.
-func (r *parquetReader) toClasses(c *parquetColumn) {
-	c.translate = func(v *parquet.Value, words []uint64) error {
+func (r *parquetReader) decodeAsClasses(c *columnReader) {
+	c.convert = func(v *parquet.Value, words []uint64) error {
 		text, err := r.class(c.text(v))
 		if err != nil {
 			return err
@@ -298,12 +298,12 @@ func (r *parquetReader) toClasses(c *parquetColumn) {
 }
 
 // resolveColumn finds the leaf that holds a column's values, or returns an error if its type is unsupported.
-func (r *parquetReader) locateValues(c *parquetColumn) error {
-	if c.constant = r.constantAt(c.place); c.constant != nil {
+func (r *parquetReader) resolveColumn(c *columnReader) error {
+	if c.constant = r.constantAt(c.index); c.constant != nil {
 		c.layout, c.edition = &r.layout, r.edition
 		return nil
 	}
-	column := r.file.Root().Columns()[c.place]
+	column := r.file.Root().Columns()[c.index]
 	repeated, elements, err := listShape(column)
 	switch {
 	case err != nil:
@@ -313,20 +313,20 @@ func (r *parquetReader) locateValues(c *parquetColumn) error {
 	case c.isFeature:
 		return errList
 	default:
-		c.elements = newListElements(r, c.place, repeated, elements)
+		c.elements = newListElements(r, c.index, repeated, elements)
 		c.layout, c.leaf = &r.layout, elements
 		if c.isVector {
-			c.elements.toNumbers()
+			c.elements.decodeAsNumbers()
 		}
 	}
 	return nil
 }
 
 // activeColumns returns the readers of all selected columns.
-func (r *parquetReader) chosen() []*parquetColumn {
+func (r *parquetReader) activeColumns() []*columnReader {
 	all := append(r.numbers[:len(r.numbers):len(r.numbers)], r.terms...)
-	if r.classes != nil {
-		all = append(all, r.classes)
+	if r.labelColumn != nil {
+		all = append(all, r.labelColumn)
 	}
 	return all
 }

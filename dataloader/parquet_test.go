@@ -31,7 +31,7 @@ func openBytes(content []byte) Opener {
 
 // testdata/types.parquet was written by pyarrow 26.0.1 with three row groups, zstd, dictionaries and checksums.
 // types.csv contains the same records, and both must yield bit-identical tables.
-func TestParquetAndCSVAreOneTable(t *testing.T) {
+func TestParquetMatchesCSV(t *testing.T) {
 	for name, d := range map[string]Description{
 		"classes":             {Label: "label", Categories: []string{"city", "hour(when) * city", "month(day)", "bin(double, 10)"}, Ignore: []string{"int8"}},
 		"numbers":             {Label: "double", Predict: "number", Ignore: []string{"city", "when", "day", "label"}},
@@ -52,8 +52,8 @@ func TestParquetAndCSVAreOneTable(t *testing.T) {
 					t.Fatal(err)
 				}
 				schemas = append(schemas, train.Schema)
-				for _, half := range []Dataset{train, test} {
-					table, err := Open(t.Context(), openFile, half)
+				for _, set := range []Dataset{train, test} {
+					table, err := Open(t.Context(), openFile, set)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -70,7 +70,7 @@ func TestParquetAndCSVAreOneTable(t *testing.T) {
 	}
 }
 
-func TestTextsOfAColumn(t *testing.T) {
+func TestReadTextsMatchesAcrossFormats(t *testing.T) {
 	read := func(file string) (texts []string) {
 		d := Dataset{Files: []File{{Path: filepath.Join("testdata", file)}}, Selection: &Selection{From: 10, Test: true}}
 		err := ReadTexts(t.Context(), openFile, d, []string{"when", "city"}, func(fields []string) error {
@@ -87,7 +87,7 @@ func TestTextsOfAColumn(t *testing.T) {
 	}
 }
 
-func TestWrongParquetFilesAreNamed(t *testing.T) {
+func TestInvalidParquetIsRejected(t *testing.T) {
 	whole, err := os.ReadFile("testdata/types.parquet")
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestWrongParquetFilesAreNamed(t *testing.T) {
 		{"empty", nil, ignored, "a.parquet is empty"},
 		{"no middle", append(slices.Clip(whole[:500]), whole[2000:]...), ignored, "a.parquet, row group 0, column "},
 		{"text", whole, ignored[1:], `a.parquet, row 0 (row group 0): column city: "Oslo" is not a number`},
-		{"missing value", numbers(t, 100, 70), nil, "a.parquet, row 70 (row group 2): column x: the value is missing"},
+		{"missing value", numbersFile(t, 100, 70), nil, "a.parquet, row 70 (row group 2): column x: the value is missing"},
 		{"time", whole, slices.Concat(ignored[:1], ignored[2:]), "column when: expected a number, got a timestamp"},
 		{"list", whole, slices.Concat(ignored[:3], ignored[4:]), "a.parquet: column list: expected a number, got a list; add the column to 'ignore', or add"},
 		{"no such column", whole, []string{"cty"}, `a.parquet has no column "cty" (did you mean "city"?`},
@@ -119,7 +119,7 @@ func TestWrongParquetFilesAreNamed(t *testing.T) {
 
 func TestRecordsAsText(t *testing.T) {
 	for _, file := range []string{"types.csv", "types.parquet"} {
-		columns, rows := firstTexts(t, filepath.Join("testdata", file), 3)
+		columns, rows := firstStrings(t, filepath.Join("testdata", file), 3)
 		if len(rows) != 3 {
 			t.Fatalf("%s: %d records", file, len(rows))
 		}
@@ -138,7 +138,7 @@ type numberRow struct {
 }
 
 // numbersFile returns a Parquet file with row groups of 30 rows, in which x is null in the row missing.
-func numbers(t testing.TB, rows, missing int) []byte {
+func numbersFile(t testing.TB, rows, missing int) []byte {
 	t.Helper()
 	return numbersInGroups(t, rows, missing, 30)
 }
@@ -200,7 +200,7 @@ func BenchmarkReadParquet(b *testing.B) {
 		}
 		r.classify = func(string) (int32, error) { return 0, nil }
 		for err == nil {
-			err = r.read(&into)
+			err = r.ReadBlock(&into)
 		}
 		if !errors.Is(err, io.EOF) {
 			b.Fatal(err)
@@ -210,7 +210,7 @@ func BenchmarkReadParquet(b *testing.B) {
 }
 
 func parquetFiles(t testing.TB) [][]byte {
-	files := [][]byte{numbers(t, 70, -1), numbers(t, 0, -1), listFile(t, parquet.Repeated(parquet.String()), someLists(30))}
+	files := [][]byte{numbersFile(t, 70, -1), numbersFile(t, 0, -1), listFile(t, parquet.Repeated(parquet.String()), randomLists(30))}
 	for _, name := range []string{"types.parquet", "lists.parquet"} {
 		whole, err := os.ReadFile(filepath.Join("testdata", name))
 		if err != nil {
@@ -256,7 +256,7 @@ func checkParquet(t *testing.T, content []byte) {
 	}
 	for {
 		var b block
-		err := r.read(&b)
+		err := r.ReadBlock(&b)
 		if err != nil {
 			if !errors.Is(err, io.EOF) && !strings.HasPrefix(err.Error(), "fuzz.parquet") {
 				t.Errorf("the error does not name the file: %v", err)

@@ -20,7 +20,7 @@ import (
 // listElements decodes the elements of a list column. The enclosing columnReader assembles them into words for whole
 // lists.
 type listElements struct {
-	parquetColumn
+	columnReader
 	present int   // lowest definition level at which an entry is an element, possibly null
 	rows    int64 // unread rows in the current row group
 	// separate means that each element is converted to term values independently. Otherwise the elements are strings,
@@ -28,12 +28,12 @@ type listElements struct {
 	separate bool
 
 	// State of the list that is being read, if any.
-	begun    bool
-	first    bool     // The list has no element yet.
-	joined   []byte   // the list as a string
-	values   []uint64 // words of the finished lists and then of this one, each preceded by its length
-	begin    int      // offset of this list in values
-	unusable error    // set if the list is invalid
+	started bool
+	first   bool     // The list has no element yet.
+	joined  []byte   // the list as a string
+	values  []uint64 // words of the finished lists and then of this one, each preceded by its length
+	begin   int      // offset of this list in values
+	err     error    // set if the list is invalid
 }
 
 // listShape returns the repeated node of a list column and its element leaf. Both are nil for a scalar column. It
@@ -51,7 +51,7 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 	}
 	switch annotation.(type) {
 	case *format.MapType:
-		if !holdsKeys(column) {
+		if !hasOnlyKeys(column) {
 			return nil, nil, nestedError("maps")
 		}
 	case *format.ListType:
@@ -74,7 +74,7 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 }
 
 // hasOnlyKeys reports whether a map has keys but no values, which makes it a list.
-func holdsKeys(column *parquet.Column) bool {
+func hasOnlyKeys(column *parquet.Column) bool {
 	fields := column.Columns()
 	return len(fields) == 1 && len(fields[0].Columns()) == 1
 }
@@ -85,9 +85,9 @@ func nestedError(what string) error {
 
 // newListElements returns a reader for the elements of a list column.
 func newListElements(r *parquetReader, place int, repeated, leaf *parquet.Column) *listElements {
-	l := &listElements{parquetColumn: parquetColumn{place: place, width: 1}, present: repeated.MaxDefinitionLevel()}
+	l := &listElements{columnReader: columnReader{index: place, width: 1}, present: repeated.MaxDefinitionLevel()}
 	l.setLeaf(r, leaf)
-	l.toText()
+	l.decodeAsStrings()
 	return l
 }
 
@@ -106,9 +106,9 @@ func rowsAhead(repetition []byte, rows int) (entries, begun int) {
 }
 
 // readLists implements readWords for a list column.
-func (c *parquetColumn) readLists(rows int) error {
+func (c *columnReader) readLists(rows int) error {
 	l := c.elements
-	c.words, c.wrong, c.done = sparse.Resize(c.words, rows*c.width), c.wrong[:0], 0
+	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
 	c.lists, c.texts, l.values = c.lists[:0], c.texts[:0], l.values[:0]
 	for missing := rows; ; {
 		if l.left == 0 && l.unread > 0 {
@@ -139,23 +139,23 @@ func (c *parquetColumn) readLists(rows int) error {
 }
 
 // readElements adds the next entries of a page to their lists.
-func (c *parquetColumn) readElements(entries int) error {
+func (c *columnReader) readElements(entries int) error {
 	l := c.elements
 	repetition, definition := l.page.RepetitionLevels(), l.page.DefinitionLevels()
 	from := len(repetition) - l.left
 	if err := l.readWords(entries); err != nil {
 		return err
 	}
-	wrong := l.wrong
+	wrong := l.invalid
 	for i, word := range l.words {
 		if repetition[from+i] == 0 {
 			c.endList()
 			l.beginList()
-		} else if !l.begun {
+		} else if !l.started {
 			return errors.New("the file is damaged: the first row starts inside a list")
 		}
 		if len(wrong) > 0 && wrong[0].row == i {
-			l.unusable, wrong = wrong[0].err, wrong[1:]
+			l.err, wrong = wrong[0].err, wrong[1:]
 		} else if int(definition[from+i]) >= l.present {
 			l.add(word)
 		}
@@ -164,7 +164,7 @@ func (c *parquetColumn) readElements(entries int) error {
 }
 
 func (l *listElements) beginList() {
-	l.begun, l.first, l.unusable = true, true, nil
+	l.started, l.first, l.err = true, true, nil
 	l.joined = l.joined[:0]
 	l.begin = len(l.values)
 	l.values = append(l.values, 0)
@@ -174,7 +174,7 @@ func (l *listElements) beginList() {
 func (l *listElements) add(word uint64) {
 	if l.isFeature {
 		if len(l.values)-l.begin > maxColumns {
-			l.unusable = fmt.Errorf("the list has more than %d values", maxColumns)
+			l.err = fmt.Errorf("the list has more than %d values", maxColumns)
 			return
 		}
 		l.values = append(l.values, word)
@@ -183,7 +183,7 @@ func (l *listElements) add(word uint64) {
 	if l.separate {
 		values := l.lists[word][1:]
 		if len(l.values)-l.begin+len(values) > model.MaxListValues+1 {
-			l.unusable = fmt.Errorf("the list has more than %d values", model.MaxListValues)
+			l.err = fmt.Errorf("the list has more than %d values", model.MaxListValues)
 			return
 		}
 		l.values = append(l.values, values...)
@@ -191,7 +191,7 @@ func (l *listElements) add(word uint64) {
 	}
 	text := l.texts[word]
 	if len(l.joined)+len(text) >= maxRecordBytes {
-		l.unusable = fmt.Errorf("the list is larger than %d MiB", maxRecordBytes>>20)
+		l.err = fmt.Errorf("the list is larger than %d MiB", maxRecordBytes>>20)
 		return
 	}
 	if !l.first {
@@ -202,14 +202,14 @@ func (l *listElements) add(word uint64) {
 }
 
 // endList computes the words of the current list, if there is one.
-func (c *parquetColumn) endList() {
+func (c *columnReader) endList() {
 	l := c.elements
-	if !l.begun {
+	if !l.started {
 		return
 	}
-	l.begun = false
+	l.started = false
 	words := c.words[c.done*c.width : (c.done+1)*c.width]
-	err := l.unusable
+	err := l.err
 	if c.isVector {
 		err = cmp.Or(err, c.endVector(words))
 	} else if l.separate {
@@ -222,7 +222,7 @@ func (c *parquetColumn) endList() {
 			l.joined = l.joined[:0]
 		}
 		text := parquet.ByteArrayValue(l.joined)
-		err = cmp.Or(err, c.translate(&text, words))
+		err = cmp.Or(err, c.convert(&text, words))
 	}
 	if err != nil {
 		c.reject(0, err)

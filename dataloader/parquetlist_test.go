@@ -21,12 +21,12 @@ import (
 // testdata/lists.parquet was written by pyarrow 12.0.1, which splits lists across pages. It has three row groups, zstd,
 // and dictionaries for strings and dates. lists.jsonl contains the same records, including null lists, empty lists and
 // null elements.
-func TestListsOfParquetAreThoseOfText(t *testing.T) {
-	columns, rows := firstTexts(t, "testdata/lists.jsonl", 100)
+func TestParquetListsMatchTextFormats(t *testing.T) {
+	columns, rows := firstStrings(t, "testdata/lists.jsonl", 100)
 	var text bytes.Buffer
 	w := csv.NewWriter(&text)
 	w.WriteAll(append([][]string{columns}, rows...)) // to memory: cannot fail
-	table := write(t, "lists.csv", text.String()).Path
+	table := writeFile(t, "lists.csv", text.String()).Path
 	for name, d := range map[string]Description{
 		"each value":        {Categories: []string{"each(tags)", "each(ids)", "each(days)", "each(prices)"}},
 		"crosses":           {Categories: []string{"each(tags) * label", "bin(x, 4) * each(ids)"}, Label: "prices", Ignore: []string{"days"}, BadRecords: 30},
@@ -48,12 +48,12 @@ func TestListsOfParquetAreThoseOfText(t *testing.T) {
 					want = got
 				}
 				if !reflect.DeepEqual(got, want) {
-					t.Errorf("%s: %+v\n%+v\ndiffers from\n%+v\n%+v", path, got.schema, got.halves[0], want.schema, want.halves[0])
+					t.Errorf("%s: %+v\n%+v\ndiffers from\n%+v\n%+v", path, got.schema, got.sets[0], want.schema, want.sets[0])
 				}
 			}
 		})
 	}
-	if _, got := firstTexts(t, "testdata/lists.parquet", 100); len(got) != 60 || !reflect.DeepEqual(got, rows) {
+	if _, got := firstStrings(t, "testdata/lists.parquet", 100); len(got) != 60 || !reflect.DeepEqual(got, rows) {
 		t.Errorf("texts differ:\n%q\n%q", got, rows)
 	}
 }
@@ -95,7 +95,7 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 }
 
 // randomLists returns deterministic lists of 0 to 4 strings, with an occasional long one.
-func someLists(records int) [][]string {
+func randomLists(records int) [][]string {
 	lists := make([][]string, records)
 	for i := range lists {
 		for j := range i % 5 * (1 + i%97/96*200) {
@@ -105,15 +105,15 @@ func someLists(records int) [][]string {
 	return lists
 }
 
-func TestSchemasOfLists(t *testing.T) {
-	lists := someLists(1000)
+func TestParquetListSchemas(t *testing.T) {
+	lists := randomLists(1000)
 	text := "tags,label\n"
 	for i, list := range lists {
 		text += fmt.Sprintf("%s,%d\n", strings.Join(list, "|"), i)
 	}
 	d := Description{Label: "label", Predict: "number", Holdout: 0.3}
 	for _, categories := range [][]string{{"each(tags)"}, {"tags"}} {
-		d.Categories, d.Files = categories, []File{write(t, "lists.csv", text)}
+		d.Categories, d.Files = categories, []File{writeFile(t, "lists.csv", text)}
 		want := load(t, d)
 		words := parquet.String()
 		for name, tags := range map[string]parquet.Node{
@@ -138,7 +138,7 @@ func TestSchemasOfLists(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoListIsNamed(t *testing.T) {
+func TestUnsupportedNestedTypesAreRejected(t *testing.T) {
 	text, number := parquet.String(), parquet.Leaf(parquet.Int64Type)
 	structure := parquet.Group{"a": text, "b": text}
 	const useless = ", but only scalars and lists of scalars are supported; list the column under 'ignore'"
@@ -227,7 +227,7 @@ func BenchmarkReadParquetLists(b *testing.B) {
 						b.Fatal(err)
 					}
 					for err == nil {
-						err = r.read(&into)
+						err = r.ReadBlock(&into)
 					}
 					if !errors.Is(err, io.EOF) {
 						b.Fatal(err)

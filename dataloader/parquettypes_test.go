@@ -27,9 +27,9 @@ func typedFile(t *testing.T, records int) []byte {
 	rows := make([]record, records)
 	for i := range rows {
 		r := &rows[i]
-		var half [1]uint16
-		kernel.ToFloat16(half[:], []float32{float32(i) / 4})
-		binary.LittleEndian.PutUint16(r.Half[:], half[0])
+		var set [1]uint16
+		kernel.ToFloat16(set[:], []float32{float32(i) / 4})
+		binary.LittleEndian.PutUint16(r.Half[:], set[0])
 		r.ID, r.Y = [16]byte{0x00, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, byte(i % 3)}, int64(i%2)
 		copy(r.Code[:], []string{"FRA", "OSLO"}[i%2])
 		r.Hash = [4]byte{0xff, 0xfe, byte(i % 2)}
@@ -51,7 +51,7 @@ func typedFile(t *testing.T, records int) []byte {
 	return withFooter(t, content.Bytes(), metadata)
 }
 
-func TestTypesOfBytesInParquet(t *testing.T) {
+func TestFixedLengthByteArrayTypes(t *testing.T) {
 	content := typedFile(t, 60)
 	for e, want := range map[edition.Edition]string{
 		edition.First:  "0034|00112233445566778899aabbccddee01|4f534c4f|fffe0100",

@@ -49,14 +49,14 @@ func (p Plan) Epoch(t uint64) int { return int(t / p.stepsPerEpoch()) }
 // Count returns the number of records that all replicas together use in training step t. It is the divisor of their
 // summed gradients.
 func (p Plan) Count(t uint64) int {
-	first, end := p.window(t)
+	first, end := p.stepRange(t)
 	return end - first
 }
 
 // Draw returns the indexes of a replica's records in training step t, possibly none. It reuses dst if that is large
 // enough.
 func (p Plan) Draw(dst []int, t uint64, replica int) []int {
-	from, to := p.places(t, replica)
+	from, to := p.replicaRange(t, replica)
 	dst = dst[:0]
 	if p.InOrder {
 		for i := from; i < to; i++ {
@@ -75,8 +75,8 @@ func (p Plan) Draw(dst []int, t uint64, replica int) []int {
 }
 
 // replicaRange returns the positions [from, to), in the epoch's order, that a replica uses in training step t.
-func (p Plan) places(t uint64, replica int) (from, to int) {
-	first, end := p.window(t)
+func (p Plan) replicaRange(t uint64, replica int) (from, to int) {
+	first, end := p.stepRange(t)
 	count := end - first
 	// For a full step this is first + replica·Batch up to first + (replica+1)·Batch.
 	return first + count*replica/p.Replicas, first + count*(replica+1)/p.Replicas
@@ -117,7 +117,7 @@ func (p Plan) stepsPerEpoch() uint64 {
 }
 
 // stepRange returns the positions [first, end) of training step t in the epoch's order.
-func (p Plan) window(t uint64) (first, end int) {
+func (p Plan) stepRange(t uint64) (first, end int) {
 	perStep := p.Replicas * p.Batch
 	first = int(t%p.stepsPerEpoch()) * perStep
 	return first, first + min(perStep, p.Records-first)

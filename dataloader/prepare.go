@@ -37,11 +37,11 @@ func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ 
 	var evidence dialect.Evidence
 	budget := searchBytes
 	for i, f := range files {
-		samples[i] = fileSample{Preparation: p, name: nameOf(f.Path), options: f.options(), log: log}
-		if evidence == (dialect.Evidence{}) && p.mark() == 0 {
+		samples[i] = fileSample{Preparation: p, name: baseName(f.Path), options: f.options(), log: log}
+		if evidence == (dialect.Evidence{}) && p.decimalMark() == 0 {
 			samples[i].budget = &budget
 		}
-		if err := samples[i].take(ctx, open, f, len(files) > 1); err != nil {
+		if err := samples[i].read(ctx, open, f, len(files) > 1); err != nil {
 			return nil, nil, err
 		}
 		evidence.Add(samples[i].columns)
@@ -82,7 +82,7 @@ type fileSample struct {
 }
 
 // read samples a file, if its format needs that, and validates the user's options against the format.
-func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings bool) error {
+func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings bool) error {
 	format, err := f.format()
 	if err != nil {
 		return fmt.Errorf("data: %w", err)
@@ -91,14 +91,14 @@ func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings 
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
 		bare := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet}}
-		in, err := openInput(ctx, open, bare, rules{edition: edition.Newest, header: s.Header})
+		in, err := openInput(ctx, open, bare, rules{edition: edition.Newest, givenHeader: s.Header})
 		if err != nil {
 			return err
 		}
 		defer in.close()
 		in.sample = s
-		r, err := in.decoder()
-		if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+		r, err := in.newReader()
+		if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 			return nil
 		}
 		if err != nil {
@@ -108,7 +108,7 @@ func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings 
 			format, s.options.Format = in.unpacked, in.unpacked
 		}
 		if slices.Contains(formatsWithHeader, format) {
-			s.header = slices.Clone(r.columns().header)
+			s.header = slices.Clone(r.Columns().header)
 		}
 		if s.budget != nil && s.columns != nil && s.separator != ',' {
 			s.searchMark(ctx, r)
@@ -118,7 +118,7 @@ func (s *fileSample) take(ctx context.Context, open Opener, f File, hasSiblings 
 		s.log.add("%s: key=value directories are not read as columns for the format %s; store the values in the files", s.name, format)
 		s.options.Constants = nil
 	}
-	return s.applyTo(s.name, format)
+	return s.checkApplicable(s.name, format)
 }
 
 // Limits on the sample of a text file.
@@ -131,8 +131,8 @@ const (
 
 // searchMark extends the sample until a value reveals the decimal mark. Otherwise a late 1.200 would be read as a
 // fraction in a file that starts with integers.
-func (s *fileSample) searchMark(ctx context.Context, r blockReader) {
-	markers := r.columns().markers
+func (s *fileSample) searchMark(ctx context.Context, r Reader) {
+	markers := r.Columns().markers
 	hasMark := func(value string) bool { return strings.ContainsAny(value, ".,") }
 	for n := 0; *s.budget > 0; n++ {
 		if n%sampleRecords == 0 {
@@ -141,7 +141,7 @@ func (s *fileSample) searchMark(ctx context.Context, r blockReader) {
 				return
 			}
 		}
-		fields, err := r.texts()
+		fields, err := r.ReadStrings()
 		if bad := (*recordError)(nil); err != nil && !errors.As(err, &bad) {
 			return // The full pass reports the error.
 		}
@@ -175,7 +175,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 	if err == nil {
 		head = head[:strings.LastIndexByte(head, '\n')+1]
 	}
-	markers, candidates := rules.markers(), dialect.Separators
+	markers, candidates := rules.missingMarkers(), dialect.Separators
 	missing := func(value string) bool { return markers.Missing(value, true) }
 	if o.Separator = s.ReadOptions.separator(); isSheet {
 		o.Separator = ","
@@ -190,7 +190,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 	}
 	if s.SkipRows != nil {
 		o.SkipLines = max(o.SkipLines, *s.SkipRows)
-	} else if rules.header == nil {
+	} else if rules.givenHeader == nil {
 		rest, _ := io.ReadAll(o.lines(strings.NewReader(head))) // Reading from memory cannot fail.
 		if skip, separator := dialect.FindHeader(string(rest), candidates, missing); skip > 0 {
 			o.SkipLines, o.Separator = skip, string(separator)
@@ -198,15 +198,15 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 		}
 	}
 	r, err := newCSVReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
-	if err != nil || isSheet && s.mark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
+	if err != nil || isSheet && s.decimalMark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
-	r.edition, s.separator, s.header, s.columns = rules.edition, r.text.separator, r.header, make([]dialect.Column, len(r.header))
+	r.edition, s.separator, s.header, s.columns = rules.edition, r.scanner.separator, r.header, make([]dialect.Column, len(r.header))
 	for i := range s.columns {
 		s.columns[i].Separator = s.separator
 	}
 	for ; s.sampled < sampleRecords; s.sampled++ {
-		fields, err := r.texts()
+		fields, err := r.ReadStrings()
 		if bad := (*recordError)(nil); err != nil && !errors.As(err, &bad) {
 			break
 		}
@@ -229,7 +229,7 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 	example := ""
 	for i := range s.columns {
 		d := s.columns[i].Infer(evidence)
-		if mark := s.mark(); mark != 0 {
+		if mark := s.decimalMark(); mark != 0 {
 			d = s.columns[i].Given(mark)
 		}
 		indexes, names := &s.options.DecimalPoint, &points

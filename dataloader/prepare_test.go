@@ -26,7 +26,7 @@ func FuzzPrepare(f *testing.F) {
 
 func TestReadRecordsInfersInOnePass(t *testing.T) {
 	var got, notes []string
-	file := write(t, "a.csv", "Rents\n\ncity;area\nBonn;44,8\n")
+	file := writeFile(t, "a.csv", "Rents\n\ncity;area\nBonn;44,8\n")
 	err := ReadRecordsWithNotes(t.Context(), openFile, file.Path, []string{"area"}, false, func(note string) { notes = append(notes, note) },
 		func(fields []string, _ func(int, error) error) error { got = append(got, fields...); return nil })
 	if err != nil || !slices.Equal(got, []string{"44.8"}) || len(notes) != 2 || strings.Contains(notes[1], "set read") {
@@ -36,14 +36,14 @@ func TestReadRecordsInfersInOnePass(t *testing.T) {
 
 func TestInspectReportsARowOfTotals(t *testing.T) {
 	for content, want := range map[string]int{"a,1\nb,2\nTotal:,3\n,\n": 1, "Total,1\na,2\nTotal,3\n": 0, "Total,1\na,2\n": 0} {
-		p, err := Inspect(t.Context(), openFile, []string{write(t, "a.csv", "name,x\n"+content).Path}, 0)
+		p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", "name,x\n"+content).Path}, 0)
 		if err != nil || len(p.Notes) != want {
 			t.Errorf("%q: got %+v, error %v", content, p, err)
 		}
 	}
 }
 
-func TestPreparedImagesKeepTheDigestOfTheirLabels(t *testing.T) {
+func TestPrepareKeepsIDXLabelDigest(t *testing.T) {
 	files, _, err := Preparation{}.Prepare(t.Context(), openFile, []File{{Path: "a-images-idx3-ubyte"}, {Path: "a-labels-idx1-ubyte", SHA256: "aa"}})
 	if err != nil {
 		t.Fatal(err)

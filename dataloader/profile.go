@@ -23,39 +23,39 @@ type columnProfiler struct {
 	// marked counts the missing-value markers. placeholders counts the strings that denote a missing value only among
 	// numbers and times, and are ordinary values in a string column.
 	marked, placeholders map[string]int
-	ofWords              bool
+	isText               bool
 	values               valueCounter
 	present              int // records with a value
 	numbers              int // records with a number
-	unread               int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
+	misformatted         int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
 	notation             notation
 	times                timeProfiler
 	stamps               timeProfiler // numbers that are also times, such as 20060102
 	words                int          // total words in all strings
 	lists                int          // records with a string that contains |
-	vectors              vectorLists
-	whole                bool // All numbers are integers.
+	vectors              listStats
+	allIntegers          bool // All numbers are integers.
 	padded               bool // Some number has a leading zero.
-	shape                kind // List or Nested, if the file declares it
+	shape                Kind // List or Nested, if the file declares it
 	// Errors for the first value that is not a number, and the first that is not a time.
-	noNumber, noTime string
-	decimalAdvice    string // see tabular.Layout.DecimalAdvice
+	firstNonNumber, firstNonTime string
+	decimalAdvice                string // see tabular.Layout.DecimalAdvice
 
-	min, max float64
-	moments  moments
-	spread   evenSample // sample for the histogram
-	extent   rangeSketch
-	sample   []uint64
+	min, max  float64
+	moments   moments
+	histogram evenSample // sample for the histogram
+	extent    rangeSketch
+	sample    []uint64
 	// sampleNumbers is parallel to sample.
 	sampleNumbers []float64
 }
 
 func newColumnProfiler(name string, columns int, markers *model.Markers) columnProfiler {
-	limit := min(maxSpread, maxSampledValues/columns)
+	limit := min(maxHistogramSample, maxSampledValues/columns)
 	return columnProfiler{
-		spread: evenSample{limit: limit}, times: newTimeProfiler(limit), stamps: newTimeProfiler(limit),
+		histogram: evenSample{limit: limit}, times: newTimeProfiler(limit), stamps: newTimeProfiler(limit),
 		markers: markers, marked: make(map[string]int), placeholders: make(map[string]int),
-		name: name, whole: true, extent: newRangeSketch(columns),
+		name: name, allIntegers: true, extent: newRangeSketch(columns),
 		min: math.Inf(1), max: math.Inf(-1), values: newValueCounter(columns),
 	}
 }
@@ -67,10 +67,10 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 	case text == "":
 		return
 	case c.markers.Missing(text, false):
-		count(c.marked, text)
+		increment(c.marked, text)
 		return
 	case c.markers.Placeholder(text):
-		count(c.placeholders, text)
+		increment(c.placeholders, text)
 		return
 	}
 	c.present++
@@ -78,24 +78,24 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 	isTime := c.times.count() > c.numbers && c.times.add(text) // A value of only digits follows the majority of the column.
 	isNumber := !isTime && c.addNumber(text)
 	if !isNumber {
-		c.missNumber(text, at)
+		c.addNonNumber(text, at)
 		isTime = isTime || c.times.add(text)
 	}
-	if !isTime && c.noTime == "" {
+	if !isTime && c.firstNonTime == "" {
 		_, err := datetime.Parse(text, datetime.Plain)
-		c.noTime = at(err)
+		c.firstNonTime = at(err)
 	}
 	if !isTime && !isNumber {
 		c.words += strings.Count(text, " ") + 1
 		if strings.Contains(text, listSeparator) {
 			c.lists++
-			c.vectors.note(text)
+			c.vectors.add(text)
 		}
 	}
 }
 
 // increment increments the count of text. It clones a new key, so that the map does not retain the reader's buffer.
-func count(counts map[string]int, text string) {
+func increment(counts map[string]int, text string) {
 	if _, known := counts[text]; !known {
 		text = strings.Clone(text)
 	}
@@ -103,7 +103,7 @@ func count(counts map[string]int, text string) {
 }
 
 // parseProfiledNumber parses a non-empty field. It returns false unless the field is a number that a model can use.
-func profiledNumber(text string) (float64, bool) {
+func parseProfiledNumber(text string) (float64, bool) {
 	if text[0] > '9' && text[0] < utf8.RuneSelf { // Fast path: most values of a string column start with a letter.
 		return 0, false
 	}
@@ -119,58 +119,58 @@ func profiledNumber(text string) (float64, bool) {
 
 // addNumber adds text to the numeric statistics. It returns false if text is not a usable number.
 func (c *columnProfiler) addNumber(text string) bool {
-	x, ok := profiledNumber(text)
+	x, ok := parseProfiledNumber(text)
 	if !ok {
 		return false
 	}
 	c.numbers++
 	c.notation.add(text)
-	c.whole = c.whole && x == math.Trunc(x)
+	c.allIntegers = c.allIntegers && x == math.Trunc(x)
 	c.padded = c.padded || len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9'
 	c.min, c.max = min(c.min, x), max(c.max, x)
 	c.moments.add(x, float64(c.numbers))
-	c.spread.add(x)
+	c.histogram.add(x)
 	c.extent.add(float32(x))
-	if n := len(text); c.whole && c.stamps.count() == c.numbers-1 && (n == 8 || n == 12 || n == 14) {
+	if n := len(text); c.allIntegers && c.stamps.count() == c.numbers-1 && (n == 8 || n == 12 || n == 14) {
 		c.stamps.add(text)
 	}
 	return true
 }
 
 // addNonNumber records a value that is not a number.
-func (c *columnProfiler) missNumber(text string, at func(error) string) {
+func (c *columnProfiler) addNonNumber(text string, at func(error) string) {
 	if strings.Contains(text, ",") && model.NumberAdvice(text) != "" {
-		c.unread++
+		c.misformatted++
 	}
-	if c.noNumber != "" {
+	if c.firstNonNumber != "" {
 		return
 	}
 	_, err := parseNumber(text)
-	c.noNumber = at(err)
+	c.firstNonNumber = at(err)
 	if value := (*valueError)(nil); errors.As(err, &value) && value.advice != "" {
-		c.noNumber += ": " + value.advice + c.decimalAdvice
+		c.firstNonNumber += ": " + value.advice + c.decimalAdvice
 	}
 }
 
 // valuesPerMismatch is the minimum ratio of values to type mismatches. A column with more mismatches has the type text.
-const usualForOdd = 10
+const valuesPerMismatch = 10
 
 // describe infers the column's type and returns its statistics. records is the number of records in the table.
 func (c *columnProfiler) describe(records int) Column {
-	if c.shape == nested {
+	if c.shape == Nested {
 		return Column{Name: c.name, Type: TypeStructure}
 	}
-	if limit := c.present / usualForOdd; c.present-c.numbers > limit && c.present-c.times.count() > limit {
-		c.ofWords = true
+	if limit := c.present / valuesPerMismatch; c.present-c.numbers > limit && c.present-c.times.count() > limit {
+		c.isText = true
 		for text, records := range c.placeholders {
 			c.present += records
 			c.values.addMany(text, records)
 		}
 	}
 	column := Column{Name: c.name, Missing: records - c.present, Sample: c.sample}
-	column.Distinct, column.Estimated, column.Frequent = c.values.summary(listedValues)
+	column.Distinct, column.Estimated, column.Frequent = c.values.summary(maxListedValues)
 	c.values.describeSpellings(&column)
-	if c.shape == list && c.present > 0 {
+	if c.shape == List && c.present > 0 {
 		column.Type = TypeList
 		if c.lists == c.present {
 			column.Length = c.vectors.vectorLength()
@@ -178,22 +178,22 @@ func (c *columnProfiler) describe(records int) Column {
 		return column
 	}
 	switch {
-	case 2*(c.numbers+c.unread) > c.present:
-		column.Odd, column.FirstOdd = c.present-c.numbers, c.noNumber
+	case 2*(c.numbers+c.misformatted) > c.present:
+		column.Odd, column.FirstOdd = c.present-c.numbers, c.firstNonNumber
 	case 2*c.times.count() > c.present:
-		column.Odd, column.FirstOdd = c.present-c.times.count(), c.noTime
+		column.Odd, column.FirstOdd = c.present-c.times.count(), c.firstNonTime
 	}
 	if column.Odd == 0 {
 		column.FirstOdd = ""
 	}
-	limit := c.present / usualForOdd
+	limit := c.present / valuesPerMismatch
 	switch {
 	case c.present == 0:
 	case c.present-c.numbers <= limit && c.stamps.count() == c.numbers:
 		c.stamps.describe(&column)
 	case c.present-c.numbers <= limit:
 		column.Type = TypeNumber
-		if c.whole {
+		if c.allIntegers {
 			column.Type, column.Padded = TypeInteger, c.padded
 		}
 		column.Numbers = &Numbers{Min: c.min, Mean: c.moments.mean, Max: c.max, Deviation: math.Sqrt(c.moments.squares / float64(c.numbers))}
@@ -201,7 +201,7 @@ func (c *columnProfiler) describe(records int) Column {
 		column.SampleNumbers = c.sampleNumbers
 		column.Stamps = column.Numbers.mayBeTimes()
 		column.Thousands = c.notation.thousands()
-		column.Histogram = c.spread.histogram(c.whole)
+		column.Histogram = c.histogram.histogram(c.allIntegers)
 	case c.present-c.times.count() <= limit:
 		c.times.describe(&column)
 	default:
@@ -221,7 +221,7 @@ func missingValues(columns []columnProfiler) []string {
 	texts := make(map[string]int)
 	for i := range columns {
 		c := &columns[i]
-		if c.ofWords && len(c.placeholders) > 0 {
+		if c.isText && len(c.placeholders) > 0 {
 			return nil
 		}
 		maps.Copy(texts, c.marked)

@@ -8,18 +8,18 @@ import (
 )
 
 // cursor is the parse position within a record that contains quotes.
-type span struct {
+type cursor struct {
 	line, rest string // the current line, and its unparsed part
 	end        int    // offset of the next line in the chunk
 }
 
 // parseQuoted parses a record that contains quotes. A quoted field may contain separators, line breaks and doubled
 // quotes.
-func (r *fieldReader) quoted(s span) ([]string, error) {
+func (r *scanner) parseQuoted(s cursor) ([]string, error) {
 	r.unquoted, r.ends = r.unquoted[:0], r.ends[:0]
 	for last := false; !last; {
 		r.lines = append(r.lines, r.line)
-		if text := strings.TrimLeft(s.rest, " "); r.loose && strings.HasPrefix(text, `"`) {
+		if text := strings.TrimLeft(s.rest, " "); r.lenient && strings.HasPrefix(text, `"`) {
 			s.rest = text
 		}
 		read := r.plainField
@@ -42,31 +42,31 @@ func (r *fieldReader) quoted(s span) ([]string, error) {
 }
 
 // parseError returns an error at an offset in the unparsed part of the line.
-func (r *fieldReader) wrong(s *span, place int, err error) error {
-	return &csv.ParseError{StartLine: r.first, Line: r.line, Column: len(s.line) - len(s.rest) + place + 1, Err: err}
+func (r *scanner) parseError(s *cursor, place int, err error) error {
+	return &csv.ParseError{StartLine: r.firstLine, Line: r.line, Column: len(s.line) - len(s.rest) + place + 1, Err: err}
 }
 
-func (r *fieldReader) plainField(s *span) (last bool, err error) {
+func (r *scanner) plainField(s *cursor) (last bool, err error) {
 	field, rest, more := s.rest, "", false
 	if end := strings.IndexByte(s.rest, r.separator); end >= 0 {
 		field, rest, more = s.rest[:end], s.rest[end+1:], true
 	}
-	if i := strings.IndexByte(field, '"'); i >= 0 && !r.loose {
-		return false, r.wrong(s, i, csv.ErrBareQuote)
+	if i := strings.IndexByte(field, '"'); i >= 0 && !r.lenient {
+		return false, r.parseError(s, i, csv.ErrBareQuote)
 	}
 	r.unquoted, s.rest = append(r.unquoted, field...), rest
 	return !more, nil
 }
 
-func (r *fieldReader) quotedField(s *span) (last bool, err error) {
+func (r *scanner) quotedField(s *cursor) (last bool, err error) {
 	whole, begin := s.rest, len(r.unquoted) // whole is the field's raw text while it is on a single line.
 	s.rest = s.rest[1:]
 	for {
 		i := strings.IndexByte(s.rest, '"')
 		if i < 0 { // The field continues on the next line.
-			line, size, err := r.next(r.text[s.end:])
+			line, size, err := r.nextLine(r.text[s.end:])
 			if errors.Is(err, io.EOF) {
-				err = r.wrong(s, len(s.rest), csv.ErrQuote)
+				err = r.parseError(s, len(s.rest), csv.ErrQuote)
 			}
 			if err != nil {
 				return false, err
@@ -77,7 +77,7 @@ func (r *fieldReader) quotedField(s *span) (last bool, err error) {
 		}
 		r.unquoted = append(r.unquoted, s.rest[:i]...)
 		after := s.rest[i+1:]
-		if r.loose && strings.HasPrefix(after, " ") {
+		if r.lenient && strings.HasPrefix(after, " ") {
 			if text := strings.TrimLeft(after, " "); text == "" || text[0] == r.separator {
 				after = text
 			}
@@ -90,11 +90,11 @@ func (r *fieldReader) quotedField(s *span) (last bool, err error) {
 			return false, nil
 		case after[0] == '"':
 			r.unquoted, s.rest = append(r.unquoted, '"'), after[1:]
-		case r.loose && whole != "":
+		case r.lenient && whole != "":
 			r.unquoted = r.unquoted[:begin]
-			return r.textWithQuotes(s, whole, len(whole)-len(after)), nil
+			return r.fieldWithStrayQuotes(s, whole, len(whole)-len(after)), nil
 		default:
-			return false, r.wrong(s, i, csv.ErrQuote)
+			return false, r.parseError(s, i, csv.ErrQuote)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (r *fieldReader) quotedField(s *span) (last bool, err error) {
 // fieldWithStrayQuotes parses a field that starts with a quote and contains another that is neither doubled nor final,
 // as in "27" monitor" or "Big Boy" burger. The field ends at the first separator after that quote, or at the end of the
 // line. Its quotes are literal, except for a pair that encloses the whole field.
-func (r *fieldReader) textWithQuotes(s *span, whole string, within int) (last bool) {
+func (r *scanner) fieldWithStrayQuotes(s *cursor, whole string, within int) (last bool) {
 	end := strings.IndexByte(whole[within:], r.separator)
 	if last = end < 0; last {
 		end = len(whole)
@@ -120,8 +120,8 @@ func (r *fieldReader) textWithQuotes(s *span, whole string, within int) (last bo
 
 // rewind moves back to the second line of the last record, because an unclosed quote may have merged many records into
 // one. It does nothing if the record had a single line.
-func (r *fieldReader) retry() {
-	if r.line > r.first {
-		r.at, r.line = r.second, r.first
+func (r *scanner) rewind() {
+	if r.line > r.firstLine {
+		r.at, r.line = r.secondLine, r.firstLine
 	}
 }

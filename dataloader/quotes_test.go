@@ -9,7 +9,7 @@ import (
 	"testing/iotest"
 )
 
-func TestQuotesWithinTexts(t *testing.T) {
+func TestStrayQuotes(t *testing.T) {
 	for content, want := range map[string][]string{
 		"27\" monitor,1\n":            {`27" monitor`, "1"},
 		"\"27\" monitor\",1\n":        {`27" monitor`, "1"},
@@ -20,7 +20,7 @@ func TestQuotesWithinTexts(t *testing.T) {
 		"\"5\" x 7\",\"5\"\" x 7\"\n": {`5" x 7`, `5" x 7`},
 		"\"\",\" \"\n":                {"", " "},
 	} {
-		r := fieldReader{separator: ',', loose: true, in: iotest.OneByteReader(strings.NewReader(content + "next,1\n"))}
+		r := scanner{separator: ',', lenient: true, in: iotest.OneByteReader(strings.NewReader(content + "next,1\n"))}
 		if got, err := r.read(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q: %q, %v; want %q", content, got, err, want)
 		}
@@ -32,7 +32,7 @@ func TestQuotesWithinTexts(t *testing.T) {
 
 // An unclosed quote invalidates only its own record: the lines up to the next quote are not lost, and are not merged
 // into a record that happens to have the right number of fields.
-func TestOpenQuoteCostsOneRecord(t *testing.T) {
+func TestUnclosedQuoteInvalidatesOneRecord(t *testing.T) {
 	for name, broken := range map[string]string{"up to a later quote": "\"desk,1\n", "up to a closing quote": "\"desk,1\n", "alone": "\",3\n"} {
 		content := "item,price\nlamp,1\n" + broken + "chair,2\n" + strings.Repeat("shelf,4\n", 100)
 		if name != "alone" {
@@ -44,7 +44,7 @@ func TestOpenQuoteCostsOneRecord(t *testing.T) {
 		}
 		records, wrong := 0, 0
 		for err == nil || !errors.Is(err, io.EOF) {
-			_, err = r.texts()
+			_, err = r.ReadStrings()
 			switch record := (*recordError)(nil); {
 			case err == nil:
 				records++

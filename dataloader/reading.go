@@ -13,12 +13,12 @@ type rules struct {
 	edition edition.Edition
 	// GivenHeader names the columns of CSV files whose first line is a record. It is nil if the files have a header
 	// line.
-	header []string
+	givenHeader []string
 	// MissingValues, if not nil, replaces the default strings that denote a missing value.
 	missingValues []string
 	// Requested lists the columns that the caller reads by name. If the first line of a CSV file contains none of them,
 	// it is a record with these columns.
-	asked []string
+	requested []string
 	// Note, if not nil, enables inferring a file's options while it is read as strings, and receives the resulting
 	// notes.
 	note func(string)
@@ -27,20 +27,20 @@ type rules struct {
 }
 
 func (d *Description) rules() rules {
-	return rules{edition: d.Edition, header: d.Header, missingValues: d.MissingValues}
+	return rules{edition: d.Edition, givenHeader: d.Header, missingValues: d.MissingValues}
 }
 
 func (d *Dataset) rules() rules {
-	return rules{edition: d.Schema.Edition, header: d.Header, missingValues: d.Schema.MissingValues}
+	return rules{edition: d.Schema.Edition, givenHeader: d.Header, missingValues: d.Schema.MissingValues}
 }
 
 // MissingMarkers returns the strings that denote a missing value under these rules.
-func (r rules) markers() model.Markers { return model.NewMarkers(r.edition, r.missingValues) }
+func (r rules) missingMarkers() model.Markers { return model.NewMarkers(r.edition, r.missingValues) }
 
 // DecodeText returns the content of a line-based format, converted by ToUTF8 in the editions that do so.
-func (r rules) text(content *bufio.Reader) io.Reader {
+func (r rules) decodeText(content *bufio.Reader) io.Reader {
 	if r.edition.Has(edition.LooseText) {
-		return plainText(content)
+		return ToUTF8(content)
 	}
 	return content
 }

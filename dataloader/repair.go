@@ -23,7 +23,7 @@ var keyValueLists = [][]int{{5}, {4, 1, 3, 8}}
 
 // addMissingValues gives an empty value to each key without one, which the format allows. b is a struct that
 // thriftLength has validated, and path leads from it to a list of KeyValue.
-func withValues(b []byte, path []int) (fixed []byte) {
+func addMissingValues(b []byte, path []int) (fixed []byte) {
 	for id := 0; ; {
 		head, n := b[0], 1
 		if head == 0 {
@@ -44,7 +44,7 @@ func withValues(b []byte, path []int) (fixed []byte) {
 		fixed, b = append(fixed, b[:n]...), b[n+size:]
 		switch isOnPath := len(path) > 0 && id == path[0]; {
 		case isOnPath && kind == thriftStruct:
-			value = withValues(value, path[1:])
+			value = addMissingValues(value, path[1:])
 		case isOnPath && kind == thriftList && value[0]&0xf == thriftStruct:
 			start := 1
 			if value[0]>>4 == 0xf {
@@ -53,7 +53,7 @@ func withValues(b []byte, path []int) (fixed []byte) {
 			}
 			for fixed, value = append(fixed, value[:start]...), value[start:]; len(value) > 0; {
 				size, _ := thriftLength(value, thriftStruct, 0)
-				fixed, value = append(fixed, withValues(value[:size], path[1:])...), value[size:]
+				fixed, value = append(fixed, addMissingValues(value[:size], path[1:])...), value[size:]
 			}
 		}
 		fixed = append(fixed, value...)
@@ -67,7 +67,7 @@ func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []b
 	_, err = decodeThrift(footer, metadata)
 	if missing := (*thrift.MissingField)(nil); errors.As(err, &missing) {
 		for _, path := range keyValueLists {
-			footer = withValues(footer, path)
+			footer = addMissingValues(footer, path)
 		}
 		metadata, replacement = new(format.FileMetaData), footer
 		_, err = decodeThrift(footer, metadata)
@@ -98,13 +98,13 @@ func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []b
 func isLZ4(codec format.CompressionCodec) bool { return codec == format.Lz4Raw || codec == format.Lz4 }
 
 // patchedFile is a file whose content from offset on is replaced by end.
-type replacedEnd struct {
+type patchedFile struct {
 	file   io.ReaderAt
 	offset int64
 	end    []byte
 }
 
-func (f replacedEnd) ReadAt(p []byte, offset int64) (int, error) {
+func (f patchedFile) ReadAt(p []byte, offset int64) (int, error) {
 	n := int(min(max(f.offset-offset, 0), int64(len(p))))
 	if n > 0 {
 		if read, err := f.file.ReadAt(p[:n], offset); read < n || n == len(p) {

@@ -77,7 +77,7 @@ func TestParquetFilesThatNeedRepair(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got [][]string
-			s := Source{Files: []File{write(t, "a.parquet", string(file))}}
+			s := Source{Files: []File{writeFile(t, "a.parquet", string(file))}}
 			err := s.Read(t.Context(), openFile, []string{"noise", "word"}, func(fields []string, _ *Place) error {
 				got = append(got, slices.Clone(fields))
 				return nil

@@ -21,7 +21,7 @@ func newExtents(columns int) []extent {
 }
 
 // updateExtents updates the overall ranges with all records of a block, including held-out ones.
-func (s *survey) extend(b *block) {
+func (s *splitter) updateExtents(b *block) {
 	width := len(b.features) / max(b.rows, 1)
 	for row := range b.rows {
 		for i, v := range b.features[row*width : (row+1)*width] {
@@ -38,8 +38,8 @@ func (s *survey) extend(b *block) {
 
 // reportOutliers calls Description.Outlier. It must run before winsorize, which removes the outliers' effect on the
 // deviation.
-func (s *survey) reportOutliers() {
-	if s.Outlier == nil || s.Normalize == together { // One column hardly affects a shared scale.
+func (s *splitter) reportOutliers() {
+	if s.Outlier == nil || s.Normalize == normalizeTogether { // One column hardly affects a shared scale.
 		return
 	}
 	for i := range s.extents {
@@ -48,7 +48,7 @@ func (s *survey) reportOutliers() {
 			name = s.features[i]
 		}
 		e, m := &s.extents[i], &s.columns[i]
-		deviation := math.Sqrt(m.squares / float64(max(s.trained-m.missing, 1)))
+		deviation := math.Sqrt(m.squares / float64(max(s.trainRecords-m.missing, 1)))
 		if o := e.outlier(e.least, e.greatest, deviation, s.records); o != nil {
 			s.Outlier(name, *o)
 		}
@@ -91,7 +91,7 @@ type tails struct {
 // winsorize chooses the clipping bounds of each feature for normalize: robust, and replaces its moments with those of
 // the clipped values. The label is never clipped, because errors are measured against it. The files are read again only
 // if a training value is beyond a fence.
-func (s *survey) winsorize(ctx context.Context, open Opener, files []File) error {
+func (s *splitter) winsorize(ctx context.Context, open Opener, files []File) error {
 	var columns []tails
 	for i := range s.features {
 		e := &s.extents[i]
@@ -140,9 +140,9 @@ func (e *extent) setClip(u usualRange, low, high float32, isClipped [2]bool) {
 }
 
 // tallyTails fills in the tallies of columns by reading the training set again.
-func (s *survey) tallyTails(ctx context.Context, open Opener, files []File, columns []tails) error {
-	again := newSurvey(s.Description, s.categories, s.countsLabels, &badRecords{allowed: s.BadRecords})
-	again.named, again.unusable = s.named, s.unusable
+func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, columns []tails) error {
+	again := newSplitter(s.Description, s.categories, s.numericLabels, &badRecords{allowed: s.BadRecords})
+	again.discovered, again.unusable = s.discovered, s.unusable
 	first := uint64(0)
 	visit := func(b *block) error {
 		rows := uint64(b.rows)
@@ -165,7 +165,7 @@ func (s *survey) tallyTails(ctx context.Context, open Opener, files []File, colu
 		return nil
 	}
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), again.begin, visit); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), again.bindLayout, visit); err != nil {
 			return err
 		}
 	}

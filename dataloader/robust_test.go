@@ -46,17 +46,17 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 				values = append(values, x)
 			}
 		}
-		isNamed, leftOut := false, 0
+		reported, leftOut := false, 0
 		d := Description{
-			Edition: edition.Newest, Files: []File{write(t, "a.csv", text.String())}, Label: "label", Holdout: 0.2, HoldOut: "last",
-			Normalize: robust, Missing: map[string]string{AllColumns: missingMean}, BadRecords: 1,
-			Outlier: func(string, Outlier) { isNamed = true }, LeftOut: func(error) { leftOut++ },
+			Edition: edition.Newest, Files: []File{writeFile(t, "a.csv", text.String())}, Label: "label", Holdout: 0.2, HoldOut: "last",
+			Normalize: normalizeRobust, Missing: map[string]string{AllColumns: missingMean}, BadRecords: 1,
+			Outlier: func(string, Outlier) { reported = true }, LeftOut: func(error) { leftOut++ },
 		}
 		loaded := load(t, d)
 		f := loaded.schema.Features[0]
 		clips := f.Clip != nil && (slices.Min(values) < f.Clip[0] || slices.Max(values) > f.Clip[1])
-		if clips != c.clips || isNamed != c.isNamed || leftOut != 1 {
-			t.Errorf("%s: clipped %v by %v, reported %v, %d records skipped", name, clips, f.Clip, isNamed, leftOut)
+		if clips != c.clips || reported != c.isNamed || leftOut != 1 {
+			t.Errorf("%s: clipped %v by %v, reported %v, %d records skipped", name, clips, f.Clip, reported, leftOut)
 		}
 		var sum, squares float64
 		for _, x := range values {
@@ -67,10 +67,10 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || name != "constant" && math.Abs(squares/n-1) > 1e-4 {
 			t.Errorf("%s: scaled values have mean %v and variance %v", name, sum/n, squares/n)
 		}
-		if worst := slices.Max(loaded.halves[1].features); worst > 100 || name == "typo in test set" && worst > 2 {
+		if worst := slices.Max(loaded.sets[1].features); worst > 100 || name == "typo in test set" && worst > 2 {
 			t.Errorf("%s: a test value is %v deviations from the mean", name, worst)
 		}
-		d.Normalize = standard
+		d.Normalize = normalizeStandard
 		if plain := load(t, d).schema.Features[0]; plain.Clip != nil || !clips && math.Abs(float64(plain.Scale/f.Scale)-1) > 1e-6 {
 			t.Errorf("%s: standard gives %+v, robust %+v", name, plain, f)
 		}

@@ -31,7 +31,7 @@ func (p *profiler) sample(places []int, texts []string) {
 		hash, number := uint64(0), math.NaN()
 		if text = strings.TrimSpace(text); text != "" && !c.markers.Missing(text, false) {
 			hash = max(xxhash.Sum64String(text), 1)
-			if x, ok := profiledNumber(text); ok {
+			if x, ok := parseProfiledNumber(text); ok {
 				number = x
 			}
 		}

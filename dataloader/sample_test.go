@@ -18,7 +18,7 @@ func TestSampleIsSpreadOverAllRecords(t *testing.T) {
 		}
 		fmt.Fprintf(&text, "%d,%d,%s\n", i, 2*i, gap)
 	}
-	p, err := Inspect(t.Context(), openFile, []string{write(t, "a.csv", text.String()).Path}, 0)
+	p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", text.String()).Path}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,40 +28,40 @@ type Input interface {
 
 // Reader reads the records of one file in order. It is the interface between package dataloader and a file format. A
 // caller uses either ReadBlock or ReadStrings, not both.
-type blockReader interface {
+type Reader interface {
 	// Columns returns the layout, through which the caller selects columns before it reads the first record.
-	columns() *layout
+	Columns() *layout
 	// ReadBlock overwrites b with the next records. b is empty if all of them were skipped as invalid. After the last
 	// record, ReadBlock returns io.EOF.
-	read(b *block) error
+	ReadBlock(b *block) error
 	// ReadStrings returns the next record with one string per column, regardless of which features are bound. The slice
 	// is valid until the next call.
-	texts() ([]string, error)
+	ReadStrings() ([]string, error)
 	// WrapError prefixes err with the position of a column in the last record that ReadStrings returned.
-	wrong(column int, err error) error
+	WrapError(column int, err error) error
 }
 
 // RecordReader reads one record at a time. BlockReader adapts it to Reader.
-type recordReader interface {
-	columns() *layout
-	texts() ([]string, error)
+type RecordReader interface {
+	Columns() *layout
+	ReadStrings() ([]string, error)
 	// ReadRecord stores the features of the next record in dst and its category keys in Layout.Keys, and returns its
 	// label. After the last record, it returns io.EOF.
-	next(dst []float32) (label string, err error)
+	ReadRecord(dst []float32) (label string, err error)
 	// Errorf returns a RecordError for a column of the last record.
-	errorf(column int, format string, args ...any) error
+	Errorf(column int, format string, args ...any) error
 }
 
 // scan reads all records of a file in order. It calls bind once the header is known, unless the file is empty. It
 // returns f with its size and SHA-256. If f already has a SHA-256 and the content differs, the error names the file.
-func scan(ctx context.Context, open Opener, f File, rules rules, begin func(*layout) error, visit visitor) (File, error) {
+func scan(ctx context.Context, open Opener, f File, rules rules, bind func(*layout) error, visit visitor) (File, error) {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return File{}, err
 	}
 	defer in.close()
-	failure := in.decode(ctx, begin, visit)
-	if empty := (*emptyFile)(nil); errors.As(failure, &empty) {
+	failure := in.decode(ctx, bind, visit)
+	if empty := (*emptyFileError)(nil); errors.As(failure, &empty) {
 		failure = nil
 	}
 	if ctx.Err() != nil {
@@ -121,13 +121,13 @@ func (in *input) Read(p []byte) (int, error) {
 
 // newReader returns a reader for the file's format, with the rules and constants applied. For a file without content,
 // the error is a *tabular.EmptyFileError.
-func (in *input) decoder() (blockReader, error) {
+func (in *input) newReader() (Reader, error) {
 	r, err := in.open()
 	if err != nil {
 		return nil, err
 	}
-	l := r.columns()
-	if l.rules, l.markers = in.rules, in.rules.markers(); l.open {
+	l := r.Columns()
+	if l.rules, l.markers = in.rules, in.rules.missingMarkers(); l.openEnded {
 		l.constants = in.options.Constants
 	} else {
 		l.addConstants(in.options.Constants)
@@ -135,19 +135,19 @@ func (in *input) decoder() (blockReader, error) {
 	return r, nil
 }
 
-func (in *input) open() (blockReader, error) {
+func (in *input) open() (Reader, error) {
 	format, err := FormatOf(in.path)
 	switch {
 	case err != nil && in.options.Format != "":
 		format = in.options.Format
-	case err != nil && in.rules.asked != nil:
+	case err != nil && in.rules.requested != nil:
 		format = formatCSV
 	case err != nil:
 		return nil, err
 	}
-	p := payload{name: nameOf(in.path), format: format, stream: in, file: in.file}
+	p := payload{name: baseName(in.path), format: format, stream: in, file: in.file}
 	if in.file.Size() == 0 {
-		return nil, &emptyFile{p.name + " is empty"}
+		return nil, &emptyFileError{p.name + " is empty"}
 	}
 	if format == formatZip {
 		if p, err = unzip(p); err != nil {
@@ -155,7 +155,7 @@ func (in *input) open() (blockReader, error) {
 		}
 		in.unpacked = p.format
 	}
-	if in.rules.header != nil && p.format != formatCSV && p.format != formatXLSX {
+	if in.rules.givenHeader != nil && p.format != formatCSV && p.format != formatXLSX {
 		return nil, fmt.Errorf("%s: the 'header' setting applies only to CSV files, and this file is %s", p.name, p.format)
 	}
 	if p.format == formatParquet {
@@ -168,47 +168,47 @@ func (in *input) open() (blockReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &recordBlocks{recordReader: records}, nil
+	return &BlockReader{RecordReader: records}, nil
 }
 
 // records returns a reader for a format that is read record by record.
-func (in *input) records(p payload) (recordReader, error) {
+func (in *input) records(p payload) (RecordReader, error) {
 	name, format := p.name, p.format
 	switch format {
 	case formatNPZ:
 		return newNPZReader(name, p.file)
 	case formatXLSX:
-		return in.sheet(p)
+		return in.openSheet(p)
 	}
-	content, head, err := decompressed(name, p.stream)
+	content, head, err := decompress(name, p.stream)
 	if err != nil {
 		return nil, err
 	}
-	if slices.Contains(textFormats, format) {
+	if slices.Contains(textFormatNames, format) {
 		if err := checkText(name, head); err != nil {
 			return nil, err
 		}
 	}
 	switch format {
 	case formatJSON:
-		if hasEnding(name, ".json") || in.edition.Has(edition.SniffedFiles) && startsArray.Match(head) {
-			return newJSONArrayReader(name, plainText(content)), nil
+		if hasExtension(name, ".json") || in.edition.Has(edition.SniffedFiles) && arrayStart.Match(head) {
+			return newJSONArrayReader(name, ToUTF8(content)), nil
 		}
-		return newJSONReader(name, in.rules.text(content)), nil
+		return newJSONReader(name, in.rules.decodeText(content)), nil
 	case formatLibSVM:
-		return newLibSVMReader(name, in.rules.text(content)), nil
+		return newLibSVMReader(name, in.rules.decodeText(content)), nil
 	case formatTFRecord:
 		return newTFRecordReader(name, content), nil
 	case formatNPY:
 		return newNPYReader(name, content)
 	case formatIDX:
-		return in.images(name, content)
+		return in.openIDX(name, content)
 	}
-	return in.delimited(name, plainText(content), false)
+	return in.openDelimited(name, ToUTF8(content), false)
 }
 
 // openIDX returns a reader for an IDX image file and its label file.
-func (in *input) images(name string, content io.Reader) (recordReader, error) {
+func (in *input) openIDX(name string, content io.Reader) (RecordReader, error) {
 	if in.labels == nil {
 		return nil, fmt.Errorf("%s: no matching label file found", name)
 	}
@@ -216,8 +216,8 @@ func (in *input) images(name string, content io.Reader) (recordReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	labelsName := nameOf(in.labels.path)
-	labelled, _, err := decompressed(labelsName, in.labels)
+	labelsName := baseName(in.labels.path)
+	labelled, _, err := decompress(labelsName, in.labels)
 	if err != nil {
 		return nil, err
 	}
@@ -229,12 +229,12 @@ func (in *input) images(name string, content io.Reader) (recordReader, error) {
 }
 
 // decode passes all records of the file to visit.
-func (in *input) decode(ctx context.Context, begin func(*layout) error, visit visitor) error {
-	r, err := in.decoder()
+func (in *input) decode(ctx context.Context, bind func(*layout) error, visit visitor) error {
+	r, err := in.newReader()
 	if err != nil {
 		return err
 	}
-	if err := begin(r.columns()); err != nil {
+	if err := bind(r.Columns()); err != nil {
 		return err
 	}
 	var b block
@@ -242,7 +242,7 @@ func (in *input) decode(ctx context.Context, begin func(*layout) error, visit vi
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err := r.read(&b)
+		err := r.ReadBlock(&b)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -253,7 +253,7 @@ func (in *input) decode(ctx context.Context, begin func(*layout) error, visit vi
 			continue // All records of the block were skipped.
 		}
 		if err := visit(&b); err != nil {
-			return fmt.Errorf("%s, in the %d records starting at record %d: %w", nameOf(in.path), b.rows, number, err)
+			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.rows, number, err)
 		}
 	}
 }

@@ -21,36 +21,36 @@ const separators = dialect.Separators
 // An ambiguous header is an error: two other candidates split it, or a semicolon or tab yields as many names as a
 // comma. A vertical bar next to commas is not ambiguous, because names such as genre=a|b are common. Quoted text is
 // never split.
-func separatorOf(name string, r *fieldReader, isLoose bool) (byte, error) {
-	names, found, below := r.divisions()
-	if r.loose = isLoose; len(found) == 0 && isLoose { // A name may contain a stray quote.
-		names, found, below = r.divisions()
+func detectSeparator(name string, r *scanner, lenient bool) (byte, error) {
+	names, found, below := r.trySeparators()
+	if r.lenient = lenient; len(found) == 0 && lenient { // A name may contain a stray quote.
+		names, found, below = r.trySeparators()
 	}
-	bare, _ := compressionOf(strings.ToLower(name))
+	bare, _ := cutCompression(strings.ToLower(name))
 	switch {
 	case len(found) == 0 && below > 1:
 		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; for a single column with decimal commas, set read: {separator: \";\"}", name, below)
-	case len(found) == 0 && r.hasSpacesBetween():
+	case len(found) == 0 && r.isSpaceSeparated():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in a,b,c", name)
 	case len(found) == 0:
 		return ',', nil // The file has one column, or a malformed header, which readHeader reports.
-	case strings.HasSuffix(bare, tabbed) && names['\t'] > 1:
+	case strings.HasSuffix(bare, tabExtension) && names['\t'] > 1:
 		return '\t', nil
 	case found[0] == ',':
 		for _, other := range []byte(";\t") {
 			if names[other] >= names[','] {
-				return 0, doubtful(name, ',', other)
+				return 0, errAmbiguousSeparator(name, ',', other)
 			}
 		}
 	case len(found) > 1:
-		return 0, doubtful(name, found[0], found[1])
+		return 0, errAmbiguousSeparator(name, found[0], found[1])
 	}
 	return found[0], nil
 }
 
 // trySeparators splits the header with each candidate. It returns the number of names for each, the candidates that
 // yield more than one, and the most fields in any of the next records.
-func (r *fieldReader) divisions() (names map[byte]int, found []byte, below int) {
+func (r *scanner) trySeparators() (names map[byte]int, found []byte, below int) {
 	names = make(map[byte]int, len(separators))
 	for _, separator := range []byte(separators) {
 		header, _ := r.peek(separator)
@@ -63,11 +63,11 @@ func (r *fieldReader) divisions() (names map[byte]int, found []byte, below int) 
 }
 
 // separatorFor returns the candidate that splits the first record into one field per column.
-func separatorFor(name string, r *fieldReader, columns []string, candidates string) (byte, error) {
+func separatorFor(name string, r *scanner, columns []string, candidates string) (byte, error) {
 	found := 0
 	for _, separator := range []byte(candidates) {
 		fields, _ := r.peek(separator)
-		if more := len(fields) - len(columns); more == 0 || more > 0 && r.loose && !slices.ContainsFunc(fields[len(columns):], holdsText) {
+		if more := len(fields) - len(columns); more == 0 || more > 0 && r.lenient && !slices.ContainsFunc(fields[len(columns):], isNonBlank) {
 			if len(columns) > 1 && slices.Equal(fields, columns) {
 				return 0, fmt.Errorf("%s: the file already has a header line; do not specify the column names again", name)
 			}
@@ -77,8 +77,8 @@ func separatorFor(name string, r *fieldReader, columns []string, candidates stri
 	}
 	switch {
 	case found == 0 && strings.TrimSpace(r.text) == "":
-		return 0, &emptyFile{name + " is empty"}
-	case r.hasSpacesBetween():
+		return 0, &emptyFileError{name + " is empty"}
+	case r.isSpaceSeparated():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in 1,2,3", name)
 	}
 	const listed = 8
@@ -87,7 +87,7 @@ func separatorFor(name string, r *fieldReader, columns []string, candidates stri
 
 // firstLineHasAny reports whether the first line contains one of the names, with any separator. It ignores case: such a
 // line is still a header, and binding the columns then reports the mismatch.
-func (r *fieldReader) namesAny(names []string) bool {
+func (r *scanner) firstLineHasAny(names []string) bool {
 	isName := func(field string) bool {
 		field = strings.TrimSpace(field)
 		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, field) })
@@ -99,7 +99,7 @@ func (r *fieldReader) namesAny(names []string) bool {
 }
 
 // isSpaceSeparated reports whether the first two lines of the chunk look like space-separated columns of numbers.
-func (r *fieldReader) hasSpacesBetween() bool {
+func (r *scanner) isSpaceSeparated() bool {
 	first, rest, _ := strings.Cut(strings.TrimSpace(r.text[r.at:]), "\n")
 	second, _, _ := strings.Cut(rest, "\n")
 	values := strings.Fields(second)
@@ -107,7 +107,7 @@ func (r *fieldReader) hasSpacesBetween() bool {
 	return len(values) > 1 && len(strings.Fields(first)) == len(values) && slices.ContainsFunc(values, isNumber)
 }
 
-func doubtful(name string, a, b byte) error {
+func errAmbiguousSeparator(name string, a, b byte) error {
 	return fmt.Errorf("%s: the separator is ambiguous, because the header contains both %q and %q; quote the names that contain one of them, or set read: {separator: %q}", name, a, b, strings.Replace(string(b), "\t", "tab", 1))
 }
 
@@ -116,22 +116,22 @@ const peekedRecords = 10
 
 // peek returns the fields of the first record and of the next non-blank one, using the given separator. A record that
 // cannot be parsed yields nil. The scanner stays positioned before the first record.
-func (r *fieldReader) peek(separator byte) (first, second []string) {
+func (r *scanner) peek(separator byte) (first, second []string) {
 	r.separator = separator
-	fields, err := r.record()
+	fields, err := r.parseRecord()
 	for errors.Is(err, errMore) && r.fill() == nil {
 		r.line = 0
-		fields, err = r.record()
+		fields, err = r.parseRecord()
 	}
 	quote := r.quote // still the chunk's first quote
 	if err == nil {
 		first = slices.Clone(fields)
 		r.widest = 0
 		for range peekedRecords {
-			if fields, err = r.record(); err != nil {
+			if fields, err = r.parseRecord(); err != nil {
 				break
 			}
-			if r.widest = max(r.widest, len(fields)); second == nil && slices.ContainsFunc(fields, holdsText) {
+			if r.widest = max(r.widest, len(fields)); second == nil && slices.ContainsFunc(fields, isNonBlank) {
 				second = slices.Clone(fields)
 			}
 		}

@@ -9,18 +9,18 @@ import (
 
 // The separator, a byte order mark and the line endings do not affect the data.
 func TestSeparators(t *testing.T) {
-	d := Description{Files: []File{write(t, "a.csv", table(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
+	d := Description{Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
 	want := load(t, d)
-	with := func(separator string) string { return strings.ReplaceAll(table(100), ",", separator) }
+	with := func(separator string) string { return strings.ReplaceAll(tableCSV(100), ",", separator) }
 	for name, file := range map[string]File{
-		"semicolons":         write(t, "a.csv", with(";")),
-		"tabs":               write(t, "a.csv.gz", with("\t")),
-		"bars":               write(t, "a.csv", with("|")),
-		"named as tabs":      write(t, "a.tsv", with("\t")),
-		"named otherwise":    write(t, "a.tsv", with(",")),
-		"quotes":             write(t, "a.csv", strings.Replace(with(";"), "x;constant", `"x";"constant"`, 1)),
-		"mark before quotes": write(t, "a.csv", "\ufeff"+strings.Replace(with(","), "x", `"x"`, 1)),
-		"ends of lines":      write(t, "a.csv", strings.ReplaceAll(with(";"), "\n", "\r\n")+"\r\n\r\n"),
+		"semicolons":         writeFile(t, "a.csv", with(";")),
+		"tabs":               writeFile(t, "a.csv.gz", with("\t")),
+		"bars":               writeFile(t, "a.csv", with("|")),
+		"named as tabs":      writeFile(t, "a.tsv", with("\t")),
+		"named otherwise":    writeFile(t, "a.tsv", with(",")),
+		"quotes":             writeFile(t, "a.csv", strings.Replace(with(";"), "x;constant", `"x";"constant"`, 1)),
+		"mark before quotes": writeFile(t, "a.csv", "\ufeff"+strings.Replace(with(","), "x", `"x"`, 1)),
+		"ends of lines":      writeFile(t, "a.csv", strings.ReplaceAll(with(";"), "\n", "\r\n")+"\r\n\r\n"),
 	} {
 		d.Files = []File{file}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
@@ -29,7 +29,7 @@ func TestSeparators(t *testing.T) {
 	}
 }
 
-func TestHeaderDecidesOnTheSeparator(t *testing.T) {
+func TestSeparatorIsDetectedFromHeader(t *testing.T) {
 	for _, c := range []struct{ name, content, want string }{
 		{"a.csv", "a,b|c,d\n", "a/b|c/d"},
 		{"a.csv", "a;b,c,d\n", "a;b/c/d"},
@@ -55,7 +55,7 @@ func TestHeaderDecidesOnTheSeparator(t *testing.T) {
 		{"a.csv", "a,b,,\n1,2,,\n", "a/b"},
 		{"a.csv", "{\"a\": 1, \"b\": 2}\n", "a.csv contains JSON"},
 	} {
-		r, err := newCSVReader(c.name, plainText(bufio.NewReader(strings.NewReader(c.content))), newest, FileOptions{})
+		r, err := newCSVReader(c.name, ToUTF8(bufio.NewReader(strings.NewReader(c.content))), newest, FileOptions{})
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%q: error %v, want %q", c.content, err, c.want)

@@ -31,13 +31,13 @@ type Source struct {
 
 // Place identifies the current record of a Source, for use in errors about its fields.
 type Place struct {
-	placed
+	fieldLocator
 	name   string
 	record int64
 }
 
 // Wrong prefixes err with the position of a field in the current record.
-func (p *Place) Wrong(field int, err error) error { return p.wrong(field, err) }
+func (p *Place) Wrong(field int, err error) error { return p.wrapError(field, err) }
 
 // NewSource returns a Source for files, which it sorts as a Dataset does.
 func NewSource(files []File, header, missingValues []string) (Source, error) {
@@ -48,16 +48,16 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 	if err != nil {
 		return Source{}, err
 	}
-	_, err = oneFormat(sorted)
+	_, err = commonFormat(sorted)
 	return Source{Files: sorted, Header: header, MissingValues: missingValues}, err
 }
 
 func (s Source) rules() rules {
-	return rules{edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), header: s.Header, missingValues: s.MissingValues, exact: true}
+	return rules{edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), givenHeader: s.Header, missingValues: s.MissingValues, exact: true}
 }
 
 // Markers returns the strings that denote a missing value.
-func (s Source) Markers() model.Markers { return s.rules().markers() }
+func (s Source) Markers() model.Markers { return s.rules().missingMarkers() }
 
 // Names returns the names of all columns, in the order of the first non-empty file. Headerless files are read
 // completely to find them.
@@ -67,7 +67,7 @@ func (s Source) Names(ctx context.Context, open Opener) ([]string, error) {
 		return nil, err
 	}
 	if slices.Contains(formatsWithoutHeader, format) {
-		names, _, err := namedColumns(ctx, open, s.Files, s.rules(), 0)
+		names, _, err := collectColumns(ctx, open, s.Files, s.rules(), 0)
 		return names, err
 	}
 	for _, f := range s.Files {
@@ -76,7 +76,7 @@ func (s Source) Names(ctx context.Context, open Opener) ([]string, error) {
 			return names, err
 		}
 	}
-	return nil, errOnlyEmpty(s.Files[0].Path)
+	return nil, errAllEmpty(s.Files[0].Path)
 }
 
 // header returns the columns of a file, or nil if it is empty.
@@ -86,14 +86,14 @@ func (s Source) header(ctx context.Context, open Opener, f File) ([]string, erro
 		return nil, err
 	}
 	defer in.close()
-	r, err := in.decoder()
-	if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+	r, err := in.newReader()
+	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return slices.Clone(r.columns().header), nil
+	return slices.Clone(r.Columns().header), nil
 }
 
 // Read calls visit with the given columns of every record, in order. The slice is valid until visit returns; its
@@ -113,8 +113,8 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 		return err
 	}
 	defer in.close()
-	r, err := in.decoder()
-	if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+	r, err := in.newReader()
+	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 		return nil
 	}
 	if err != nil {
@@ -131,30 +131,30 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 	return cmp.Or(err, failure)
 }
 
-func visitTexts(ctx context.Context, r blockReader, columns []string, visit func(fields []string, at *Place) error) error {
-	l := r.columns()
-	at := &Place{placed: placed{r, make([]int, len(columns))}, name: l.name}
+func visitTexts(ctx context.Context, r Reader, columns []string, visit func(fields []string, at *Place) error) error {
+	l := r.Columns()
+	at := &Place{fieldLocator: fieldLocator{r, make([]int, len(columns))}, name: l.name}
 	for i, name := range columns {
 		var err error
-		if at.places[i], err = l.column(name); err != nil {
+		if at.columns[i], err = l.column(name); err != nil {
 			return err
 		}
 	}
-	l.wanted = at.places
+	l.projection = at.columns
 	fields := make([]string, len(columns))
 	for at.record = 1; ctx.Err() == nil; at.record++ {
-		record, err := r.texts()
+		record, err := r.ReadStrings()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		for i, place := range at.places {
-			if fields[i] = l.unnamed(); place < len(record) {
+		for i, place := range at.columns {
+			if fields[i] = l.absentText(); place < len(record) {
 				fields[i] = record[place]
 			}
-			if l.shapes[place] == nested {
+			if l.shapes[place] == Nested {
 				return fmt.Errorf("%s: column %s contains structs, which cannot be copied; exclude it", l.name, columns[i])
 			}
 		}
@@ -166,12 +166,12 @@ func visitTexts(ctx context.Context, r blockReader, columns []string, visit func
 }
 
 // exactText returns the value as it is written, or "" if it is missing.
-func (f *field) exactText() string {
+func (f *Value) exactText() string {
 	switch f.kind {
-	case word, list:
-		return f.string
-	case decimal:
-		return strings.TrimPrefix(f.string, "+") // LibSVM labels are often written +1.
+	case String, List:
+		return f.str
+	case Decimal:
+		return strings.TrimPrefix(f.str, "+") // LibSVM labels are often written +1.
 	}
 	return f.text()
 }
@@ -180,9 +180,9 @@ func (f *field) exactText() string {
 // trained on.
 func (p *Place) Plain(field int, text string) string {
 	switch r := p.reader.(type) {
-	case *recordBlocks:
-		if rows, ok := r.recordReader.(*rowReader); ok && p.places[field] < len(rows.texted) {
-			return rows.field(p.places[field]).text()
+	case *BlockReader:
+		if rows, ok := r.RecordReader.(*rowReader); ok && p.columns[field] < len(rows.strings) {
+			return rows.Value(p.columns[field]).text()
 		}
 	case *parquetReader:
 		text = strings.TrimSpace(text)
@@ -196,10 +196,10 @@ func (p *Place) Plain(field int, text string) string {
 
 // Number parses a field of the record as datasets do. It returns NaN if the value is missing.
 func (p *Place) Number(field int, text string) (float32, error) {
-	if number, ok := smallNumber(text); ok && text != "" {
+	if number, ok := parseSmallInt(text); ok && text != "" {
 		return number, nil
 	}
-	l := p.reader.columns()
+	l := p.reader.Columns()
 	if text = strings.TrimSpace(text); l.markers.Missing(text, true) {
 		return missingNumber, nil
 	}
@@ -224,7 +224,7 @@ func (p RecordPlace) String() string { return fmt.Sprintf("%s, record %d", p.Fil
 // Quantity parses a number at float64 precision, in any notation that datasets accept. It returns NaN if the value is
 // missing.
 func Quantity(text string, markers *model.Markers) (float64, error) {
-	if x, ok := smallNumber(text); ok && text != "" && !markers.HasNumbers() {
+	if x, ok := parseSmallInt(text); ok && text != "" && !markers.HasNumbers() {
 		return float64(x), nil
 	}
 	if x, err := strconv.ParseFloat(text, 64); err == nil && !math.IsInf(x, 0) && !math.IsNaN(x) && !markers.HasNumbers() {
@@ -238,7 +238,7 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 			return x, nil
 		}
 	}
-	return 0, wrongNumber(text, strconv.ErrSyntax)
+	return 0, numberError(text, strconv.ErrSyntax)
 }
 
 // Where returns the file and the line or row of a field.

@@ -10,7 +10,7 @@ import (
 )
 
 // trackSpellings makes a file's reader count the categorical values that have several spellings.
-func (s *survey) countSpellings(l *layout) {
+func (s *splitter) trackSpellings(l *layout) {
 	for i := range l.categories.NumColumns() {
 		column := l.header[l.categories.Place(i)]
 		if s.spellings[column] == nil {
@@ -25,9 +25,9 @@ const maxVocabularyBytes = 256 << 10
 
 // vocabulary returns the distinct values of each categorical column, for the columns whose values fit in the size
 // limit.
-func (s *survey) vocabulary() map[string][]string {
+func (s *splitter) vocabulary() map[string][]string {
 	var all map[string][]string
-	room := maxVocabularyBytes
+	remaining := maxVocabularyBytes
 	markers, quantities := model.NewMarkers(s.Edition, s.MissingValues), s.quantities()
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		// Only after the full pass is it known whether a column is numeric, in which case placeholders are missing
@@ -38,19 +38,19 @@ func (s *survey) vocabulary() map[string][]string {
 		for _, text := range texts {
 			size += len(text) + 3 // with quotes and a comma
 		}
-		if len(texts) == 0 || size > room {
+		if len(texts) == 0 || size > remaining {
 			continue
 		}
 		if all == nil {
 			all = make(map[string][]string)
 		}
-		all[column], room = texts, room-size
+		all[column], remaining = texts, remaining-size
 	}
 	return all
 }
 
 // reportSpellings reports, for each categorical column, how many values had several spellings.
-func (s *survey) tellSpellings() {
+func (s *splitter) reportSpellings() {
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		if values, example := s.spellings[column].Several(); values > 0 && s.Merged != nil {
 			s.Merged(column, values, example)
@@ -60,10 +60,10 @@ func (s *survey) tellSpellings() {
 
 // reportPrecisionLoss reports the features that lose significant precision as float32, such as Unix times within one
 // hour.
-func (s *survey) tellCoarse() {
+func (s *splitter) reportPrecisionLoss() {
 	for i, name := range s.features {
 		m := &s.columns[i]
-		deviation := math.Sqrt(m.squares / float64(max(s.trained-m.missing, 1)))
+		deviation := math.Sqrt(m.squares / float64(max(s.trainRecords-m.missing, 1)))
 		size := float32(math.Abs(m.mean))
 		step := float64(math.Nextafter32(size, math.MaxFloat32) - size)
 		limit := deviation / 16
@@ -77,15 +77,15 @@ func (s *survey) tellCoarse() {
 }
 
 // reportEncoding reports the current file if it contained text that is not UTF-8.
-func (s *survey) tellForeign() {
-	if s.file != nil && s.file.foreign != nil && s.file.foreign.line > 0 && s.Foreign != nil {
-		s.Foreign(s.file.name, s.file.foreign.line)
+func (s *splitter) reportEncoding() {
+	if s.file != nil && s.file.transcoder != nil && s.file.transcoder.firstLine > 0 && s.Foreign != nil {
+		s.Foreign(s.file.name, s.file.transcoder.firstLine)
 	}
 	s.file = nil
 }
 
 // maxCaseCheckValues is the most distinct values for which a column is checked for values that differ only in case.
-const maxNamesInCase = 100
+const maxCaseCheckValues = 100
 
 // describeSpellings fills in the values that have several spellings, and those that differ only in case.
 func (c *valueCounter) describeSpellings(column *Column) {
@@ -105,10 +105,10 @@ func (c *valueCounter) describeSpellings(column *Column) {
 			column.Spellings = []string{value.Value, value.other}
 		}
 	}
-	if len(names) > maxNamesInCase || column.Estimated {
+	if len(names) > maxCaseCheckValues || column.Estimated {
 		return
 	}
-	if merged, alike := mergeCase(names, records); alike != nil {
-		column.InOneCase, column.InCase = merged, alike
+	if merged, variants := mergeCase(names, records); variants != nil {
+		column.InOneCase, column.InCase = merged, variants
 	}
 }

@@ -55,7 +55,7 @@ func parquetOf[R, T any](t *testing.T, members []R, row func(R) T) []byte {
 }
 
 // The same records in many spellings and formats must yield bit-identical tables.
-func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
+func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 	const seed = 7
 	random := rand.New(rand.NewPCG(seed, 0))
 	members := make([]member, 2000)
@@ -92,7 +92,7 @@ func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 		City   string
 		Late   float64
 	}
-	type truths struct {
+	type booleans struct {
 		User         *int64
 		Active, Late bool
 		City         string
@@ -130,7 +130,7 @@ func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 		"floats.parquet": parquetOf(t, members, func(m member) floats {
 			return floats{float(m.user), float64(number(m.active)), m.city, float64(number(m.late))}
 		}),
-		"truths.parquet": parquetOf(t, members, func(m member) truths { return truths{m.user, m.active, m.late, m.city} }),
+		"truths.parquet": parquetOf(t, members, func(m member) booleans { return booleans{m.user, m.active, m.late, m.city} }),
 	}
 	d := Description{
 		Edition: edition.Newest, Label: "Late", Holdout: 0.2, Seed: 1,
@@ -177,7 +177,7 @@ func TestSpellingsAndFormatsAreOneTable(t *testing.T) {
 }
 
 // Long numbers are compared by their digits, even in formats with a numeric type.
-func TestLongNumbersAreOtherValues(t *testing.T) {
+func TestLongNumbersStayDistinct(t *testing.T) {
 	const a, b = "12345678901234567890", "12345678901234567891"
 	var want []uint64
 	for name, content := range map[string]string{

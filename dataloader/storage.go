@@ -45,35 +45,35 @@ type Field struct {
 // Fields returns the types of the given columns. Parquet files declare them; other files are read to infer them.
 func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Field, error) {
 	if first, err := s.Files[0].format(); err != nil || first == formatParquet {
-		return s.typedFields(ctx, open, columns)
+		return s.declaredFields(ctx, open, columns)
 	}
-	observers := make([]observer, len(columns))
+	inferrers := make([]storageInferrer, len(columns))
 	markers := s.Markers()
-	var reader blockReader
-	worded := make([]bool, len(columns))
+	var reader Reader
+	hasStrings := make([]bool, len(columns))
 	var places []int
-	noteWords := func() {
+	noteStrings := func() {
 		for i, place := range places {
-			worded[i] = worded[i] || reader.columns().worded[place]
+			hasStrings[i] = hasStrings[i] || reader.Columns().hasStrings[place]
 		}
 	}
 	err := s.Read(ctx, open, columns, func(fields []string, at *Place) error {
 		if at.reader != reader { // the next file
-			noteWords()
-			reader, places = at.reader, at.places
+			noteStrings()
+			reader, places = at.reader, at.columns
 		}
 		for i, text := range fields {
-			observers[i].add(text, &markers)
+			inferrers[i].add(text, &markers)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	noteWords()
+	noteStrings()
 	fields := make([]Field, len(columns))
 	for i, name := range columns {
-		if fields[i] = observers[i].field(name); worded[i] {
+		if fields[i] = inferrers[i].field(name); hasStrings[i] {
 			fields[i] = Field{Name: name, Storage: StoreText}
 		}
 	}
@@ -81,7 +81,7 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 }
 
 // storageInferrer finds the narrowest storage type that preserves all values of a column exactly.
-type observer struct {
+type storageInferrer struct {
 	values     int
 	noQuantity bool // Some value is not a number. The other flags each rule out one storage type.
 	noInteger  bool
@@ -91,7 +91,7 @@ type observer struct {
 	decimals   int
 }
 
-func (o *observer) add(text string, markers *model.Markers) {
+func (o *storageInferrer) add(text string, markers *model.Markers) {
 	if markers.Missing(strings.TrimSpace(text), true) {
 		return
 	}
@@ -129,11 +129,11 @@ func isQuantity(text string) bool {
 // and for leading zeros.
 func plainDigits(text string) (whole, decimals int, ok bool) {
 	text = strings.TrimPrefix(text, "-")
-	before, behind, hasPoint := strings.Cut(text, ".")
-	if !model.IsDigits(before) || hasPoint && !model.IsDigits(behind) || len(before) > 1 && before[0] == '0' {
+	before, after, hasPoint := strings.Cut(text, ".")
+	if !model.IsDigits(before) || hasPoint && !model.IsDigits(after) || len(before) > 1 && before[0] == '0' {
 		return 0, 0, false
 	}
-	return len(before), len(behind), true
+	return len(before), len(after), true
 }
 
 // isScientific reports whether text is a number such as 1.5e-07, as programs write it. It rejects 12E5, which is more
@@ -147,7 +147,7 @@ func isScientific(text string) bool {
 	return err == nil
 }
 
-func (o *observer) field(name string) Field {
+func (o *storageInferrer) field(name string) Field {
 	f := Field{Name: name, Storage: StoreText, Quantity: o.values > 0 && !o.noQuantity}
 	switch {
 	case o.values == 0:
@@ -166,7 +166,7 @@ func (o *observer) field(name string) Field {
 
 // FieldOf infers the type of a column from all of its values.
 func FieldOf(name string, values []string) Field {
-	var o observer
+	var o storageInferrer
 	markers := Source{}.Markers()
 	for _, value := range values {
 		o.add(value, &markers)
@@ -175,15 +175,15 @@ func FieldOf(name string, values []string) Field {
 }
 
 // declaredFields returns the column types that Parquet files declare. If the files disagree, the column is text.
-func (s Source) typedFields(ctx context.Context, open Opener, columns []string) (fields []Field, err error) {
+func (s Source) declaredFields(ctx context.Context, open Opener, columns []string) (fields []Field, err error) {
 	for _, f := range s.Files {
 		in, err := openInput(ctx, open, f, s.rules())
 		if err != nil {
 			return nil, err
 		}
-		typed, err := in.typedFields(columns)
+		typed, err := in.declaredFields(columns)
 		in.close()
-		if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+		if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 			continue
 		}
 		if err != nil {
@@ -201,7 +201,7 @@ func (s Source) typedFields(ctx context.Context, open Opener, columns []string) 
 		}
 	}
 	if fields == nil {
-		return nil, errOnlyEmpty(s.Files[0].Path)
+		return nil, errAllEmpty(s.Files[0].Path)
 	}
 	for i := range fields {
 		fields[i].Storage = cmp.Or(fields[i].Storage, StoreText)
@@ -209,8 +209,8 @@ func (s Source) typedFields(ctx context.Context, open Opener, columns []string) 
 	return fields, nil
 }
 
-func (in *input) typedFields(columns []string) ([]Field, error) {
-	r, err := in.decoder()
+func (in *input) declaredFields(columns []string) ([]Field, error) {
+	r, err := in.newReader()
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func (in *input) typedFields(columns []string) ([]Field, error) {
 	fields := make([]Field, len(columns))
 	for i, name := range columns {
 		fields[i] = Field{Name: name, Storage: StoreText}
-		place, err := r.columns().column(name)
+		place, err := r.Columns().column(name)
 		if err != nil {
 			return nil, err
 		}
@@ -227,7 +227,7 @@ func (in *input) typedFields(columns []string) ([]Field, error) {
 		}
 		if ok && place < len(p.file.Root().Columns()) {
 			if leaf := p.file.Root().Columns()[place]; leaf.Leaf() && !leaf.Repeated() {
-				c := &parquetColumn{}
+				c := &columnReader{}
 				c.setLeaf(p, leaf)
 				c.describe(&fields[i])
 			}
@@ -237,7 +237,7 @@ func (in *input) typedFields(columns []string) ([]Field, error) {
 }
 
 // describe fills in the storage type of the column. It leaves f as text if the type cannot be written back.
-func (c *parquetColumn) describe(f *Field) {
+func (c *columnReader) describe(f *Field) {
 	switch logical := c.logical.(type) {
 	case nil, *format.IntType:
 		switch kind := c.leaf.Type().Kind(); {

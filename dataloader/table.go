@@ -20,8 +20,8 @@ type Table struct {
 	categories    []uint32 // indexes into keys
 	bags          []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
 
-	disk *diskReader // nil unless ReadOnDemand enabled it
-	keys []uint64    // distinct keys of all categories, ascending
+	prefetcher *prefetcher // nil unless ReadOnDemand enabled it
+	keys       []uint64    // distinct keys of all categories, ascending
 }
 
 // Open reads the records of a dataset into memory. If a file has changed since Describe read it, the error names the
@@ -32,7 +32,7 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 		return nil, err
 	}
 	b.reserve()
-	if err := b.read(ctx, open); err != nil {
+	if err := b.readFiles(ctx, open); err != nil {
 		return nil, err
 	}
 	return &Table{
@@ -53,9 +53,9 @@ func (t *Table) NumCategories() int { return t.numCategories }
 // Batch copies the given records into b, reusing its slices if they are large enough. The batch's categories are
 // indexes into Keys.
 func (t *Table) Batch(records []int, b *model.Batch) {
-	if t.disk != nil {
+	if t.prefetcher != nil {
 		for _, r := range records {
-			t.disk.use(t, r>>t.disk.shift)
+			t.prefetcher.prefetch(t, r>>t.prefetcher.shift)
 		}
 	}
 	b.Rows = len(records)
@@ -94,11 +94,11 @@ func gather[T float32 | int32 | uint32](dst, column []T, records []int, width in
 	// In shuffled order, every record is a cache miss. Touching a block of records first lets the misses overlap.
 	const block = 64
 	for first := 0; first < len(records); first += block {
-		some := records[first:min(first+block, len(records))]
+		batch := records[first:min(first+block, len(records))]
 		if width > 1 {
-			touch(column, some, width)
+			touch(column, batch, width)
 		}
-		for i, r := range some {
+		for i, r := range batch {
 			to, from := dst[(first+i)*width:(first+i+1)*width], column[r*width:(r+1)*width]
 			if width > 16 {
 				copy(to, from)
@@ -141,8 +141,8 @@ func (t *Table) View(records []int, memory *model.Batch) model.Batch {
 // Block returns the records [first, end) without copying, so the result is read-only. Its categories are indexes into
 // Keys.
 func (t *Table) Block(first, end int) model.Batch {
-	if t.disk != nil {
-		t.disk.useAhead(t, first, end)
+	if t.prefetcher != nil {
+		t.prefetcher.prefetchRange(t, first, end)
 	}
 	b := model.Batch{Rows: end - first, Features: t.features[first*t.width : end*t.width]}
 	from, to := first*t.numCategories, end*t.numCategories

@@ -29,9 +29,9 @@ type tableHeader struct {
 }
 
 const (
-	numSections    = 5
-	sectionFactor  = 64
-	maxTableValues = maxTableBytes / 4
+	numSections      = 5
+	sectionAlignment = 64
+	maxTableValues   = maxTableBytes / 4
 )
 
 // tableMagic ends in the format version. Increment that for any change that yields a different table from the same
@@ -52,7 +52,9 @@ func (h *tableHeader) sections() (begin [numSections + 1]int64, sizes [numSectio
 	return begin, sizes
 }
 
-func align(offset int64) int64 { return (offset + sectionFactor - 1) / sectionFactor * sectionFactor }
+func align(offset int64) int64 {
+	return (offset + sectionAlignment - 1) / sectionAlignment * sectionAlignment
+}
 
 // Name returns the cache key of the dataset's table: a digest of the files' contents and of all settings that affect
 // decoding. It is empty if a file has no SHA-256.
@@ -82,7 +84,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		return err
 	}
 	h := tableHeader{Magic: tableMagic, Records: uint64(d.Records), Features: uint64(len(d.Schema.Features)), Categories: uint64(len(d.Schema.Categories))}
-	if hasLists(b.wanted) {
+	if hasLists(b.categoryDefs) {
 		h.Bags = h.Records*h.Categories + 1
 	}
 	// Only the sizes of the last two sections depend on the data, and those sections are written one after the other.
@@ -92,7 +94,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b.targets.file, b.targets.offset = file, begin[1]
 	b.bags.file, b.bags.offset = file, begin[2]
 	b.categories.file, b.categories.offset = file, begin[3]
-	if err := b.read(ctx, open); err != nil {
+	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
 	h.Places, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))

@@ -46,10 +46,10 @@ func writeTable(t testing.TB, d Dataset) []byte {
 }
 
 // A mapped table returns the same results as the same table in memory.
-func TestTableIsTheSameInAFile(t *testing.T) {
+func TestMappedTableMatchesInMemoryTable(t *testing.T) {
 	const records = 20_000 // enough to flush the buffers of some columns
 	random := rand.New(rand.NewPCG(1, 2))
-	file := write(t, "films.csv", films(records, random))
+	file := writeFile(t, "films.csv", films(records, random))
 	ignored := []string{"genres", "country"}
 	for name, d := range map[string]Description{
 		"numbers":       {Label: "stars", Ignore: ignored},
@@ -64,12 +64,12 @@ func TestTableIsTheSameInAFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, half := range []Dataset{train, test} {
-				inMemory, err := Open(t.Context(), openFile, half)
+			for _, set := range []Dataset{train, test} {
+				inMemory, err := Open(t.Context(), openFile, set)
 				if err != nil {
 					t.Fatal(err)
 				}
-				content := writeTable(t, half)
+				content := writeTable(t, set)
 				inFile, err := Map(content)
 				if err := errors.Join(err, Verify(content)); err != nil {
 					t.Fatal(err)
@@ -124,8 +124,8 @@ func checkBags(t *testing.T, table *Table, records []int, b model.Batch) {
 	}
 }
 
-func TestNameIsThatOfTheContent(t *testing.T) {
-	d := Description{Files: []File{write(t, "a.csv", table(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
+func TestNameDependsOnContent(t *testing.T) {
+	d := Description{Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
 	train, test, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ func TestNameIsThatOfTheContent(t *testing.T) {
 	}
 }
 
-func TestDamagedTableIsRefused(t *testing.T) {
+func TestVerifyDetectsCorruption(t *testing.T) {
 	whole := listsTable(t)
 	h, err := readTableHeader(whole)
 	if err != nil {
@@ -160,7 +160,7 @@ func TestDamagedTableIsRefused(t *testing.T) {
 }
 
 func listsTable(t testing.TB) []byte {
-	d := Description{Files: []File{write(t, "a.csv", films(20, rand.New(rand.NewPCG(3, 4))))}, Label: "stars", Categories: []string{"each(genres)"}, Holdout: 0.5}
+	d := Description{Files: []File{writeFile(t, "a.csv", films(20, rand.New(rand.NewPCG(3, 4))))}, Label: "stars", Categories: []string{"each(genres)"}, Holdout: 0.5}
 	train, _, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)

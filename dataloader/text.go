@@ -23,12 +23,12 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 	}
 	number := uint64(0)
 	for _, f := range d.Files {
-		bad, err := d.unreadable(ctx, open, f)
+		bad, err := d.invalidRecords(ctx, open, f)
 		if err != nil {
 			return err
 		}
 		skipTo := number + uint64(f.Skip)
-		if err := readTexts(ctx, open, f, d.rules(), bad, columns, func(fields []string, record int64, _ *placed) error {
+		if err := readStrings(ctx, open, f, d.rules(), bad, columns, func(fields []string, record int64, _ *fieldLocator) error {
 			number++
 			if number <= skipTo || !d.Selection.contains(number-1) {
 				return nil
@@ -39,7 +39,7 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 				}
 			}
 			if err := visit(fields); err != nil {
-				return fmt.Errorf("%s, record %d: %w", nameOf(f.Path), record, err)
+				return fmt.Errorf("%s, record %d: %w", baseName(f.Path), record, err)
 			}
 			return nil
 		}); err != nil {
@@ -62,11 +62,11 @@ func ReadRecords(ctx context.Context, open Opener, path string, columns []string
 func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns []string, bare bool, note func(string),
 	visit func(fields []string, wrong func(field int, err error) error) error,
 ) error {
-	as := rules{edition: edition.Newest, asked: columns, note: note}
+	r := rules{edition: edition.Newest, requested: columns, note: note}
 	if bare {
-		as.header = columns
+		r.givenHeader = columns
 	}
-	return readTexts(ctx, open, File{Path: path}, as, nil, columns, func(fields []string, _ int64, at *placed) error { return visit(fields, at.wrong) })
+	return readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error { return visit(fields, at.wrapError) })
 }
 
 // Number parses a number as datasets do.
@@ -77,7 +77,7 @@ func Number(text string) (float32, error) {
 
 // invalidRecords returns the ascending indexes of the records in a file that Open skips. Reading strings alone cannot
 // identify them.
-func (d Dataset) unreadable(ctx context.Context, open Opener, f File) ([]int64, error) {
+func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int64, error) {
 	if d.BadRecords == 0 {
 		return nil, nil
 	}
@@ -86,31 +86,33 @@ func (d Dataset) unreadable(ctx context.Context, open Opener, f File) ([]int64, 
 		return nil, err
 	}
 	bad := &badRecords{allowed: d.BadRecords}
-	_, err = scan(ctx, open, f, b.dataset.rules(), b.begin(bad), func(*block) error { return nil })
-	return bad.numbers, err
+	_, err = scan(ctx, open, f, b.dataset.rules(), b.binder(bad), func(*block) error { return nil })
+	return bad.indexes, err
 }
 
 // fieldLocator maps the requested fields to the columns of a reader.
-type placed struct {
-	reader blockReader
-	places []int // column index of each requested field
+type fieldLocator struct {
+	reader  Reader
+	columns []int // column index of each requested field
 }
 
-func (p *placed) wrong(field int, err error) error { return p.reader.wrong(p.places[field], err) }
+func (p *fieldLocator) wrapError(field int, err error) error {
+	return p.reader.WrapError(p.columns[field], err)
+}
 
 // readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
 // in bad.
-func readTexts(ctx context.Context, open Opener, f File, rules rules, bad []int64, columns []string, visit func(fields []string, number int64, at *placed) error) error {
+func readStrings(ctx context.Context, open Opener, f File, rules rules, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error) error {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return err
 	}
 	defer in.close()
-	if rules.note != nil && rules.header == nil { // The file may be a stream, which cannot be opened twice.
-		in.sample = &fileSample{name: nameOf(f.Path), log: new(noteLog)}
+	if rules.note != nil && rules.givenHeader == nil { // The file may be a stream, which cannot be opened twice.
+		in.sample = &fileSample{name: baseName(f.Path), log: new(noteLog)}
 	}
-	r, err := in.decoder()
-	if empty := (*emptyFile)(nil); errors.As(err, &empty) {
+	r, err := in.newReader()
+	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
 		return nil
 	}
 	if err != nil {
@@ -122,17 +124,17 @@ func readTexts(ctx context.Context, open Opener, f File, rules rules, bad []int6
 			rules.note(finding)
 		}
 	}
-	l := r.columns()
-	at := &placed{r, make([]int, len(columns))}
+	l := r.Columns()
+	at := &fieldLocator{r, make([]int, len(columns))}
 	for i, name := range columns {
-		if at.places[i], err = l.column(name); err != nil {
+		if at.columns[i], err = l.column(name); err != nil {
 			return err
 		}
 	}
-	l.wanted = at.places
+	l.projection = at.columns
 	fields := make([]string, len(columns))
 	for number := int64(1); ctx.Err() == nil; number++ {
-		record, err := r.texts()
+		record, err := r.ReadStrings()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -143,8 +145,8 @@ func readTexts(ctx context.Context, open Opener, f File, rules rules, bad []int6
 		if err != nil {
 			return err
 		}
-		for i, place := range at.places {
-			if fields[i] = l.unnamed(); place < len(record) {
+		for i, place := range at.columns {
+			if fields[i] = l.absentText(); place < len(record) {
 				fields[i] = record[place]
 			}
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 // stringRows buffers a block of rows for ReadStrings. The words of each column index its strings.
-type textRows struct {
+type stringRows struct {
 	rows, next int
 	fields     []string
 	vectors    map[int][]int // columns of a vector's elements, by the vector's column
@@ -15,59 +15,59 @@ type textRows struct {
 
 // ReadStrings implements tabular.Reader. Lists are joined as in a CSV file. Nested columns are empty, or an error if
 // the projection includes them.
-func (r *parquetReader) texts() ([]string, error) {
-	t := r.texted
+func (r *parquetReader) ReadStrings() ([]string, error) {
+	t := r.stringRows
 	if t == nil {
-		t = &textRows{fields: make([]string, len(r.header))}
-		r.texted = t
-		for place, part := range r.parts {
+		t = &stringRows{fields: make([]string, len(r.header))}
+		r.stringRows = t
+		for place, part := range r.elements {
 			if t.vectors == nil {
 				t.vectors = make(map[int][]int)
 			}
-			t.vectors[part.column] = putColumn(t.vectors[part.column], part.place, place)
+			t.vectors[part.column] = setElementColumn(t.vectors[part.column], part.index, place)
 		}
 		for place, column := range r.file.Root().Columns() {
 			repeated, _, err := listShape(column)
 			switch {
 			case err != nil:
-				r.noteShape(place, nested)
+				r.noteShape(place, Nested)
 			case repeated != nil:
-				r.noteShape(place, list)
+				r.noteShape(place, List)
 			}
-			if slices.Contains(r.wanted, place) || t.vectors[place] != nil || r.wanted == nil && err == nil {
+			if slices.Contains(r.projection, place) || t.vectors[place] != nil || r.projection == nil && err == nil {
 				r.features = append(r.features, place)
 			}
 		}
 		for i := range r.constants {
-			if place := len(r.file.Root().Columns()) + i; r.wanted == nil || slices.Contains(r.wanted, place) {
+			if place := len(r.file.Root().Columns()) + i; r.projection == nil || slices.Contains(r.projection, place) {
 				r.features = append(r.features, place)
 			}
 		}
 	}
 	if t.next == t.rows {
-		if err := r.readTexts(t); err != nil {
+		if err := r.fillStringRows(t); err != nil {
 			return nil, err
 		}
 	}
 	for _, c := range r.numbers {
-		t.fields[c.place] = c.texts[c.words[t.next]]
+		t.fields[c.index] = c.texts[c.words[t.next]]
 	}
 	t.next++
 	for vector, places := range t.vectors {
-		if err := spreadText(t.fields, t.fields[vector], places); err != nil {
-			return nil, r.wrong(vector, err)
+		if err := splitVector(t.fields, t.fields[vector], places); err != nil {
+			return nil, r.WrapError(vector, err)
 		}
 	}
 	return t.fields, nil
 }
 
 // WrapError implements tabular.Reader.
-func (r *parquetReader) wrong(column int, err error) error {
-	row := r.row - int64(r.texted.rows-r.texted.next) - 1 // r.row is the end of the buffered block.
+func (r *parquetReader) WrapError(column int, err error) error {
+	row := r.row - int64(r.stringRows.rows-r.stringRows.next) - 1 // r.row is the end of the buffered block.
 	return &recordError{r.errorAt(column, row, err), false}
 }
 
-func (r *parquetReader) readTexts(t *textRows) error {
+func (r *parquetReader) fillStringRows(t *stringRows) error {
 	for r.left == 0 {
 		if err := r.nextGroup(); err != nil {
 			return err
@@ -76,10 +76,10 @@ func (r *parquetReader) readTexts(t *textRows) error {
 	t.rows, t.next = int(min(r.left, blockRows)), 0
 	for _, c := range r.numbers {
 		if err := c.readWords(t.rows); err != nil {
-			return r.errorAt(c.place, r.row+int64(c.done), err)
+			return r.errorAt(c.index, r.row+int64(c.done), err)
 		}
-		if len(c.wrong) > 0 { // Only an oversized list has no string form.
-			return r.errorAt(c.place, r.row+int64(c.wrong[0].row), c.wrong[0].err)
+		if len(c.invalid) > 0 { // Only an oversized list has no string form.
+			return r.errorAt(c.index, r.row+int64(c.invalid[0].row), c.invalid[0].err)
 		}
 	}
 	r.left -= int64(t.rows)
@@ -88,9 +88,9 @@ func (r *parquetReader) readTexts(t *textRows) error {
 }
 
 // decodeAsStrings makes c convert values to indexes into c.texts.
-func (c *parquetColumn) toText() {
+func (c *columnReader) decodeAsStrings() {
 	c.isFeature = false
-	c.translate = func(v *parquet.Value, words []uint64) error {
+	c.convert = func(v *parquet.Value, words []uint64) error {
 		words[0] = uint64(len(c.texts))
 		if c.layout != nil && c.layout.exact {
 			c.texts = append(c.texts, c.exactText(v))

@@ -19,7 +19,7 @@ const maxExampleBytes = 64 << 20
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // maskedCRC returns the checksum of a frame. The format masks it because a plain CRC is weak for data that embeds CRCs.
-func maskedSum(data []byte) uint32 {
+func maskedCRC(data []byte) uint32 {
 	sum := crc32.Checksum(data, castagnoli)
 	return (sum>>15 | sum<<17) + 0xa282ead8
 }
@@ -33,25 +33,25 @@ type tfrecordSource struct {
 	end      int64 // offset of the next record
 	data     []byte
 	sum      uint32 // stored checksum of data
-	features map[string]*exampleFeature
-	values   []field // values of the current feature
+	features map[string]*featureColumns
+	values   []Value // values of the current feature
 }
 
 // featureColumns holds the column index of each value of a feature.
-type exampleFeature struct{ places []int }
+type featureColumns struct{ columns []int }
 
 // NewReader returns a reader for a TFRecord file. name is used in messages.
 func newTFRecordReader(name string, content io.Reader) *rowReader {
 	return newNamedReader(name, &tfrecordSource{
-		name: name, in: bufio.NewReaderSize(content, firstChunkBytes), record: -1, features: make(map[string]*exampleFeature),
+		name: name, in: bufio.NewReaderSize(content, BufferBytes), record: -1, features: make(map[string]*featureColumns),
 	})
 }
 
-func (s *tfrecordSource) place() string {
+func (s *tfrecordSource) Position() string {
 	return fmt.Sprintf("%s, record %d at byte %d", s.name, s.record, s.offset)
 }
 
-func (s *tfrecordSource) next() error {
+func (s *tfrecordSource) Next() error {
 	s.record++
 	s.offset = s.end
 	var head [12]byte
@@ -59,25 +59,25 @@ func (s *tfrecordSource) next() error {
 		if errors.Is(err, io.EOF) {
 			return io.EOF
 		}
-		return s.broken(err)
+		return s.readError(err)
 	}
 	length := binary.LittleEndian.Uint64(head[:])
-	if maskedSum(head[:8]) != binary.LittleEndian.Uint32(head[8:]) {
+	if maskedCRC(head[:8]) != binary.LittleEndian.Uint32(head[8:]) {
 		if s.record == 0 {
 			return fmt.Errorf("%s is not a TFRecord file, or it is compressed and its name does not end in .gz", s.name)
 		}
-		return fmt.Errorf("%s: checksum mismatch in the record length; the file is damaged", s.place())
+		return fmt.Errorf("%s: checksum mismatch in the record length; the file is damaged", s.Position())
 	}
 	if length > maxExampleBytes {
-		return fmt.Errorf("%s: the record is too large: got %d bytes, the limit is %d MiB", s.place(), length, maxExampleBytes>>20)
+		return fmt.Errorf("%s: the record is too large: got %d bytes, the limit is %d MiB", s.Position(), length, maxExampleBytes>>20)
 	}
 	// Grow the buffer as data arrives, so that a false length cannot force a large allocation.
 	s.data = s.data[:0]
 	for missing := int(length) + 4; missing > 0; missing = int(length) + 4 - len(s.data) {
-		part := min(missing, max(len(s.data), firstChunkBytes))
+		part := min(missing, max(len(s.data), BufferBytes))
 		s.data = append(s.data, make([]byte, part)...)
 		if _, err := io.ReadFull(s.in, s.data[len(s.data)-part:]); err != nil {
-			return s.broken(err)
+			return s.readError(err)
 		}
 	}
 	s.sum = binary.LittleEndian.Uint32(s.data[length:])
@@ -86,15 +86,15 @@ func (s *tfrecordSource) next() error {
 	return nil
 }
 
-func (s *tfrecordSource) broken(err error) error {
+func (s *tfrecordSource) readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("the file is truncated in the middle of the record")
 	}
-	return fmt.Errorf("%s: %w", s.place(), err)
+	return fmt.Errorf("%s: %w", s.Position(), err)
 }
 
-func (s *tfrecordSource) decode(r *rowReader) error {
-	if maskedSum(s.data) != s.sum {
+func (s *tfrecordSource) Decode(r *rowReader) error {
+	if maskedCRC(s.data) != s.sum {
 		return errors.New("checksum mismatch in the record; the file is damaged")
 	}
 	return eachField(s.data, func(number protowire.Number, features []byte, _ uint64) error {
@@ -105,13 +105,13 @@ func (s *tfrecordSource) decode(r *rowReader) error {
 			if number != 1 {
 				return nil
 			}
-			return s.feature(r, entry)
+			return s.decodeFeature(r, entry)
 		})
 	})
 }
 
 // decodeFeature decodes one entry of the map from feature names to lists.
-func (s *tfrecordSource) feature(r *rowReader, entry []byte) error {
+func (s *tfrecordSource) decodeFeature(r *rowReader, entry []byte) error {
 	var name, list []byte
 	err := eachField(entry, func(number protowire.Number, content []byte, _ uint64) error {
 		switch number {
@@ -126,36 +126,36 @@ func (s *tfrecordSource) feature(r *rowReader, entry []byte) error {
 		return err
 	}
 	s.values = s.values[:0]
-	if err := eachField(list, s.list); err != nil {
+	if err := eachField(list, s.decodeList); err != nil {
 		return fmt.Errorf("feature %s: %w", excerpt(string(name)), err)
 	}
 	if len(s.values) == 0 {
 		return nil
 	}
-	if s.values[0].kind == word && len(s.values) > 1 {
+	if s.values[0].kind == String && len(s.values) > 1 {
 		texts := make([]string, len(s.values))
 		for i := range s.values {
 			texts[i] = s.values[i].text()
 		}
-		s.values = append(s.values[:0], listField(texts))
+		s.values = append(s.values[:0], listValue(texts))
 	}
 	feature := s.features[string(name)]
 	if feature == nil {
-		feature = new(exampleFeature)
+		feature = new(featureColumns)
 		for i := range s.values {
-			place, err := r.find(listColumn(string(name), i, len(s.values)))
+			place, err := r.find(elementName(string(name), i, len(s.values)))
 			if err != nil {
 				return err
 			}
-			feature.places = append(feature.places, place)
+			feature.columns = append(feature.columns, place)
 		}
 		s.features[string(name)] = feature
 	}
-	if len(feature.places) != len(s.values) {
+	if len(feature.columns) != len(s.values) {
 		return fmt.Errorf("feature %s has %d values, but had %d in an earlier record; only fixed-length lists can be read as columns",
-			excerpt(string(name)), len(s.values), len(feature.places))
+			excerpt(string(name)), len(s.values), len(feature.columns))
 	}
-	for i, place := range feature.places {
+	for i, place := range feature.columns {
 		if err := r.fill(place, s.values[i]); err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func (s *tfrecordSource) feature(r *rowReader, entry []byte) error {
 }
 
 // ElementName returns the column name for element i of a list of the given length.
-func listColumn(name string, i, length int) string {
+func elementName(name string, i, length int) string {
 	if length == 1 {
 		return name
 	}
@@ -172,13 +172,13 @@ func listColumn(name string, i, length int) string {
 }
 
 // decodeList appends the values of a Feature. kind is its field number: 1 for bytes, 2 for floats and 3 for integers.
-func (s *tfrecordSource) list(kind protowire.Number, list []byte, _ uint64) error {
+func (s *tfrecordSource) decodeList(kind protowire.Number, list []byte, _ uint64) error {
 	return eachField(list, func(number protowire.Number, content []byte, single uint64) error {
 		if number != 1 {
 			return nil
 		}
 		if kind == 1 {
-			return s.add(field{kind: word, string: string(content)})
+			return s.add(Value{kind: String, str: string(content)})
 		}
 		if content == nil { // not packed
 			return s.add(exampleNumber(kind, single))
@@ -204,7 +204,7 @@ func (s *tfrecordSource) list(kind protowire.Number, list []byte, _ uint64) erro
 	})
 }
 
-func (s *tfrecordSource) add(value field) error {
+func (s *tfrecordSource) add(value Value) error {
 	if len(s.values) == maxColumns {
 		return fmt.Errorf("more than %d values", maxColumns)
 	}
@@ -212,11 +212,11 @@ func (s *tfrecordSource) add(value field) error {
 	return nil
 }
 
-func exampleNumber(kind protowire.Number, value uint64) field {
+func exampleNumber(kind protowire.Number, value uint64) Value {
 	if kind == 2 {
-		return field{kind: float32Number, float: float64(math.Float32frombits(uint32(value)))}
+		return Value{kind: Float32, float: float64(math.Float32frombits(uint32(value)))}
 	}
-	return field{kind: integer, integer: int64(value)}
+	return Value{kind: Integer, Int: int64(value)}
 }
 
 // eachField calls visit for every field of a protobuf message, with its content if it is length-delimited, or else its

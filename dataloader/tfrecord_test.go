@@ -13,8 +13,8 @@ import (
 // frame returns a record with its length and checksums.
 func frame(data []byte) string {
 	head := binary.LittleEndian.AppendUint64(nil, uint64(len(data)))
-	head = binary.LittleEndian.AppendUint32(head, maskedSum(head))
-	return string(binary.LittleEndian.AppendUint32(append(head, data...), maskedSum(data)))
+	head = binary.LittleEndian.AppendUint32(head, maskedCRC(head))
+	return string(binary.LittleEndian.AppendUint32(append(head, data...), maskedCRC(data)))
 }
 
 // message returns a length-delimited protobuf field.
@@ -45,24 +45,24 @@ func integers(values ...int64) []byte {
 	return message(1, packed)
 }
 
-func TestListsOfExamplesAreColumns(t *testing.T) {
+func TestTFRecordListsBecomeColumns(t *testing.T) {
 	content := frame(example(feature("y", 3, integers(-1)), feature("x", 2, floats(1, 2.5, 3)))) +
 		frame(example(feature("x", 3, integers(4, 5, 6)), feature("y", 3, integers(2)), feature("more", 1, message(1, []byte("word")))))
-	d := Description{Files: []File{write(t, "a.tfrecord", content)}, Label: "y", Ignore: []string{"more", "x1"}, Normalize: "none"}
-	d.Test = []File{write(t, "b.tfrecord.gz", content)}
+	d := Description{Files: []File{writeFile(t, "a.tfrecord", content)}, Label: "y", Ignore: []string{"more", "x1"}, Normalize: "none"}
+	d.Test = []File{writeFile(t, "b.tfrecord.gz", content)}
 	got := load(t, d)
-	if features := got.halves[0].features; !slices.Equal(features, []float32{1, 3, 4, 6}) || !slices.Equal(got.schema.Classes, []string{"-1", "2"}) {
+	if features := got.sets[0].features; !slices.Equal(features, []float32{1, 3, 4, 6}) || !slices.Equal(got.schema.Classes, []string{"-1", "2"}) {
 		t.Errorf("%v, schema %+v", features, got.schema)
 	}
 }
 
-func TestWrongTFRecords(t *testing.T) {
+func TestInvalidTFRecordsAreRejected(t *testing.T) {
 	good := frame(example(feature("x", 2, floats(1)), feature("y", 3, integers(1))))
 	damaged := []byte(good + good)
 	damaged[len(damaged)-6] ^= 1
 	long := binary.LittleEndian.AppendUint64(nil, 1<<60)
-	long = binary.LittleEndian.AppendUint32(long, maskedSum(long))
-	checkWrong(t, []wrongFile{
+	long = binary.LittleEndian.AppendUint32(long, maskedCRC(long))
+	checkRejected(t, []invalidFile{
 		{"a.tfrecord", good + good[:len(good)-1], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
 		{"a.tfrecord", good + good[:5], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
 		{"a.tfrecord", string(damaged), "a.tfrecord, record 1 at byte 44: checksum mismatch in the record; the file is damaged"},

@@ -11,14 +11,14 @@ import (
 )
 
 // NeedsDateOrder reports whether err means that a date is ambiguous without the order of day and month.
-func asksForOrder(err error) bool {
+func needsDateOrder(err error) bool {
 	var order *datetime.OrderError
 	return errors.As(err, &order)
 }
 
 // inferDateOrders returns d.Categories with the order of day, month and year added to the time functions, as inferred
 // from their whole columns. If that is not possible, it returns cause, the error that prompted the inference.
-func orderTimes(ctx context.Context, open Opener, d Description, asked error) (categories []string, err error) {
+func inferDateOrders(ctx context.Context, open Opener, d Description, cause error) (categories []string, err error) {
 	parsed, err := model.ParseCategories(d.Categories)
 	if err != nil {
 		return nil, err
@@ -33,17 +33,17 @@ func orderTimes(ctx context.Context, open Opener, d Description, asked error) (c
 	}
 	times := make([]timeProfiler, len(columns))
 	for _, f := range slices.Concat(d.Files, d.Test) {
-		err := readTexts(ctx, open, f, d.rules(), nil, columns, func(fields []string, _ int64, _ *placed) error {
+		err := readStrings(ctx, open, f, d.rules(), nil, columns, func(fields []string, _ int64, _ *fieldLocator) error {
 			for i, field := range fields {
 				times[i].add(strings.TrimSpace(field))
 			}
 			return nil
 		})
 		if err != nil {
-			return nil, asked
+			return nil, cause
 		}
 	}
-	isTold := false
+	inferred := false
 	for _, c := range parsed {
 		for i, term := range c.Terms {
 			place := slices.Index(columns, term.Column)
@@ -52,16 +52,16 @@ func orderTimes(ctx context.Context, open Opener, d Description, asked error) (c
 			}
 			var column Column
 			if times[place].describe(&column); len(column.Orders) > 1 {
-				return nil, asked
+				return nil, cause
 			}
 			if len(column.Orders) == 1 {
-				c.Terms[i].Order, isTold = datetime.Order(column.Orders[0]), true
+				c.Terms[i].Order, inferred = datetime.Order(column.Orders[0]), true
 			}
 		}
 		categories = append(categories, c.String())
 	}
-	if !isTold {
-		return nil, asked
+	if !inferred {
+		return nil, cause
 	}
 	return categories, nil
 }

@@ -12,34 +12,34 @@ import (
 // timeProfiler detects whether a column holds times, and infers the order of day, month and year. 1/5/2023 is
 // ambiguous, but a single 13/5/2023 decides for the whole column.
 type timeProfiler struct {
-	clocks  int          // times that include a time of day
-	offset  string       // see Column.Offset
-	plain   timeOrder    // the times that are unambiguous
-	ordered [3]timeOrder // all times, interpreted in each of dateOrders
+	withClock int          // times that include a time of day
+	offset    string       // see Column.Offset
+	plain     timeStats    // the times that are unambiguous
+	ordered   [3]timeStats // all times, interpreted in each of dateOrders
 }
 
 // timeStats summarizes the times of a column under one order of day, month and year.
-type timeOrder struct {
-	count    int // times that are valid in this order; for ordered, only the ambiguous ones
-	last     time.Time
-	reversed bool // Some time is earlier than its predecessor.
-	advances int  // times that are later than their predecessor
-	spread   evenSample
+type timeStats struct {
+	count     int // times that are valid in this order; for ordered, only the ambiguous ones
+	last      time.Time
+	reversed  bool // Some time is earlier than its predecessor.
+	advances  int  // times that are later than their predecessor
+	histogram evenSample
 }
 
 func newTimeProfiler(limit int) timeProfiler {
-	p := timeProfiler{plain: timeOrder{spread: evenSample{limit: limit}}}
+	p := timeProfiler{plain: timeStats{histogram: evenSample{limit: limit}}}
 	for i := range p.ordered {
-		p.ordered[i].spread.limit = limit
+		p.ordered[i].histogram.limit = limit
 	}
 	return p
 }
 
 // minAdvances is the number of increasing times after which a sorted column counts as evidence for an order.
-const sureAdvances = 20
+const minAdvances = 20
 
 // dateOrders are the supported orders of day, month and year.
-var dayOrders = [3]datetime.Order{datetime.DMY, datetime.MDY, datetime.YMD}
+var dateOrders = [3]datetime.Order{datetime.DMY, datetime.MDY, datetime.YMD}
 
 // count returns the number of values that are times under the best-fitting order.
 func (p *timeProfiler) count() int {
@@ -56,27 +56,27 @@ func (p *timeProfiler) add(text string) bool {
 		at := t.In(time.UTC)
 		p.noteOffset(text, t)
 		p.plain.count++
-		p.plain.follow(at)
+		p.plain.add(at)
 		for i := range p.ordered {
-			p.ordered[i].follow(at)
+			p.ordered[i].add(at)
 		}
 		if strings.Contains(text, ":") || at.Hour() > 0 {
-			p.clocks++
+			p.withClock++
 		}
 		return true
 	}
-	if asks := (*datetime.OrderError)(nil); !errors.As(err, &asks) {
+	if ambiguous := (*datetime.OrderError)(nil); !errors.As(err, &ambiguous) {
 		return false
 	}
-	for i, order := range dayOrders {
+	for i, order := range dateOrders {
 		if t, err := datetime.Parse(text, order); err == nil {
 			p.noteOffset(text, t)
 			p.ordered[i].count++
-			p.ordered[i].follow(t.In(time.UTC))
+			p.ordered[i].add(t.In(time.UTC))
 		}
 	}
 	if strings.Contains(text, ":") {
-		p.clocks++
+		p.withClock++
 	}
 	return true
 }
@@ -95,25 +95,25 @@ func (p *timeProfiler) noteOffset(text string, t datetime.Time) {
 	}
 }
 
-func (o *timeOrder) follow(at time.Time) {
+func (o *timeStats) add(at time.Time) {
 	o.reversed = o.reversed || at.Before(o.last)
 	if at.After(o.last) {
 		o.advances++
 	}
 	o.last = at
-	o.spread.add(float64(at.Unix()))
+	o.histogram.add(float64(at.Unix()))
 }
 
 // describe fills in the time-related fields of a column whose values are mostly times.
 func (p *timeProfiler) describe(column *Column) {
-	if column.Type = TypeTime; p.clocks == 0 {
+	if column.Type = TypeTime; p.withClock == 0 {
 		column.Type = TypeDate
 	}
 	column.Offset = p.offset
 	most := p.count() - p.plain.count
 	if most == 0 {
 		column.Sorted = !p.plain.reversed
-		column.Histogram = p.plain.spread.histogram(false)
+		column.Histogram = p.plain.histogram.histogram(false)
 		return
 	}
 	var sorted []string
@@ -121,9 +121,9 @@ func (p *timeProfiler) describe(column *Column) {
 		if o.count < most {
 			continue
 		}
-		column.Orders = append(column.Orders, string(dayOrders[i]))
-		if column.Sorted = !o.reversed; column.Sorted && o.advances >= sureAdvances {
-			sorted = append(sorted, string(dayOrders[i]))
+		column.Orders = append(column.Orders, string(dateOrders[i]))
+		if column.Sorted = !o.reversed; column.Sorted && o.advances >= minAdvances {
+			sorted = append(sorted, string(dateOrders[i]))
 		}
 	}
 	if len(sorted) == 1 { // Only this order makes the records chronological.
@@ -131,8 +131,8 @@ func (p *timeProfiler) describe(column *Column) {
 	}
 	column.Sorted = column.Sorted && len(column.Orders) == 1
 	for i, o := range p.ordered {
-		if string(dayOrders[i]) == column.Orders[0] {
-			column.Histogram = o.spread.histogram(false)
+		if string(dateOrders[i]) == column.Orders[0] {
+			column.Histogram = o.histogram.histogram(false)
 		}
 	}
 }

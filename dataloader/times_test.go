@@ -86,7 +86,7 @@ func int96(at time.Time) deprecated.Int96 {
 }
 
 // timeCategories returns the keys and key indexes that several time categories yield for a file.
-func categoriesOf(t *testing.T, name, content string, e edition.Edition, zone string) (keys []uint64, places []uint32) {
+func timeCategories(t *testing.T, name, content string, e edition.Edition, zone string) (keys []uint64, places []uint32) {
 	t.Helper()
 	train, _, err := Describe(t.Context(), openBytes([]byte(content)), Description{
 		Files: []File{{Path: name}}, Label: "y", Edition: e, Zone: zone, Holdout: 0.1, Categories: []string{"minute(t) * hour(t)", "dayofyear(t) * year(t)", "weekday(t)"},
@@ -102,7 +102,7 @@ func categoriesOf(t *testing.T, name, content string, e edition.Edition, zone st
 }
 
 // In every format, type and notation, an instant is equivalent to the local time in the dataset's zone.
-func TestInstantsAreTheSameInAllFiles(t *testing.T) {
+func TestInstantsMatchAcrossFormats(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	times := make([]time.Time, 300)
@@ -136,9 +136,9 @@ func TestInstantsAreTheSameInAllFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		clocks := csvOfTimes(times, func(at time.Time) string { return at.In(zone).Format("2006-01-02 15:04") })
-		keys, places := categoriesOf(t, "clocks.csv", clocks, edition.First, "")
+		keys, places := timeCategories(t, "clocks.csv", clocks, edition.First, "")
 		for file, content := range files {
-			gotKeys, gotPlaces := categoriesOf(t, file, content, edition.Newest, name)
+			gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, name)
 			if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, places) {
 				t.Errorf("seed %d, zone %q: %s differs from the local times", seed, name, file)
 			}
@@ -147,19 +147,19 @@ func TestInstantsAreTheSameInAllFiles(t *testing.T) {
 }
 
 // A local time without an offset is not converted, whatever the dataset's zone.
-func TestLocalTimesStayAsTheyAre(t *testing.T) {
+func TestLocalTimesAreNotConverted(t *testing.T) {
 	var times []time.Time
 	for i := range 100 {
 		times = append(times, time.Date(2026, 3, 1, i, 7*i%60, 0, 0, time.UTC))
 	}
-	keys, places := categoriesOf(t, "a.csv", csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04") }), edition.First, "")
+	keys, places := timeCategories(t, "a.csv", csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04") }), edition.First, "")
 	for file, content := range map[string]string{
 		"usual.csv":     csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02T15:04") }),
 		"slashes.csv":   csvOfTimes(times, func(at time.Time) string { return at.Format("2006/1/2 15:04:05") }),
 		"named.jsonl":   jsonOfTimes(t, times, func(at time.Time) any { return at.Format("Jan 2, 2006 3:04 PM") }),
 		"local.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) localTimes { return localTimes{at.UnixMicro(), y} }),
 	} {
-		gotKeys, gotPlaces := categoriesOf(t, file, content, edition.Newest, "Asia/Tokyo")
+		gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, "Asia/Tokyo")
 		if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, places) {
 			t.Errorf("%s differs", file)
 		}
@@ -167,7 +167,7 @@ func TestLocalTimesStayAsTheyAre(t *testing.T) {
 }
 
 // Edition 1 uses the hour in the timestamp's own offset. Models trained that way must keep getting it.
-func TestTheFirstEditionKeepsItsTimes(t *testing.T) {
+func TestFirstEditionIgnoresZone(t *testing.T) {
 	var at []time.Time
 	for i := range 50 {
 		at = append(at, time.Date(2026, 3, 20, i, 0, 0, 0, time.UTC))
@@ -175,15 +175,15 @@ func TestTheFirstEditionKeepsItsTimes(t *testing.T) {
 	tokyo := time.FixedZone("", 9*3600)
 	local := csvOfTimes(at, func(at time.Time) string { return at.In(tokyo).Format("2006-01-02 15:04") })
 	offset := csvOfTimes(at, func(at time.Time) string { return at.In(tokyo).Format(time.RFC3339) })
-	want, _ := categoriesOf(t, "a.csv", local, 0, "")
-	if got, _ := categoriesOf(t, "a.csv", offset, 0, "Europe/Berlin"); !slices.Equal(got, want) {
+	want, _ := timeCategories(t, "a.csv", local, 0, "")
+	if got, _ := timeCategories(t, "a.csv", offset, 0, "Europe/Berlin"); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
 // A single 13/5/2026 shows that the day comes first in the whole column. Without such a value, the user must specify
 // the order.
-func TestTheWholeColumnTellsDayFromMonth(t *testing.T) {
+func TestDateOrderIsInferredFromColumn(t *testing.T) {
 	describe := func(text string, categories ...string) ([]string, error) {
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Edition: edition.Newest, Holdout: 0.5, BadRecords: 1000, Categories: categories}
 		train, _, err := Describe(t.Context(), openBytes([]byte(text)), d)

@@ -54,7 +54,7 @@ type memoryInput struct{ *bytes.Reader }
 func (memoryInput) Close() error { return nil }
 
 // openSheet returns a reader for a sheet of an Excel workbook.
-func (in *input) sheet(p payload) (recordReader, error) {
+func (in *input) openSheet(p payload) (RecordReader, error) {
 	sheet, err := xlsx.Open(p.file, p.file.Size(), in.options.Sheet)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name, err)
@@ -62,11 +62,11 @@ func (in *input) sheet(p payload) (recordReader, error) {
 	if in.sample != nil && sheet.Others != nil {
 		in.sample.log.add("%s: only the sheet %q is read, not %q; to read another sheet, set read: {sheet: NAME}", p.name, sheet.Name, sheet.Others)
 	}
-	return in.delimited(p.name, sheet, true)
+	return in.openDelimited(p.name, sheet, true)
 }
 
 // openDelimited returns a reader for CSV text. If the file is being sampled, it first infers the options.
-func (in *input) delimited(name string, text io.Reader, isSheet bool) (recordReader, error) {
+func (in *input) openDelimited(name string, text io.Reader, isSheet bool) (RecordReader, error) {
 	options := in.options
 	if s := in.sample; s != nil {
 		text = s.sniff(name, text, in.rules, isSheet)
@@ -121,7 +121,7 @@ func (r carriageReturns) Read(p []byte) (int, error) {
 }
 
 // completeRecord converts the record's numbers to standard notation and appends the constants.
-func (c *csvReader) complete(fields []string) []string {
+func (c *csvReader) completeRecord(fields []string) []string {
 	convert := func(columns []int, mark byte) {
 		for _, i := range columns {
 			if i < len(fields) && !(c.isSheet && isStoredNumber(fields[i])) {

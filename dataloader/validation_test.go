@@ -8,7 +8,7 @@ import (
 )
 
 // columnX returns column x of a dataset that was made from tableCSV.
-func numbersOf(t *testing.T, part Dataset) []float32 {
+func columnX(t *testing.T, part Dataset) []float32 {
 	t.Helper()
 	records, err := Open(t.Context(), openFile, part)
 	if err != nil {
@@ -25,15 +25,15 @@ func numbersOf(t *testing.T, part Dataset) []float32 {
 	return numbers
 }
 
-func TestValidationIsTakenFromTheTrainingHalf(t *testing.T) {
+func TestValidationSetComesFromTrainingSet(t *testing.T) {
 	for name, d := range map[string]Description{
 		"random":                         {Holdout: 0.2},
 		"last":                           {Holdout: 0.2, HoldOut: "last"},
-		"separate test set":              {Test: []File{write(t, "exam.csv", table(40))}},
-		"last, with a separate test set": {Test: []File{write(t, "exam.csv", table(40))}, HoldOut: "last"},
+		"separate test set":              {Test: []File{writeFile(t, "exam.csv", tableCSV(40))}},
+		"last, with a separate test set": {Test: []File{writeFile(t, "exam.csv", tableCSV(40))}, HoldOut: "last"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d.Files, d.Label, d.Ignore, d.Normalize, d.Seed = []File{write(t, "a.csv", table(1000))}, "y", []string{"note"}, "none", 3
+			d.Files, d.Label, d.Ignore, d.Normalize, d.Seed = []File{writeFile(t, "a.csv", tableCSV(1000))}, "y", []string{"note"}, "none", 3
 			whole, err := Divide(t.Context(), openFile, d)
 			if err != nil || whole.Validation != nil {
 				t.Fatal(whole.Validation, err)
@@ -43,27 +43,27 @@ func TestValidationIsTakenFromTheTrainingHalf(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			trained, validating := numbersOf(t, parts.Train), numbersOf(t, *parts.Validation)
+			trained, validating := columnX(t, parts.Train), columnX(t, *parts.Validation)
 			if n := len(validating); n < 70 || n > 130 {
 				t.Errorf("%d of 1000 records are in the validation set, want about 100", n)
 			}
 			if d.HoldOut == "last" && slices.Min(validating) != slices.Max(trained)+1 {
 				t.Errorf("the validation set starts at %v, the training set ends at %v", slices.Min(validating), slices.Max(trained))
 			}
-			if !slices.Equal(numbersOf(t, whole.Test), numbersOf(t, parts.Test)) {
+			if !slices.Equal(columnX(t, whole.Test), columnX(t, parts.Test)) {
 				t.Error("the test set changed")
 			}
 			both := append(trained, validating...)
 			slices.Sort(both)
-			if !slices.Equal(both, numbersOf(t, whole.Train)) {
+			if !slices.Equal(both, columnX(t, whole.Train)) {
 				t.Error("the training and validation sets do not add up to the original training set")
 			}
 		})
 	}
 }
 
-func TestWithoutValidationNothingIsSaidOfIt(t *testing.T) {
-	train, _, err := Describe(t.Context(), openFile, Description{Files: []File{write(t, "a.csv", table(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2})
+func TestSelectionJSONOmitsUnusedValidation(t *testing.T) {
+	train, _, err := Describe(t.Context(), openFile, Description{Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,10 +73,10 @@ func TestWithoutValidationNothingIsSaidOfIt(t *testing.T) {
 	}
 }
 
-func TestValidationLeavesSomethingToTrainOn(t *testing.T) {
+func TestInvalidValidationFractionIsRejected(t *testing.T) {
 	for share, want := range map[float64]string{0.8: "the sum of 'validation' and 'holdout' must be below 1", 1e-9: "too few for 'validation"} {
 		_, err := Divide(t.Context(), openFile, Description{
-			Files: []File{write(t, "a.csv", table(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2, Validation: share,
+			Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2, Validation: share,
 		})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("validation %v: %v, want %q", share, err, want)

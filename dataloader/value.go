@@ -32,7 +32,7 @@ var missingNumber = float32(math.NaN())
 
 // number returns a value as a finite float32, with the same result as its form in a CSV file. Its errors are like those
 // of tabular.ParseNumber.
-func (c *parquetColumn) number(v *parquet.Value) (float32, error) {
+func (c *columnReader) number(v *parquet.Value) (float32, error) {
 	if v.IsNull() {
 		return missingNumber, errMissing
 	}
@@ -44,7 +44,7 @@ func (c *parquetColumn) number(v *parquet.Value) (float32, error) {
 		c.scratch = c.appendText(c.scratch[:0], v)
 		return parseNumber(string(c.scratch))
 	case *format.Float16Type:
-		return finite(halfFloat(v))
+		return finite(float16Value(v))
 	}
 	switch v.Kind() {
 	case parquet.Boolean:
@@ -82,17 +82,17 @@ func finite(x float64) (float32, error) {
 }
 
 // isPlain reports whether the column has no logical type other than integer.
-func (c *parquetColumn) isPlain() bool {
+func (c *columnReader) isPlain() bool {
 	_, isInteger := c.logical.(*format.IntType)
 	return c.logical == nil || isInteger
 }
 
-func (c *parquetColumn) isHalf() bool {
+func (c *columnReader) isFloat16() bool {
 	_, isHalf := c.logical.(*format.Float16Type)
 	return isHalf
 }
 
-func (c *parquetColumn) isUnsigned() bool {
+func (c *columnReader) isUnsigned() bool {
 	integer, ok := c.logical.(*format.IntType)
 	return ok && !integer.IsSigned
 }
@@ -113,7 +113,7 @@ func unsigned(v *parquet.Value) uint64 {
 
 // text formats a value as in a CSV file: numbers in their shortest form, times as 2006-01-02 15:04:05, and null or NaN
 // as "".
-func (c *parquetColumn) text(v *parquet.Value) string {
+func (c *columnReader) text(v *parquet.Value) string {
 	if v.IsNull() {
 		return ""
 	}
@@ -122,14 +122,14 @@ func (c *parquetColumn) text(v *parquet.Value) string {
 }
 
 // exactText formats a value with its full stored precision, and null as "".
-func (c *parquetColumn) exactText(v *parquet.Value) string {
+func (c *columnReader) exactText(v *parquet.Value) string {
 	if v.IsNull() {
 		return ""
 	}
 	if logical, ok := c.logical.(*format.TimestampType); ok {
 		layout := time.RFC3339Nano
 		if !logical.IsAdjustedToUTC {
-			layout = clockTime
+			layout = localTimeLayout
 		}
 		return instant(signed(v), logical.Unit).Format(layout)
 	}
@@ -143,23 +143,23 @@ func (c *parquetColumn) exactText(v *parquet.Value) string {
 }
 
 // LocalTimeLayout is the layout of a time without a zone.
-const clockTime = "2006-01-02 15:04:05.999999999"
+const localTimeLayout = "2006-01-02 15:04:05.999999999"
 
 // checkName applies model.CheckFloatName to the values of floating-point columns.
-func (c *parquetColumn) checkName(v *parquet.Value) error {
+func (c *columnReader) checkName(v *parquet.Value) error {
 	switch v.Kind() {
 	case parquet.Float:
 		return model.CheckFloatName(c.edition, float64(v.Float()), 32)
 	case parquet.Double:
 		return model.CheckFloatName(c.edition, v.Double(), 64)
 	}
-	if c.isHalf() {
-		return model.CheckFloatName(c.edition, halfFloat(v), 32)
+	if c.isFloat16() {
+		return model.CheckFloatName(c.edition, float16Value(v), 32)
 	}
 	return nil
 }
 
-func (c *parquetColumn) appendText(b []byte, v *parquet.Value) []byte {
+func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
 	hasTypes := c.edition.Has(edition.ParquetTypes)
 	switch logical := c.logical.(type) {
 	case *format.DateType:
@@ -175,7 +175,7 @@ func (c *parquetColumn) appendText(b []byte, v *parquet.Value) []byte {
 		return appendDecimal(b, unscaled(v), int(logical.Scale))
 	case *format.Float16Type:
 		if hasTypes {
-			return model.AppendFloat(b, halfFloat(v), 32)
+			return model.AppendFloat(b, float16Value(v), 32)
 		}
 	case *format.UUIDType:
 		if x := v.ByteArray(); hasTypes && len(x) == 16 {
@@ -225,7 +225,7 @@ func int96Time(b []byte) time.Time {
 }
 
 // float16Value decodes a half-precision number.
-func halfFloat(v *parquet.Value) float64 {
+func float16Value(v *parquet.Value) float64 {
 	b := v.ByteArray()
 	if len(b) != 2 {
 		return math.NaN()

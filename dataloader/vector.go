@@ -20,17 +20,17 @@ import (
 // Lists of integers or strings are never vectors.
 
 // VectorElement identifies one element of a vector column.
-type vectorPart struct{ column, place int }
+type vectorElement struct{ column, index int }
 
 // ListStats tracks whether the lists of a column are vectors.
-type vectorLists struct {
+type listStats struct {
 	length    int  // length of the first list
 	isDecimal bool // Some element has a fraction.
 	isOther   bool // Some list has another length, or a non-numeric element.
 }
 
 // Add adds the next list of the column, in its joined form.
-func (l *vectorLists) note(joined string) {
+func (l *listStats) add(joined string) {
 	if joined == "" || l.isOther { // The list is missing, or the result is already known.
 		return
 	}
@@ -53,7 +53,7 @@ func (l *vectorLists) note(joined string) {
 }
 
 // VectorLength returns the length of the lists if they are vectors, or else 0.
-func (l *vectorLists) vectorLength() int {
+func (l *listStats) vectorLength() int {
 	if l == nil || !l.isDecimal || l.isOther || l.length < 2 {
 		return 0
 	}
@@ -61,7 +61,7 @@ func (l *vectorLists) vectorLength() int {
 }
 
 // expandVectors replaces the name of each vector with the names of its elements. lengthOf returns 0 for other columns.
-func spread(names []string, lengthOf func(name string) (int, error)) ([]string, error) {
+func expandVectors(names []string, lengthOf func(name string) (int, error)) ([]string, error) {
 	var columns []string
 	for _, name := range names {
 		length, err := lengthOf(name)
@@ -72,14 +72,14 @@ func spread(names []string, lengthOf func(name string) (int, error)) ([]string, 
 			columns = append(columns, name)
 		}
 		for i := range length {
-			columns = append(columns, listColumn(name, i, length))
+			columns = append(columns, elementName(name, i, length))
 		}
 	}
 	return columns, nil
 }
 
 // elementIndex returns the index of the element if column names an element of vector.
-func placeIn(vector, column string) (place int, ok bool) {
+func elementIndex(vector, column string) (place int, ok bool) {
 	digits, ok := strings.CutPrefix(column, vector)
 	if !ok {
 		return 0, false
@@ -89,24 +89,24 @@ func placeIn(vector, column string) (place int, ok bool) {
 }
 
 // LengthError returns the error for a vector with the wrong number of elements.
-func errLength(length, want int) error {
+func lengthError(length, want int) error {
 	return fmt.Errorf("the list has %d values, but the lists in other records have %d; only fixed-length lists can be read as numeric columns", length, want)
 }
 
 // noteList updates the list statistics of a column while columns are being collected.
 func (l *layout) noteList(column int, joined string) {
 	if l.lists == nil {
-		l.lists = make(map[int]*vectorLists)
+		l.lists = make(map[int]*listStats)
 	}
 	if l.lists[column] == nil {
-		l.lists[column] = new(vectorLists)
+		l.lists[column] = new(listStats)
 	}
-	l.lists[column].note(joined)
+	l.lists[column].add(joined)
 }
 
 // SetElementColumn records the column of a vector element, and returns the extended slice. Elements without a column
 // are -1.
-func putColumn(columns []int, place, column int) []int {
+func setElementColumn(columns []int, place, column int) []int {
 	for len(columns) <= place {
 		columns = append(columns, -1)
 	}
@@ -115,9 +115,9 @@ func putColumn(columns []int, place, column int) []int {
 }
 
 // SplitVector distributes the elements of a joined list to their columns in fields.
-func spreadText(fields []string, joined string, columns []int) error {
+func splitVector(fields []string, joined string, columns []int) error {
 	if length := strings.Count(joined, listSeparator) + 1; joined != "" && length != len(columns) {
-		return errLength(length, len(columns))
+		return lengthError(length, len(columns))
 	}
 	for _, column := range columns {
 		var text string
@@ -133,8 +133,8 @@ func (r *rowReader) fillVector(vector, joined string) error {
 	places, known := r.vectors[vector]
 	if !known {
 		for i, column := range r.header {
-			if place, ok := placeIn(vector, column); ok {
-				places = putColumn(places, place, i)
+			if place, ok := elementIndex(vector, column); ok {
+				places = setElementColumn(places, place, i)
 			}
 		}
 		if r.vectors == nil {
@@ -146,12 +146,12 @@ func (r *rowReader) fillVector(vector, joined string) error {
 		return nil
 	}
 	if length := strings.Count(joined, listSeparator) + 1; length != len(places) {
-		return errLength(length, len(places))
+		return lengthError(length, len(places))
 	}
 	for _, place := range places {
-		value := field{kind: decimal}
-		if value.string, joined, _ = strings.Cut(joined, listSeparator); value.string == "" {
-			value.kind = missing
+		value := Value{kind: Decimal}
+		if value.str, joined, _ = strings.Cut(joined, listSeparator); value.str == "" {
+			value.kind = Null
 		}
 		if err := r.fill(place, value); err != nil {
 			return err
@@ -166,13 +166,13 @@ func (r *parquetReader) vectorLength(column int) (int, error) {
 		return 0, nil
 	}
 	repeated, elements, err := listShape(r.file.Root().Columns()[column])
-	if err != nil || repeated == nil || !r.areDecimals(elements) {
+	if err != nil || repeated == nil || !r.hasFractions(elements) {
 		return 0, nil // Reading the column reports any error.
 	}
 	first := &parquetReader{in: r.in, file: r.file, stored: r.stored, maxBytes: r.maxBytes, group: -1}
-	first.layout = layout{rules: r.rules, name: r.name, header: r.header, label: -1, wanted: []int{column}, categories: new(model.Keys)}
+	first.layout = layout{rules: r.rules, name: r.name, header: r.header, label: -1, projection: []int{column}, categories: new(model.Keys)}
 	for {
-		texts, err := first.texts()
+		texts, err := first.ReadStrings()
 		if errors.Is(err, io.EOF) {
 			return 0, nil
 		}
@@ -186,8 +186,8 @@ func (r *parquetReader) vectorLength(column int) (int, error) {
 }
 
 // hasFractions reports whether a leaf column has a numeric type that allows fractions.
-func (r *parquetReader) areDecimals(leaf *parquet.Column) bool {
-	var c parquetColumn
+func (r *parquetReader) hasFractions(leaf *parquet.Column) bool {
+	var c columnReader
 	c.setLeaf(r, leaf)
 	switch logical := c.logical.(type) {
 	case nil:
@@ -195,37 +195,37 @@ func (r *parquetReader) areDecimals(leaf *parquet.Column) bool {
 	case *format.DecimalType:
 		return logical.Scale > 0
 	}
-	return c.isHalf()
+	return c.isFloat16()
 }
 
 // vectorReader returns the reader of the vector that contains an element, creating it if necessary.
-func (r *parquetReader) addVector(part vectorPart, isOptional bool) *parquetColumn {
-	i := slices.IndexFunc(r.numbers, func(c *parquetColumn) bool { return c.isVector && c.place == part.column })
+func (r *parquetReader) vectorReader(part vectorElement, isOptional bool) *columnReader {
+	i := slices.IndexFunc(r.numbers, func(c *columnReader) bool { return c.isVector && c.index == part.column })
 	if i < 0 {
 		i = len(r.numbers)
-		r.numbers = append(r.numbers, &parquetColumn{place: part.column, isVector: true, isOptional: true})
+		r.numbers = append(r.numbers, &columnReader{index: part.column, isVector: true, isOptional: true})
 	}
 	c := r.numbers[i]
-	c.width = max(c.width, part.place+1)
+	c.width = max(c.width, part.index+1)
 	c.isOptional = c.isOptional && isOptional
 	return c
 }
 
 // decodeAsNumbers makes l convert elements to the bits of a float32.
-func (l *listElements) toNumbers() {
+func (l *listElements) decodeAsNumbers() {
 	l.isFeature, l.isOptional = true, true
-	l.translate = l.translateNumber
+	l.convert = l.convertNumber
 }
 
 // endVector stores the elements of the finished list in words.
-func (c *parquetColumn) endVector(words []uint64) error {
+func (c *columnReader) endVector(words []uint64) error {
 	values := c.elements.values[c.elements.begin+1:]
 	if len(values) == 0 { // The whole list is missing.
 		for i := range words {
 			words[i] = uint64(math.Float32bits(missingNumber))
 		}
 	} else if len(values) != len(words) {
-		return errLength(len(values), len(words))
+		return lengthError(len(values), len(words))
 	}
 	copy(words, values)
 	for _, word := range words {

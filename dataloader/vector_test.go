@@ -89,7 +89,7 @@ func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 }
 
 // ReadRecords, which reads prediction input, also finds vector elements by name.
-func TestRecordsHaveThePlacesOfVectors(t *testing.T) {
+func TestReadRecordsFindsVectorElements(t *testing.T) {
 	type record struct {
 		N int64     `parquet:"n" json:"n"`
 		V []float64 `parquet:"v,list" json:"v"`
@@ -116,7 +116,7 @@ func TestRecordsHaveThePlacesOfVectors(t *testing.T) {
 	}
 }
 
-func TestListsThatAreNoVectors(t *testing.T) {
+func TestInvalidVectorsAreRejected(t *testing.T) {
 	type record struct {
 		V []float64 `parquet:"v,list"`
 		Y int64     `parquet:"y"`

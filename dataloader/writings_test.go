@@ -21,7 +21,7 @@ import (
 )
 
 // sampleRow is a record that the test writes in many dialects.
-type written struct {
+type sampleRow struct {
 	Size  *float64 `parquet:"size,optional"`
 	Code  *int64   `parquet:"code,optional"`
 	Label *string  `parquet:"label,optional"`
@@ -29,10 +29,10 @@ type written struct {
 }
 
 // randomTable returns records with missing values and strings that need escaping.
-func drawTable(random *rand.Rand) []written {
+func randomTable(random *rand.Rand) []sampleRow {
 	texts := []string{`27" monitor`, "a, b", "c;d", "e\tf", "two\nlines", `"quoted"`, "Zürich", "plain", "x|y", `""`, "a b"}
 	classes := []string{"yes", "no", "don't know"}
-	table := make([]written, 40+random.IntN(40))
+	table := make([]sampleRow, 40+random.IntN(40))
 	for i := range table {
 		r := &table[i]
 		if random.IntN(8) > 0 {
@@ -52,35 +52,35 @@ func drawTable(random *rand.Rand) []written {
 }
 
 // fileStyle is one way to write a table to a file.
-type writing struct {
-	separator       string
-	lineEnd         string
-	quoteAll        bool // Otherwise only fields that need it are quoted.
-	loose           bool // Quotes inside an unquoted field are not escaped.
-	marker, inItems string
-	before, behind  string // prefix of the first line; suffix of every line
-	compressed      bool
-	wide            bool // UTF-16
+type fileStyle struct {
+	separator            string
+	lineEnd              string
+	quoteAll             bool // Otherwise only fields that need it are quoted.
+	bareQuotes           bool // Quotes inside an unquoted field are not escaped.
+	marker, stringMarker string
+	prefix, suffix       string // prefix of the first line; suffix of every line
+	compressed           bool
+	utf16                bool // UTF-16
 }
 
-func drawWriting(random *rand.Rand) writing {
+func randomStyle(random *rand.Rand) fileStyle {
 	pick := func(texts ...string) string { return texts[random.IntN(len(texts))] }
-	w := writing{
-		separator: pick(",", ";", "\t"), lineEnd: pick("\n", "\r\n"), quoteAll: random.IntN(3) == 0, loose: random.IntN(2) == 0,
-		marker: pick("", "NA", "null", "?", "-", "N/A"), inItems: pick("", "NA", "<NA>", "NULL"), before: pick("", "\ufeff"), compressed: random.IntN(3) == 0, wide: random.IntN(5) == 0,
+	w := fileStyle{
+		separator: pick(",", ";", "\t"), lineEnd: pick("\n", "\r\n"), quoteAll: random.IntN(3) == 0, bareQuotes: random.IntN(2) == 0,
+		marker: pick("", "NA", "null", "?", "-", "N/A"), stringMarker: pick("", "NA", "<NA>", "NULL"), prefix: pick("", "\ufeff"), compressed: random.IntN(3) == 0, utf16: random.IntN(5) == 0,
 	}
 	if random.IntN(3) == 0 {
-		w.behind = strings.Repeat(w.separator, 1+random.IntN(3))
+		w.suffix = strings.Repeat(w.separator, 1+random.IntN(3))
 	}
 	return w
 }
 
-func (w writing) csv(table []written) []byte {
+func (w fileStyle) csv(table []sampleRow) []byte {
 	var text strings.Builder
-	text.WriteString(w.before)
+	text.WriteString(w.prefix)
 	field := func(value string) string {
 		needsQuotes := strings.Contains(value, w.separator) || strings.Contains(value, "\n") || strings.HasPrefix(value, `"`)
-		if w.quoteAll || needsQuotes || !w.loose && strings.Contains(value, `"`) {
+		if w.quoteAll || needsQuotes || !w.bareQuotes && strings.Contains(value, `"`) {
 			return `"` + strings.ReplaceAll(value, `"`, `""`) + `"`
 		}
 		return value
@@ -89,11 +89,11 @@ func (w writing) csv(table []written) []byte {
 		for i := range values {
 			values[i] = field(values[i])
 		}
-		text.WriteString(strings.Join(values, w.separator) + w.behind + w.lineEnd)
+		text.WriteString(strings.Join(values, w.separator) + w.suffix + w.lineEnd)
 	}
 	line("size", "code", "label", "item")
 	for _, r := range table {
-		size, code, label, item := w.marker, w.marker, w.inItems, w.inItems
+		size, code, label, item := w.marker, w.marker, w.stringMarker, w.stringMarker
 		if r.Size != nil {
 			size = strconv.FormatFloat(*r.Size, 'f', -1, 64)
 		}
@@ -111,15 +111,15 @@ func (w writing) csv(table []written) []byte {
 	return []byte(text.String())
 }
 
-func (w writing) lines(table []written) []byte {
+func (w fileStyle) jsonLines(table []sampleRow) []byte {
 	var text bytes.Buffer
-	text.WriteString(w.before)
+	text.WriteString(w.prefix)
 	for _, r := range table {
 		record := map[string]any{"size": r.Size, "code": r.Code, "label": r.Label, "item": r.Item}
 		for _, column := range []string{"size", "code", "label", "item"} {
 			if value := reflect.ValueOf(record[column]); value.IsNil() && w.marker != "" && (column == "size" || column == "code") {
 				record[column] = w.marker
-			} else if value.IsNil() && w.inItems == "" {
+			} else if value.IsNil() && w.stringMarker == "" {
 				delete(record, column)
 			}
 		}
@@ -134,17 +134,17 @@ func (w writing) lines(table []written) []byte {
 
 // Quoting, line endings, separators, byte order marks, missing-value markers, compression and format must not change a
 // single bit of the table.
-func TestWritingsOfATable(t *testing.T) {
-	folder := t.TempDir()
+func TestFileStylesYieldIdenticalTables(t *testing.T) {
+	dir := t.TempDir()
 	for seed := range uint64(25) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		table := drawTable(random)
+		table := randomTable(random)
 		d := Description{
 			Edition: edition.Newest, Label: "label", Categories: []string{"item", "code"}, Missing: map[string]string{"size": "mean"}, MissingIndicator: true,
 			Holdout: 0.3, Seed: seed, BadRecords: len(table),
 		}
 		read := func(name string, content []byte) loaded {
-			path := filepath.Join(folder, fmt.Sprintf("%d-%s", seed, name))
+			path := filepath.Join(dir, fmt.Sprintf("%d-%s", seed, name))
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -153,7 +153,7 @@ func TestWritingsOfATable(t *testing.T) {
 		}
 		var plain bytes.Buffer
 		w := csv.NewWriter(&plain)
-		for record := range slices.Values(readAll(t, writing{separator: ",", lineEnd: "\n"}.csv(table))) {
+		for record := range slices.Values(readAll(t, fileStyle{separator: ",", lineEnd: "\n"}.csv(table))) {
 			w.Write(record) // to memory: cannot fail
 		}
 		w.Flush()
@@ -164,23 +164,23 @@ func TestWritingsOfATable(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, got := range map[string]loaded{
-			"a.parquet": read("a.parquet", columns.Bytes()), "a.jsonl": read("a.jsonl", drawWriting(random).lines(table)),
+			"a.parquet": read("a.parquet", columns.Bytes()), "a.jsonl": read("a.jsonl", randomStyle(random).jsonLines(table)),
 		} {
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("seed %d, %s: %+v, want %+v", seed, name, got.schema, want.schema)
 			}
 		}
 		for range 4 {
-			w := drawWriting(random)
+			w := randomStyle(random)
 			content := w.csv(table)
-			if w.wide {
+			if w.utf16 {
 				var err error
 				if content, err = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewEncoder().Bytes(content); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if w.compressed {
-				content = zipped(t, content)
+				content = gzipped(t, content)
 			}
 			if got := read("a.csv", content); !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d, %+v: %+v, want %+v in\n%s", seed, w, got.schema, want.schema, w.csv(table))

@@ -33,8 +33,8 @@ type Folder struct {
 
 // File name suffixes of finished and unfinished tables.
 const (
-	finished   = ".table"
-	unfinished = ".new"
+	finishedSuffix   = ".table"
+	unfinishedSuffix = ".new"
 )
 
 // Error reports that a table cannot be stored in the cache, for example because the disk is full or read-only. It does
@@ -61,7 +61,7 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 	}
 	path := filepath.Join(f.Path, name)
 	for {
-		table, release, err = f.use(path + finished)
+		table, release, err = f.mapTable(path + finishedSuffix)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return table, release, err
 		}
@@ -73,7 +73,7 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 
 // mapTable maps a finished table. It returns fs.ErrNotExist if the file is missing, or was corrupt and has been
 // removed.
-func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
+func (f *Folder) mapTable(path string) (*dataloader.Table, func(), error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, err
@@ -91,8 +91,8 @@ func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 	table, err := dataloader.Map(content)
 	switch {
 	case err != nil:
-	case table.ReadOnDemand(fetch):
-		dontReadAhead(content)
+	case table.ReadOnDemand(prefetch):
+		disableReadAhead(content)
 	default:
 		// Verify also reads the file sequentially, which loads it faster than random access would. For large tables,
 		// which are read on demand, that would delay the process too long.
@@ -113,31 +113,31 @@ func (f *Folder) use(path string) (*dataloader.Table, func(), error) {
 
 // build builds a table. It also returns nil if another process has finished or abandoned the table meanwhile.
 func (f *Folder) build(ctx context.Context, open dataloader.Opener, d dataloader.Dataset, path string) error {
-	file, err := os.OpenFile(path+unfinished, os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(path+unfinishedSuffix, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return &Error{err}
 	}
 	defer file.Close() // Releases the lock. The content is synced, verified on use, or discarded.
-	if mine, err := f.await(ctx, file); err != nil || !mine {
+	if acquired, err := f.awaitLock(ctx, file); err != nil || !acquired {
 		return err
 	}
-	begun := time.Now()
+	start := time.Now()
 	size, err := f.write(ctx, open, d, file)
 	if err == nil {
-		err = os.Rename(file.Name(), path+finished)
+		err = os.Rename(file.Name(), path+finishedSuffix)
 	}
 	if err != nil {
 		_ = os.Remove(file.Name()) // Otherwise the next builder or eviction removes it.
-		return f.cause(ctx, file, err)
+		return f.classifyError(ctx, file, err)
 	}
-	f.Logger.Info("dataset decoded into the node's shared cache", "records", d.Records, "bytes", size, "seconds", time.Since(begun).Seconds())
+	f.Logger.Info("dataset decoded into the node's shared cache", "records", d.Records, "bytes", size, "seconds", time.Since(start).Seconds())
 	return nil
 }
 
 // write writes the table to file. It syncs tables that are read on demand, because their checksums are not verified on
 // use.
 func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader.Dataset, file *os.File) (size int64, err error) {
-	if err := f.makeRoom(file.Name(), d.TableBytes()); err != nil {
+	if err := f.evict(file.Name(), d.TableBytes()); err != nil {
 		return 0, err
 	}
 	if err := file.Truncate(0); err != nil { // A previous builder may have died.
@@ -151,7 +151,7 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 		return 0, &Error{err}
 	}
 	// The final size depends on the number of keys, which was unknown before.
-	if err := f.makeRoom(file.Name(), info.Size()); err != nil {
+	if err := f.evict(file.Name(), info.Size()); err != nil {
 		return 0, err
 	}
 	if d.Chunk() > 0 {
@@ -161,9 +161,9 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 }
 
 // classifyError wraps an I/O error on the cache file in an *Error, to distinguish it from an error in the data.
-func (f *Folder) cause(ctx context.Context, file *os.File, err error) error {
-	var trouble *fs.PathError
-	if ctx.Err() == nil && errors.As(err, &trouble) && trouble.Path == file.Name() {
+func (f *Folder) classifyError(ctx context.Context, file *os.File, err error) error {
+	var pathErr *fs.PathError
+	if ctx.Err() == nil && errors.As(err, &pathErr) && pathErr.Path == file.Name() {
 		return &Error{err}
 	}
 	return err
@@ -174,11 +174,11 @@ const lockInterval = 20 * time.Millisecond
 
 // awaitLock acquires the exclusive lock on an unfinished table. It returns false if the table was finished meanwhile,
 // or was removed after its builder died.
-func (f *Folder) await(ctx context.Context, file *os.File) (mine bool, err error) {
+func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, err error) {
 	ticker := time.NewTicker(lockInterval)
 	defer ticker.Stop()
 	for first := true; ; first = false {
-		free, err := tryLock(file)
+		locked, err := tryLock(file)
 		if err != nil {
 			return false, &Error{fmt.Errorf("lock %s: %w", file.Name(), err)}
 		}
@@ -186,7 +186,7 @@ func (f *Folder) await(ctx context.Context, file *os.File) (mine bool, err error
 		if !isAt(file, file.Name()) {
 			return false, nil
 		}
-		if free {
+		if locked {
 			return true, nil
 		}
 		if first {

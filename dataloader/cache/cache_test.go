@@ -118,7 +118,7 @@ func TestDataIsDecodedOnce(t *testing.T) {
 	mustOpen(t, f, s)
 }
 
-func TestDamagedTableIsMadeAnew(t *testing.T) {
+func TestCorruptTableIsRebuilt(t *testing.T) {
 	f, s := newFolder(t), newSource(t, 100)
 	_, release := mustOpen(t, f, s)
 	release()
@@ -141,7 +141,7 @@ func TestDamagedTableIsMadeAnew(t *testing.T) {
 	}
 }
 
-func TestUnusedTablesMakeRoom(t *testing.T) {
+func TestEvictsLeastRecentlyUsed(t *testing.T) {
 	f := newFolder(t)
 	f.MaxBytes = 50_000 // enough for four tables
 	sources := make([]*source, 5)
@@ -168,7 +168,7 @@ func TestUnusedTablesMakeRoom(t *testing.T) {
 	}
 }
 
-func TestUnusedTablesGoAfterAWeek(t *testing.T) {
+func TestEvictsTablesIdleForAWeek(t *testing.T) {
 	f := newFolder(t)
 	_, release := mustOpen(t, f, newSource(t, 1000))
 	release()
@@ -183,7 +183,7 @@ func TestUnusedTablesGoAfterAWeek(t *testing.T) {
 	}
 }
 
-func TestTroubleWithTheFolderIsNoneWithTheData(t *testing.T) {
+func TestCacheErrorsAreDistinctFromDataErrors(t *testing.T) {
 	s := newSource(t, 100)
 	occupied := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(occupied, nil, 0o600); err != nil {
@@ -194,15 +194,15 @@ func TestTroubleWithTheFolderIsNoneWithTheData(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, f := range map[string]*cache.Folder{"no folder": {Path: filepath.Join(occupied, "cache"), Logger: full.Logger}, "full disk": full} {
-		var trouble *cache.Error
-		if _, _, err := f.Open(t.Context(), s.open, s.data); !errors.As(err, &trouble) {
+		var cacheErr *cache.Error
+		if _, _, err := f.Open(t.Context(), s.open, s.data); !errors.As(err, &cacheErr) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	s.content = []byte("x,city,y\n1,a,0\n")
-	var trouble *cache.Error
+	var cacheErr *cache.Error
 	f := newFolder(t)
-	if _, _, err := f.Open(t.Context(), s.open, s.data); err == nil || errors.As(err, &trouble) {
+	if _, _, err := f.Open(t.Context(), s.open, s.data); err == nil || errors.As(err, &cacheErr) {
 		t.Errorf("a changed file: %v", err)
 	}
 	if left := tables(t, f); len(left) != 0 {
@@ -211,11 +211,11 @@ func TestTroubleWithTheFolderIsNoneWithTheData(t *testing.T) {
 }
 
 // blockingFile is an input whose Read blocks forever.
-type slowFile struct{ memoryFile }
+type blockingFile struct{ memoryFile }
 
-func (slowFile) Size() int64 { return 1 }
+func (blockingFile) Size() int64 { return 1 }
 
-func (slowFile) Read([]byte) (int, error) {
+func (blockingFile) Read([]byte) (int, error) {
 	fmt.Println("building")
 	select {}
 }
@@ -225,7 +225,7 @@ func TestBuilderMayDie(t *testing.T) {
 	s := newSource(t, 1000)
 	if path := os.Getenv("WEIR_TEST_CACHE"); path != "" {
 		f := &cache.Folder{Path: path, Logger: slog.New(slog.DiscardHandler)}
-		_, _, err := f.Open(t.Context(), func(context.Context, string) (dataloader.Input, error) { return slowFile{}, nil }, s.data)
+		_, _, err := f.Open(t.Context(), func(context.Context, string) (dataloader.Input, error) { return blockingFile{}, nil }, s.data)
 		t.Fatal(err)
 	}
 	f := newFolder(t)

@@ -20,11 +20,11 @@ type entry struct {
 }
 
 // maxIdle is how long an unused table is kept if there is enough space.
-const keptUnused = 7 * 24 * time.Hour
+const maxIdle = 7 * 24 * time.Hour
 
 // evict removes unused tables, least recently used first, until the table at path fits with the given size. It also
 // removes tables that have been idle for maxIdle.
-func (f *Folder) makeRoom(path string, size int64) error {
+func (f *Folder) evict(path string, size int64) error {
 	entries, err := f.entries(path)
 	if err != nil {
 		return &Error{err}
@@ -45,7 +45,7 @@ func (f *Folder) makeRoom(path string, size int64) error {
 		limit = (free + total) / 2
 	}
 	for _, e := range entries {
-		if total+size <= limit && time.Since(e.used) < keptUnused {
+		if total+size <= limit && time.Since(e.used) < maxIdle {
 			break
 		}
 		if removed, err := removeUnused(e.path); err != nil {
@@ -62,7 +62,7 @@ func (f *Folder) makeRoom(path string, size int64) error {
 }
 
 // entries returns all tables except the one at the given path, least recently used first.
-func (f *Folder) entries(without string) ([]entry, error) {
+func (f *Folder) entries(except string) ([]entry, error) {
 	files, err := os.ReadDir(f.Path)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (f *Folder) entries(without string) ([]entry, error) {
 	var entries []entry
 	for _, file := range files {
 		path := filepath.Join(f.Path, file.Name())
-		if path == without || !strings.HasSuffix(path, finished) && !strings.HasSuffix(path, unfinished) {
+		if path == except || !strings.HasSuffix(path, finishedSuffix) && !strings.HasSuffix(path, unfinishedSuffix) {
 			continue
 		}
 		if info, err := file.Info(); err == nil { // Otherwise another process has just removed it.
@@ -90,7 +90,7 @@ func removeUnused(path string) (removed bool, err error) {
 		return false, err
 	}
 	defer file.Close() // opened only for locking
-	if free, err := tryLock(file); err != nil || !free {
+	if locked, err := tryLock(file); err != nil || !locked {
 		return false, err
 	}
 	// A process that has just opened the file either sees that it was removed or keeps using the unlinked file.

@@ -11,7 +11,7 @@ import (
 )
 
 // tryLock acquires an exclusive lock on a file without blocking, and reports whether it succeeded.
-func tryLock(file *os.File) (free bool, err error) {
+func tryLock(file *os.File) (locked bool, err error) {
 	err = flock(file, unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return false, nil
@@ -38,17 +38,17 @@ func lockAndMap(file *os.File) ([]byte, error) {
 
 // disableReadAhead turns off the kernel's read-ahead, which could read megabytes per page fault and evict pages that
 // are still needed.
-func dontReadAhead(content []byte) {
+func disableReadAhead(content []byte) {
 	_ = unix.Madvise(content, unix.MADV_RANDOM) // only an optimization
 }
 
 // prefetch asks the kernel to load a range of mapped memory asynchronously.
-func fetch(memory []byte) {
-	_ = unix.Madvise(pagesOf(memory), unix.MADV_WILLNEED) // On failure, the pages are loaded on first access.
+func prefetch(memory []byte) {
+	_ = unix.Madvise(pageAligned(memory), unix.MADV_WILLNEED) // On failure, the pages are loaded on first access.
 }
 
 // pageAligned extends memory back to the start of its first page, as madvise requires.
-func pagesOf(memory []byte) []byte {
+func pageAligned(memory []byte) []byte {
 	begin := unsafe.Pointer(unsafe.SliceData(memory))
 	before := int(uintptr(begin) % uintptr(os.Getpagesize()))
 	return unsafe.Slice((*byte)(unsafe.Add(begin, -before)), before+len(memory))

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestPartsOfMappedMemoryCanBeFetched(t *testing.T) {
+func TestPageAlignedRangesCanBePrefetched(t *testing.T) {
 	page := os.Getpagesize()
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, bytes.Repeat([]byte{1}, 3*page), 0o600); err != nil {
@@ -33,7 +33,7 @@ func TestPartsOfMappedMemoryCanBeFetched(t *testing.T) {
 	}()
 	for _, part := range [][2]int{{0, 1}, {page + 5, 2*page + 1}, {2 * page, 3 * page}} {
 		memory := content[part[0]:part[1]]
-		pages := pagesOf(memory)
+		pages := pageAligned(memory)
 		if len(pages) != part[1]-part[0]/page*page {
 			t.Errorf("%d bytes for %v", len(pages), part)
 		}

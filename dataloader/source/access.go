@@ -27,15 +27,15 @@ type Access struct {
 }
 
 // deniedError is an error that wraps fs.ErrPermission.
-type refusedError string
+type deniedError string
 
-func (e refusedError) Error() string { return string(e) }
+func (e deniedError) Error() string { return string(e) }
 
-func (refusedError) Unwrap() error { return fs.ErrPermission }
+func (deniedError) Unwrap() error { return fs.ErrPermission }
 
 const (
-	errPrivate   refusedError = "the path is in the cluster's store or another private directory; use a dataset or a step output, or move the file"
-	errNotStored refusedError = "the file is not stored in the cluster"
+	errPrivate   deniedError = "the path is in the cluster's store or another private directory; use a dataset or a step output, or move the file"
+	errNotStored deniedError = "the file is not stored in the cluster"
 )
 
 // checkLocal returns an error if access to a local path is denied, whether or not the path exists.

@@ -57,7 +57,7 @@ func TestSearchForTheDecimalMarkIsBounded(t *testing.T) {
 	}
 }
 
-func TestInspectionNamesTheOddValueOrTheSetting(t *testing.T) {
+func TestInspectReportsInvalidValueOrSetting(t *testing.T) {
 	const content = "n;p\n1;1.234,50\n2;-3,5\n3;7,00-\n"
 	for content, want := range map[string]string{
 		content:                               `a.csv:4: column p: "7,00-" is not a number`,

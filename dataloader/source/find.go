@@ -28,7 +28,7 @@ func (a Access) listObjects(ctx context.Context, name string, flat bool) (Listin
 		urls, err := a.Buckets.Find(ctx, join(root, "*"))
 		names := make([]string, len(urls))
 		for i, url := range urls {
-			names[i] = last(url)
+			names[i] = lastSegment(url)
 		}
 		return directory.NewPaths(names), err
 	}}
@@ -42,7 +42,7 @@ func (a Access) listObjects(ctx context.Context, name string, flat bool) (Listin
 	}
 	urls, err := a.Buckets.Below(ctx, name)
 	if err == nil && len(urls) == 0 {
-		err = noData(name)
+		err = noDataError(name)
 	}
 	if err == nil {
 		err = l.addPaths(ctx, name, urls)
@@ -145,15 +145,15 @@ func Means(name, file string) bool {
 
 // Matches is like Includes, but excludes files in subdirectories.
 func Matches(name, file string) bool {
-	return name == file || glob.Match(name, file) || inFolder(name, file)
+	return name == file || glob.Match(name, file) || inDirectory(name, file)
 }
 
 // Select returns the files of a run that a name referred to, including all files below a directory that it matches.
 // Like Find, it prefers the literal interpretation of the name, so "day[1].csv" does not also select "day1.csv".
 func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFile) {
-	for reading := range glob.Readings(name) {
+	for pattern := range glob.Readings(name) {
 		for _, file := range files {
-			if matches, _ := filepath.Match(reading, file.GetPath()); matches { // A malformed pattern matches nothing.
+			if matches, _ := filepath.Match(pattern, file.GetPath()); matches { // A malformed pattern matches nothing.
 				selected = append(selected, file)
 			}
 		}
@@ -165,10 +165,10 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 		return selected
 	}
 	parts, matched := segments(name), len(selected)
-	for reading := range glob.Readings(strings.Join(parts, "/") + "/.") {
+	for pattern := range glob.Readings(strings.Join(parts, "/") + "/.") {
 		for _, file := range files {
 			if all := segments(file.GetPath()); len(all) > len(parts) && filepath.IsAbs(name) == filepath.IsAbs(file.GetPath()) {
-				if matches, _ := filepath.Match(reading, strings.Join(all[:len(parts)], "/")+"/."); matches {
+				if matches, _ := filepath.Match(pattern, strings.Join(all[:len(parts)], "/")+"/."); matches {
 					selected = append(selected, file)
 				}
 			}
@@ -181,11 +181,11 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 }
 
 // inDirectory reports whether name is the directory, or the bucket prefix, that directly contains file.
-func inFolder(name, file string) bool {
+func inDirectory(name, file string) bool {
 	if !bucket.IsURL(name) {
 		return filepath.Dir(file) == filepath.Clean(name)
 	}
-	folder, _, _ := strings.Cut(name, "?")
+	dir, _, _ := strings.Cut(name, "?")
 	file, _, _ = strings.Cut(file, "?")
-	return strings.HasSuffix(folder, "/") && folder == file[:strings.LastIndex(file, "/")+1]
+	return strings.HasSuffix(dir, "/") && dir == file[:strings.LastIndex(file, "/")+1]
 }

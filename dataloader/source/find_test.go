@@ -10,10 +10,10 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 )
 
-func TestFoldersAndGlobs(t *testing.T) {
-	folder := t.TempDir()
+func TestDirectoriesAndGlobs(t *testing.T) {
+	dir := t.TempDir()
 	for _, name := range []string{"b.csv.gz", "a.csv", "_SUCCESS", "README.md", ".a.csv", "empty/x"} {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -21,14 +21,14 @@ func TestFoldersAndGlobs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	both := []string{filepath.Join(folder, "a.csv"), filepath.Join(folder, "b.csv.gz")}
-	for name, want := range map[string][]string{folder: both, folder + "/": both, folder + "/?.csv*": both, folder + "/a.csv": both[:1], folder + "/*.x": nil} {
+	both := []string{filepath.Join(dir, "a.csv"), filepath.Join(dir, "b.csv.gz")}
+	for name, want := range map[string][]string{dir: both, dir + "/": both, dir + "/?.csv*": both, dir + "/a.csv": both[:1], dir + "/*.x": nil} {
 		files, err := source.Find(t.Context(), name)
 		if err != nil || !slices.Equal(files, want) {
 			t.Errorf("%s resolves to %q, error %v, want %q", name, files, err, want)
 		}
 	}
-	if _, err := source.Find(t.Context(), filepath.Join(folder, "empty")); err == nil || !strings.Contains(err.Error(), "contains no data files; file names must end in .csv") {
+	if _, err := source.Find(t.Context(), filepath.Join(dir, "empty")); err == nil || !strings.Contains(err.Error(), "contains no data files; file names must end in .csv") {
 		t.Errorf("directory without data: %v", err)
 	}
 	for name, want := range map[string]bool{

@@ -78,16 +78,16 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 		return nil, fmt.Errorf("%s: %w", root, err)
 	}
 	if len(found.Skipped) > 0 {
-		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, some(found.Skipped)))
+		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, abbreviate(found.Skipped)))
 	}
 	if len(found.Merged) > 1 {
-		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path", root, some(found.Merged)))
+		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path", root, abbreviate(found.Merged)))
 	}
 	return found.Files, nil
 }
 
 // abbreviate joins the first few names and counts the rest.
-func some(names []string) string {
+func abbreviate(names []string) string {
 	const listed = 3
 	if len(names) > listed {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:listed], ", "), len(names)-listed)
@@ -98,7 +98,7 @@ func some(names []string) string {
 // deltaFiles returns the log segment and the live data files of a Delta Lake table.
 func (l *lister) deltaFiles(ctx context.Context, root string, tree directory.Tree) (names []string, err error) {
 	files, segment, err := readDelta(ctx, l.open, root, tree, func(name string) string { return join(root, name) })
-	if refused := (*delta.UnsupportedError)(nil); errors.As(err, &refused) {
+	if unsupportedErr := (*delta.UnsupportedError)(nil); errors.As(err, &unsupportedErr) {
 		l.Unsupported = err
 		return nil, nil
 	}
@@ -134,7 +134,7 @@ func readDelta(ctx context.Context, open dataloader.Opener, root string, tree di
 // ancestor. Files that the user named explicitly, and partitions of a Delta Lake table, are read with a warning. Other
 // directories are marked as unsupported.
 func (l *lister) checkEnclosing(dir string, isExplicit bool) {
-	if len(l.Paths) == 0 || l.Unsupported != nil || !strings.HasSuffix(strings.ToLower(last(l.Paths[0])), ".parquet") {
+	if len(l.Paths) == 0 || l.Unsupported != nil || !strings.HasSuffix(strings.ToLower(lastSegment(l.Paths[0])), ".parquet") {
 		return
 	}
 	for ok := true; ok; {
@@ -154,7 +154,7 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 			}
 			return
 		}
-		if !isInsideTable(last(dir)) {
+		if !isInsideTable(lastSegment(dir)) {
 			return
 		}
 		dir, ok = parent(dir)
@@ -171,7 +171,7 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 	l.Paths = files
 	isLiteral := len(dirs) == 1 && slices.Equal(segments(dirs[0]), segments(name))
 	for _, dir := range dirs {
-		if !isLiteral && directory.Hidden(last(dir)) {
+		if !isLiteral && directory.Hidden(lastSegment(dir)) {
 			continue
 		}
 		tree, err := treeOf(dir)
@@ -184,12 +184,12 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 	}
 	switch {
 	case len(dirs) > 0 && len(l.Paths) == 0:
-		return noData(name)
+		return noDataError(name)
 	case len(files) > 0:
 		if dir, ok := parent(files[0]); ok {
 			l.checkEnclosing(dir, true)
 		}
-	case len(dirs) > 0 && isInsideTable(last(dirs[len(dirs)-1])):
+	case len(dirs) > 0 && isInsideTable(lastSegment(dirs[len(dirs)-1])):
 		if dir, ok := parent(dirs[len(dirs)-1]); ok {
 			l.checkEnclosing(dir, false)
 		}
@@ -199,13 +199,13 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 
 var errNoData = errors.New("contains no data files")
 
-func noData(name string) error {
+func noDataError(name string) error {
 	return fmt.Errorf("directory %s %w; file names must end in %s", name, errNoData, dataloader.Endings())
 }
 
 // addPaths is addMatches for a flat list of the files that a name matches or contains.
 func (l *lister) addPaths(ctx context.Context, name string, paths []string) error {
-	files, dirs, below := group(name, paths)
+	files, dirs, below := groupByDirectory(name, paths)
 	return l.addMatches(ctx, name, files, dirs, func(dir string) (directory.Tree, error) { return below[dir].tree(), nil })
 }
 

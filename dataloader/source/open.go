@@ -66,19 +66,19 @@ type Files struct {
 	submitted []*weirv1.InputFile
 	access    Access
 
-	mu      sync.Mutex           // guards archives
-	folders map[string][]section // index of each directory archive, by digest
+	mu       sync.Mutex                 // guards archives
+	archives map[string][]archiveMember // index of each directory archive, by digest
 }
 
 // archiveMember locates a file in the tar archive of a directory.
-type section struct {
+type archiveMember struct {
 	name          string
 	offset, bytes int64
 }
 
 // New returns the Files of a step: the inputs submitted with its run, and the step outputs in store.
 func New(store blob.Store, submitted []*weirv1.InputFile) *Files {
-	f := &Files{store: store, submitted: submitted, known: make(map[string]*weirv1.InputFile, len(submitted)), folders: make(map[string][]section)}
+	f := &Files{store: store, submitted: submitted, known: make(map[string]*weirv1.InputFile, len(submitted)), archives: make(map[string][]archiveMember)}
 	for _, file := range submitted {
 		f.known[file.GetPath()] = file
 	}
@@ -144,8 +144,8 @@ func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, 
 	if err != nil {
 		return nil, fmt.Errorf("read step output %s: %w", name, err)
 	}
-	_, member, inFolder := strings.Cut(name, "/")
-	if !inFolder {
+	_, member, inDir := strings.Cut(name, "/")
+	if !inDir {
 		return reader, nil
 	}
 	members, err := f.members(ctx, digest)
@@ -154,28 +154,28 @@ func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, 
 	}
 	for _, m := range members {
 		if m.name == member {
-			return folderFile{io.NewSectionReader(reader, m.offset, m.bytes)}, nil
+			return memberFile{io.NewSectionReader(reader, m.offset, m.bytes)}, nil
 		}
 	}
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
 
-type folderFile struct{ *io.SectionReader }
+type memberFile struct{ *io.SectionReader }
 
-func (folderFile) Close() error { return nil }
+func (memberFile) Close() error { return nil }
 
 // members returns the files of a directory output, in archive order.
-func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
+func (f *Files) members(ctx context.Context, digest string) ([]archiveMember, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if members, ok := f.folders[digest]; ok {
+	if members, ok := f.archives[digest]; ok {
 		return members, nil
 	}
 	reader, err := cas.In(f.store).Open(ctx, digest)
 	if err != nil {
 		return nil, err
 	}
-	members := []section{}
+	members := []archiveMember{}
 	for archive := tar.NewReader(reader); ; { // The tar reader seeks past file contents.
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
@@ -191,9 +191,9 @@ func (f *Files) members(ctx context.Context, digest string) ([]section, error) {
 		if err != nil {
 			return nil, err
 		}
-		members = append(members, section{path.Clean(header.Name), offset, header.Size})
+		members = append(members, archiveMember{path.Clean(header.Name), offset, header.Size})
 	}
-	f.folders[digest] = members
+	f.archives[digest] = members
 	return members, nil
 }
 
@@ -209,23 +209,23 @@ func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, erro
 		return f.access.list(ctx, name, flat)
 	}
 	digest, rest, _ := strings.Cut(rest, "/")
-	folder, inner, inFolder := strings.Cut(rest, "/")
-	if !inFolder {
+	dir, inner, inDir := strings.Cut(rest, "/")
+	if !inDir {
 		return Listing{Paths: []string{name}}, nil
 	}
-	if folder == "." || folder == ".." { // path.Join would remove the scheme, and members would name local files.
+	if dir == "." || dir == ".." { // path.Join would remove the scheme, and members would name local files.
 		return Listing{}, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
 	}
 	members, err := f.members(ctx, digest)
 	if err != nil {
 		return Listing{}, err
 	}
-	root, all := storedScheme+digest+"/"+folder, make([]*weirv1.InputFile, len(members))
+	root, all := storedScheme+digest+"/"+dir, make([]*weirv1.InputFile, len(members))
 	for i, m := range members {
 		all[i] = &weirv1.InputFile{Path: root + "/" + m.name}
 	}
 	l := lister{open: f.Open, flat: flat, tree: func(dir string) (directory.Tree, error) {
-		_, _, below := group(dir, pathsOf(Select(dir, all)))
+		_, _, below := groupByDirectory(dir, pathsOf(Select(dir, all)))
 		return below[dir].tree(), nil
 	}}
 	inner = path.Join(".", inner) // The name may continue after the directory: "${steps.plan.parts}/*.csv".
@@ -240,10 +240,10 @@ func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, erro
 		paths = pathsOf(Select(name, all))
 	}
 	if paths == nil && inner != "." {
-		return Listing{}, &fs.PathError{Op: "open", Path: path.Join(folder, inner), Err: fs.ErrNotExist}
+		return Listing{}, &fs.PathError{Op: "open", Path: path.Join(dir, inner), Err: fs.ErrNotExist}
 	}
 	if err = l.addPaths(ctx, name, paths); errors.Is(err, errNoData) || err == nil && len(l.Paths) == 0 {
-		err = noData(path.Join(folder, inner))
+		err = noDataError(path.Join(dir, inner))
 	}
 	return l.Listing, err
 }

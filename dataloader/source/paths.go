@@ -34,7 +34,7 @@ func segments(name string) []string {
 	return strings.Split(strings.TrimSuffix(name, "/"), "/")
 }
 
-func last(name string) string {
+func lastSegment(name string) string {
 	if all := segments(name); len(all) > 0 {
 		return all[len(all)-1]
 	}
@@ -83,7 +83,7 @@ type contents map[string]string
 func (c contents) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
 
 // groupByDirectory separates the paths that name matches from those below a directory that it matches.
-func group(name string, paths []string) (files, dirs []string, below map[string]contents) {
+func groupByDirectory(name string, paths []string) (files, dirs []string, below map[string]contents) {
 	depth, below := len(segments(name)), make(map[string]contents)
 	for _, file := range paths {
 		all := segments(file)

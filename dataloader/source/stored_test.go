@@ -15,26 +15,26 @@ import (
 )
 
 // A path or glob after a directory output is resolved inside that directory, as on disk.
-func TestPartsOfStoredFolders(t *testing.T) {
+func TestPathsInsideStoredDirectories(t *testing.T) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	made := filepath.Join(t.TempDir(), "by")
+	outputDir := filepath.Join(t.TempDir(), "by")
 	for _, name := range []string{"oslo.csv", "rome.csv", "notes.txt", "more/bern.csv"} {
-		file := filepath.Join(made, name)
+		file := filepath.Join(outputDir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(name), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	handed, err := cas.In(store).PutFile(t.Context(), made)
+	output, err := cas.In(store).PutFile(t.Context(), outputDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := New(store, nil)
-	folder := PathOf(handed)
+	dir := PathOf(output)
 	for _, name := range []string{".", ".."} { // Members must never become local paths.
-		if found, err := files.Find(t.Context(), PathOf(cas.File{Name: name, Digest: handed.Digest, Folder: true})); err == nil {
+		if found, err := files.Find(t.Context(), PathOf(cas.File{Name: name, Digest: output.Digest, Folder: true})); err == nil {
 			t.Errorf("a directory named %q lists %q", name, found)
 		}
 	}
@@ -48,7 +48,7 @@ func TestPartsOfStoredFolders(t *testing.T) {
 		"/more/bern.csv": "more/bern.csv",
 		"/paris.csv":     "",
 	} {
-		found, err := files.Find(t.Context(), folder+name)
+		found, err := files.Find(t.Context(), dir+name)
 		if (err != nil) != (want == "") {
 			t.Errorf("by%s: %v", name, err)
 		}

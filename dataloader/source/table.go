@@ -49,17 +49,17 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 	return t, err
 }
 
-const upgrade = "this run uses an earlier edition; upgrade all nodes and submit it again"
+const upgradeAdvice = "this run uses an earlier edition; upgrade all nodes and submit it again"
 
 // checkOldEdition returns an error or adds a note for input that earlier editions cannot read.
 func (t *Table) checkOldEdition(root string) error {
 	for _, file := range t.Files {
 		if dataloader.RankOf(file.Path) == int(directory.Fallback) {
-			return fmt.Errorf("%s: this file format requires Weir edition %d, but %s", file.Path, edition.SniffedFiles, upgrade)
+			return fmt.Errorf("%s: this file format requires Weir edition %d, but %s", file.Path, edition.SniffedFiles, upgradeAdvice)
 		}
 	}
 	if len(partitionsOf(root, t.Files[0].Path)) > 0 {
-		t.Notes = append(t.Notes, fmt.Sprintf("%s: key=value directories are not read as columns, because %s", root, upgrade))
+		t.Notes = append(t.Notes, fmt.Sprintf("%s: key=value directories are not read as columns, because %s", root, upgradeAdvice))
 	}
 	return nil
 }
@@ -76,14 +76,14 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 	if isListed {
 		listing, err := f.list(ctx, name, flat)
 		if err != nil && flat && len(Select(name, f.submitted)) > 0 {
-			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgrade)
+			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgradeAdvice)
 		}
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
 			return err
 		}
 		paths, t.Notes = listing.Paths, append(t.Notes, listing.Warnings...)
 	}
-	files, dirs, below := group(name, paths)
+	files, dirs, below := groupByDirectory(name, paths)
 	if flat {
 		files, dirs = paths, nil
 	}

@@ -152,7 +152,7 @@ func zipped(t *testing.T, files tree) string {
 }
 
 // zipWithDeclaredSize returns an archive whose only file declares the given uncompressed size.
-func claiming(t *testing.T, name string, size uint64) string {
+func zipWithDeclaredSize(t *testing.T, name string, size uint64) string {
 	t.Helper()
 	var content bytes.Buffer
 	w := zip.NewWriter(&content)
@@ -177,7 +177,7 @@ func workbook(t *testing.T, rows string) string {
 	})
 }
 
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+func TestFileDialects(t *testing.T) {
 	type options = dataloader.ReadOptions
 	const rents, csv = "city|rent\nBonn|1463.5\nUlm|880", "city,rent\nBonn,1463.5\nUlm,880\n"
 	one, zero := 1, 0
@@ -234,8 +234,8 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		{title: "zip with two tables", files: tree{"a.zip": zipped(t, tree{"a.csv": csv, "b.csv": csv})}, error: `2 tables, such as "a.csv" and "b.csv"`},
 		{title: "zip in a zip", files: tree{"a.zip": zipped(t, tree{"b.zip": "x"})}, error: "contains no table"},
 		{title: "truncated zip", files: tree{"a.zip": zipped(t, tree{"a.csv": csv})[:60]}, error: "is truncated"},
-		{title: "huge zip", files: tree{"a.zip": claiming(t, "a.csv", 17<<30)}, error: "limit of 16 GiB"},
-		{title: "large Parquet in a zip", files: tree{"a.zip": claiming(t, "a.parquet", 257<<20)}, error: "limit of 256 MiB"},
+		{title: "huge zip", files: tree{"a.zip": zipWithDeclaredSize(t, "a.csv", 17<<30)}, error: "limit of 16 GiB"},
+		{title: "large Parquet in a zip", files: tree{"a.zip": zipWithDeclaredSize(t, "a.parquet", 257<<20)}, error: "limit of 256 MiB"},
 		{title: "zip with many entries", files: tree{"a.zip": zipped(t, many)}, error: "the limit is 10000"},
 
 		{title: "xlsx", files: tree{"a.xlsx": book}, want: "day|rent\n2024-02-29|44.8\n2024-02-29 12:00:00|"},
@@ -244,7 +244,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 			files: tree{"a.xlsx": workbook(t, header+`<row r="3"><c r="B3"><v>1.234</v></c><c r="C3" t="str"><v>1.234,5</v></c></row>`)},
 		},
 		{title: "unknown sheet", files: tree{"a.xlsx": book}, options: options{Sheet: "Costs"}, error: `the workbook has ["Sales"]`},
-		{title: "huge workbook", files: tree{"a.xlsx": claiming(t, "xl/worksheets/sheet1.xml", 257<<20)}, error: "limit of 256 MiB"},
+		{title: "huge workbook", files: tree{"a.xlsx": zipWithDeclaredSize(t, "xl/worksheets/sheet1.xml", 257<<20)}, error: "limit of 256 MiB"},
 		{title: "encrypted workbook", files: tree{"a.xlsx": "\xd0\xcf\x11\xe0 and more"}, error: "without a password"},
 		{title: "broken XML", files: tree{"a.xlsx": workbook(t, header+`<row r="3"><c r="B3"><v>1</v></c></row><row <`)}, error: "the workbook is damaged"},
 	} {
@@ -281,7 +281,7 @@ func TestDirectories(t *testing.T) {
 }
 
 // The files of one input must not be included in another input that names the enclosing directory.
-func TestInputsInOneDirectoryStayApart(t *testing.T) {
+func TestInputsInOneDirectoryStaySeparate(t *testing.T) {
 	root := writeTree(t, tree{"a.csv": "x\n1\n", "words.txt": "w\n", "test/b.csv": "x\n2\n"})
 	got, err := read(t, submit(t, root, root+"/test", root+"/words.txt"), root, dataloader.ReadOptions{})
 	if err != nil || got.String() != "x\n1" {
@@ -380,7 +380,7 @@ func TestCommitsAfterSubmissionAreNotRead(t *testing.T) {
 	}
 }
 
-func TestEditionTwoReadsWhatItDid(t *testing.T) {
+func TestEditionTwoKeepsItsRules(t *testing.T) {
 	root := writeTree(t, tree{"k=1/1.csv": "x;y\n1,5;n/a\n", "k=2/2.csv": "x;y;z\n2;b;c\n", "a.txt": "x\n1\n"})
 	got, err := readAs(t, 2, submit(t, root), root+"/*/*.csv", dataloader.ReadOptions{})
 	if err != nil || got.String() != "x|y\n1,5|n/a\n2|b" || !strings.Contains(got.notes, "upgrade all nodes") {
@@ -403,7 +403,7 @@ func TestEditionTwoReadsWhatItDid(t *testing.T) {
 }
 
 // Workflows from editions that did not read these columns must keep running.
-func TestSplitLeavesOutUnusableNewColumns(t *testing.T) {
+func TestSplitDropsUnusableNewColumns(t *testing.T) {
 	root := writeTree(t, tree{"k=a/n=1/1.csv": "x,y\n1,1\n2,2\n", "k=b/n=2/2.csv": "x,y,late,word\n3,3,,w\n", "k=b/n=2/3.csv": "x,y,late,word\n4,4,6,w\n"})
 	got, err := read(t, submit(t, root), root, dataloader.ReadOptions{})
 	if err != nil {

@@ -83,19 +83,19 @@ func (c Clicks) write(add func(record *[numFields]int, label int32) error) (Trut
 	if err := c.Check(); err != nil {
 		return Truth{}, err
 	}
-	m := maker{clicks: c, users: newPopularity(c.Users), items: newPopularity(c.Items)}
+	m := generator{clicks: c, users: newPopularity(c.Users), items: newPopularity(c.Items)}
 	var scores [2][]float32
 	loss := 0.0
 	for first := 0; first < c.Records; first += blockRecords {
 		n := min(blockRecords, c.Records-first)
-		m.make(c.First+first, n)
+		m.generate(c.First+first, n)
 		for i := range n {
 			if err := add(&m.records[i], m.labels[i]); err != nil {
 				return Truth{}, err
 			}
 			scores[m.labels[i]] = append(scores[m.labels[i]], m.logits[i])
 		}
-		loss += kernel.SigmoidCrossEntropy(m.logits[:n], m.labels[:n], m.chances[:n])
+		loss += kernel.SigmoidCrossEntropy(m.logits[:n], m.labels[:n], m.probabilities[:n])
 	}
 	t := Truth{LogLoss: loss / float64(c.Records), Clicked: float64(len(scores[1])) / float64(c.Records)}
 	if len(scores[0]) > 0 && len(scores[1]) > 0 {
@@ -105,16 +105,16 @@ func (c Clicks) write(add func(record *[numFields]int, label int32) error) (Trut
 }
 
 // generator generates and holds a block of records.
-type maker struct {
+type generator struct {
 	clicks       Clicks
 	users, items popularity
 
-	records         [blockRecords][numFields]int
-	logits, chances [blockRecords]float32
-	labels          [blockRecords]int32
+	records               [blockRecords][numFields]int
+	logits, probabilities [blockRecords]float32
+	labels                [blockRecords]int32
 }
 
-func (m *maker) make(first, n int) {
+func (m *generator) generate(first, n int) {
 	for i := range n {
 		r := &m.records[i]
 		number := uint64(first + i)
@@ -122,28 +122,28 @@ func (m *maker) make(first, n int) {
 		r[hour], r[place] = int(m.draw(hour, number)*hours), int(m.draw(place, number)*places)
 		m.logits[i] = m.logit(r)
 	}
-	kernel.Sigmoid(m.chances[:n], m.logits[:n])
-	for i, chance := range m.chances[:n] {
+	kernel.Sigmoid(m.probabilities[:n], m.logits[:n])
+	for i, p := range m.probabilities[:n] {
 		m.labels[i] = 0
-		if m.draw(numFields, uint64(first+i)) < float64(chance) {
+		if m.draw(numFields, uint64(first+i)) < float64(p) {
 			m.labels[i] = 1
 		}
 	}
 }
 
 // draw returns a uniform random number in [0, 1) for a field of a record.
-func (m *maker) draw(field int, record uint64) float64 {
+func (m *generator) draw(field int, record uint64) float64 {
 	key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: uint64(field)}
 	return float64(random.Uint64(key, record)>>11) / (1 << 53)
 }
 
 // logit returns the log-odds of a click.
-func (m *maker) logit(r *[numFields]int) float32 {
+func (m *generator) logit(r *[numFields]int) float32 {
 	const (
-		rare  = -2.5 // Most records have no click.
-		alone = 1.2  // weight of the user's and the item's main effects
-		fit   = 1.5  // weight of their interaction
-		small = 0.4  // weight of the hour and the position
+		bias              = -2.5 // Most records have no click.
+		mainWeight        = 1.2  // weight of the user's and the item's main effects
+		interactionWeight = 1.5  // weight of their interaction
+		contextWeight     = 0.4  // weight of the hour and the position
 	)
 	var traits [numFields][1 + numFactors]float32
 	for field, id := range r {
@@ -151,8 +151,8 @@ func (m *maker) logit(r *[numFields]int) float32 {
 		key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: 1<<32 + uint64(field)}
 		random.Uniform(traits[field][:], key, uint64(id)*uint64(len(traits[field])))
 	}
-	sum := rare + float32(alone*(traits[user][0]+traits[item][0])) + float32(small*(traits[hour][0]+traits[place][0]))
-	return sum + float32(fit*kernel.Dot(traits[user][1:], traits[item][1:]))
+	sum := bias + float32(mainWeight*(traits[user][0]+traits[item][0])) + float32(contextWeight*(traits[hour][0]+traits[place][0]))
+	return sum + float32(interactionWeight*kernel.Dot(traits[user][1:], traits[item][1:]))
 }
 
 // popularity samples ids by Zipf's law: the id of rank k is 1/k as frequent as the first.

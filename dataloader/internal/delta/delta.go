@@ -81,10 +81,10 @@ func Segment(names []string) ([]string, error) {
 	latest, start := int64(-1), id{version: -1}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if m := commitName.FindStringSubmatch(name); m != nil {
-			commits[number(m[1])], latest = name, max(latest, number(m[1]))
+			commits[parseNumber(m[1])], latest = name, max(latest, parseNumber(m[1]))
 		}
 		if m := checkpointName.FindStringSubmatch(name); m != nil {
-			c := id{number(m[1]), number(m[3])}
+			c := id{parseNumber(m[1]), parseNumber(m[3])}
 			if checkpoints[c] = append(checkpoints[c], name); int64(len(checkpoints[c])) == max(c.parts, 1) {
 				start = c
 			}
@@ -110,7 +110,7 @@ func Segment(names []string) ([]string, error) {
 }
 
 // parseNumber parses a decimal integer. It saturates on overflow, which Segment then reports as a gap in the log.
-func number(digits string) int64 {
+func parseNumber(digits string) int64 {
 	n, _ := strconv.ParseInt(digits, 10, 64)
 	return n
 }
@@ -269,7 +269,7 @@ func (s *state) readCheckpoint(log Log, name string) error {
 		if path := r.value(addPath); path != "" {
 			a.Add = &fileAction{Path: path, PartitionValues: r.pairs(partitionKeys, partitionValues)}
 			if kind := r.value(vectorType); kind != "" {
-				a.Add.DeletionVector = &deletionVector{kind, r.value(vectorPath), number(r.value(vectorOffset))}
+				a.Add.DeletionVector = &deletionVector{kind, r.value(vectorPath), parseNumber(r.value(vectorOffset))}
 			}
 		}
 		if schema := r.value(schemaString); schema != "" {
@@ -277,7 +277,7 @@ func (s *state) readCheckpoint(log Log, name string) error {
 			a.MetaData.Format.Provider = r.value(provider)
 		}
 		if version := r.value(readerVersion); version != "" {
-			a.Protocol = &protocol{number(version), r.list(readerFeatures)}
+			a.Protocol = &protocol{parseNumber(version), r.list(readerFeatures)}
 		}
 		s.apply(a)
 	}
@@ -315,7 +315,7 @@ func (r row) pairs(keys, values int) map[string]string {
 
 // supportedFeatures are the reader features that need no handling, provided that no file has a deletion vector and
 // column mapping is off. snapshot checks both.
-var readable = []string{"timestampNtz", "vacuumProtocolCheck", "deletionVectors", "columnMapping", "variantType", "variantType-preview"}
+var supportedFeatures = []string{"timestampNtz", "vacuumProtocolCheck", "deletionVectors", "columnMapping", "variantType", "variantType-preview"}
 
 func featureName(feature string) string { return fmt.Sprintf("the reader feature %q", feature) }
 
@@ -331,7 +331,7 @@ func (s *state) check() error {
 		return &UnsupportedError{Feature: "column mapping"}
 	}
 	for _, feature := range s.protocol.ReaderFeatures {
-		if !slices.Contains(readable, feature) {
+		if !slices.Contains(supportedFeatures, feature) {
 			return &UnsupportedError{Feature: featureName(feature)}
 		}
 	}

@@ -66,7 +66,7 @@ func parse(text string, separator byte) (records []record) {
 func FindHeader(text, separators string, missing func(string) bool) (skip int, separator byte) {
 	tables := make([][]record, len(separators))
 	for i := range tables {
-		if tables[i] = parse(text, separators[i]); len(tables[i]) > 0 && fits(tables[i]) {
+		if tables[i] = parse(text, separators[i]); len(tables[i]) > 0 && fitsAsHeader(tables[i]) {
 			above := strings.Join(strings.SplitN(text, "\n", tables[i][0].line)[:tables[i][0].line-1], "")
 			if strings.Trim(above, "\r") == "" { // Readers skip empty lines anyway.
 				return 0, 0
@@ -79,7 +79,7 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 		widest := 0 // of the title rows
 		for at := 1; at < min(len(records)-1, MaxTitleRows+1); at++ {
 			widest = max(widest, records[at-1].filled)
-			if r := records[at]; r.filled > max(widest, columns) && fits(records[at:]) && isHeader(records[at-1:], missing) {
+			if r := records[at]; r.filled > max(widest, columns) && fitsAsHeader(records[at:]) && isHeader(records[at-1:], missing) {
 				skip, separator, columns = r.line-1, separators[i], r.filled
 				break
 			}
@@ -90,7 +90,7 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 
 // fitsAsHeader reports whether the first record has a name for each column of the next record and of most that follow.
 // One name may be empty, as pandas writes it for the index.
-func fits(records []record) bool {
+func fitsAsHeader(records []record) bool {
 	n, below := len(records[0].fields), records[1:min(len(records), sampledRecords+1)]
 	if n < 2 || records[0].filled < n-1 {
 		return false
@@ -131,7 +131,7 @@ func isHeader(records []record, missing func(string) bool) bool {
 }
 
 func isNumber(text string) bool {
-	_, point := plain(text, '.')
-	_, comma := plain(text, ',')
+	_, point := normalize(text, '.')
+	_, comma := normalize(text, ',')
 	return point || comma
 }

@@ -10,7 +10,7 @@ const spacers = " \u00a0\u202f'\u2019"
 
 // Convert rewrites a number with the given decimal mark, such as "1.234,5", to "1234.5". Other text is unchanged.
 func Convert(text string, mark byte) string {
-	if number, ok := plain(strings.TrimSpace(text), mark); ok {
+	if number, ok := normalize(strings.TrimSpace(text), mark); ok {
 		return number
 	}
 	return text
@@ -18,7 +18,7 @@ func Convert(text string, mark byte) string {
 
 // normalize converts a number to the form 1234.5. It accepts [sign] digits with optional thousands separators [mark
 // digits] [exponent or %].
-func plain(text string, mark byte) (number string, ok bool) {
+func normalize(text string, mark byte) (number string, ok bool) {
 	if isDigits(text) {
 		return text, true
 	}
@@ -102,8 +102,8 @@ func (c *Column) Add(text string) {
 	} else if c.length != len(text) {
 		c.length = -1
 	}
-	withPoint, point := plain(text, '.')
-	withComma, comma := plain(text, ',')
+	withPoint, point := normalize(text, '.')
+	withComma, comma := normalize(text, ',')
 	first := func(example *string) {
 		if *example == "" {
 			*example = strings.Clone(text)
@@ -130,13 +130,13 @@ func (c *Column) Add(text string) {
 }
 
 // valuesPerException is the minimum ratio of values to those that contradict a decision.
-const outliers = 10
+const valuesPerException = 10
 
 // isNumeric reports whether nearly all values are numbers. Decimal commas are the norm in semicolon-separated files, so
 // there a column with them needs only a majority: the rest is typically a word for "unknown".
 func (c *Column) isNumeric() bool {
 	isExpected := c.Separator == ';' && c.comma > 0 && c.point == 0
-	return !c.isList && (c.other*outliers <= c.values || isExpected && 2*c.other < c.values)
+	return !c.isList && (c.other*valuesPerException <= c.values || isExpected && 2*c.other < c.values)
 }
 
 // mark returns the decimal mark that the column's values determine, or 0.
@@ -144,9 +144,9 @@ func (c *Column) mark() byte {
 	switch {
 	case !c.isNumeric():
 		return 0
-	case c.comma > 0 && c.point*outliers <= c.comma:
+	case c.comma > 0 && c.point*valuesPerException <= c.comma:
 		return ','
-	case c.point > 0 && c.comma*outliers <= c.point:
+	case c.point > 0 && c.comma*valuesPerException <= c.point:
 		return '.'
 	}
 	return 0

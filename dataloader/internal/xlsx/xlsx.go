@@ -64,7 +64,7 @@ func Open(in io.ReaderAt, size int64, name string) (s *Sheet, err error) {
 		return nil, fmt.Errorf("the workbook is damaged: %w", err)
 	}
 	s = new(Sheet)
-	if err := s.choose(book, name); err != nil {
+	if err := s.selectSheet(book, name); err != nil {
 		return nil, err
 	}
 	properties, err := book.GetWorkbookProps()
@@ -169,7 +169,7 @@ func (e *extremes) verifyPart(f *zip.File) error {
 }
 
 // selectSheet selects the named sheet, or the first visible one with content, and lists the others.
-func (s *Sheet) choose(book *excelize.File, name string) error {
+func (s *Sheet) selectSheet(book *excelize.File, name string) error {
 	names := book.GetSheetList()
 	if name != "" {
 		if !slices.Contains(names, name) {
@@ -277,7 +277,7 @@ func (s *Sheet) next() (err error) {
 	record := make([]string, max(s.end, len(values)))
 	for i, value := range values {
 		if record[i] = value; i < len(marked) && marked[i] != value {
-			record[i] = s.cell(value, marked[i])
+			record[i] = s.formatCell(value, marked[i])
 		}
 	}
 	w := csv.NewWriter(&s.text)
@@ -292,7 +292,7 @@ const (
 )
 
 // formatCell returns the text of a cell that is not a string.
-func (s *Sheet) cell(value, marked string) string {
+func (s *Sheet) formatCell(value, marked string) string {
 	x, err := strconv.ParseFloat(value, 64)
 	if err != nil {
 		return value // a date in ISO 8601
