@@ -3,6 +3,7 @@ package dataloader
 import (
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
@@ -18,25 +19,25 @@ type baselineSample struct {
 }
 
 // sampleBaseline adds a block of training records.
-func (s *splitter) sampleBaseline(b *block) {
-	if !s.Edition.Has(edition.DriftBaseline) || b.rows == 0 {
+func (s *splitter) sampleBaseline(b *tabular.Block) {
+	if !s.Edition.Has(edition.DriftBaseline) || b.Rows == 0 {
 		return
 	}
 	sample := &s.baselineSample
 	if sample.categories == nil {
 		sample.categories, sample.starts = sampledCategories(s.categories), make([]int, len(s.categories))
 	}
-	width, sampled, next := len(b.features)/b.rows, min(len(s.features), drift.MaxNumbers), 0
-	for row := range b.rows {
+	width, sampled, next := len(b.Features)/b.Rows, min(len(s.features), drift.MaxNumbers), 0
+	for row := range b.Rows {
 		for i := range sample.starts {
 			sample.starts[i] = next
-			if len(b.counts) == 0 {
+			if len(b.Counts) == 0 {
 				next++
 			} else {
-				next += int(b.counts[row*len(sample.starts)+i])
+				next += int(b.Counts[row*len(sample.starts)+i])
 			}
 		}
-		record := b.features[row*width : (row+1)*width]
+		record := b.Features[row*width : (row+1)*width]
 		label := record[len(s.features):] // empty unless the label is a number
 		numbers, keys, ok := sample.sampler.Next(sampled+len(label), len(sample.categories))
 		if !ok {
@@ -45,7 +46,7 @@ func (s *splitter) sampleBaseline(b *block) {
 		copy(numbers, record[:sampled])
 		copy(numbers[sampled:], label)
 		for i, category := range sample.categories {
-			keys[i] = b.keys[sample.starts[category]]
+			keys[i] = b.Keys[sample.starts[category]]
 		}
 	}
 }
@@ -89,13 +90,13 @@ func (s *splitter) baseline(schema *model.Schema) *drift.Baseline {
 // missingKeys returns the keys that missing values of a single-column category had during the split. Placeholders such
 // as "?" had separate keys, because the column was not yet known to be numeric.
 func missingKeys(schema *model.Schema, category model.Category) (missing []uint64) {
-	markers, texts := schema.Markers(), []string{""}
+	markers, values := schema.Markers(), []string{""}
 	if slices.Contains(schema.Quantities, category.Terms[0].Column) {
-		texts = append(texts, markers.InNumbers()...)
+		values = append(values, markers.InNumbers()...)
 	}
 	keys, _ := model.BindCategories([]model.Category{category}, func(string) (int, error) { return 0, nil }) // Only the lookup can fail.
 	keys.UseMarkers(markers, nil)
-	for _, text := range texts {
+	for _, text := range values {
 		missing, _, _ = keys.Read(missing, []string{text}) // An invalid value has no key.
 	}
 	return missing

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
@@ -56,7 +57,7 @@ func (b *builder) readFiles(ctx context.Context, open Opener) error {
 			return err
 		}
 	}
-	bad := &badRecords{allowed: b.dataset.BadRecords}
+	bad := &tabular.BadRecords{Allowed: b.dataset.BadRecords}
 	for _, f := range b.dataset.Files {
 		if b.skipTo = b.nextRecord + uint64(f.Skip); f.Skip > 0 && f.Skip == f.Records {
 			b.nextRecord = b.skipTo
@@ -68,8 +69,8 @@ func (b *builder) readFiles(ctx context.Context, open Opener) error {
 	}
 	if b.records != b.dataset.Records {
 		err := fmt.Errorf("dataset: record count mismatch: the files have %d records, expected %d", b.records, b.dataset.Records)
-		if len(bad.messages) > 0 {
-			err = fmt.Errorf("%w; some records are invalid: %s", err, strings.Join(bad.messages, "; "))
+		if len(bad.Messages) > 0 {
+			err = fmt.Errorf("%w; some records are invalid: %s", err, strings.Join(bad.Messages, "; "))
 		}
 		return err
 	}
@@ -77,75 +78,75 @@ func (b *builder) readFiles(ctx context.Context, open Opener) error {
 }
 
 // binder returns a function that binds a file's layout to the columns of the schema.
-func (b *builder) binder(bad *badRecords) func(*layout) error {
+func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 	schema := &b.dataset.Schema
 	columns := schema.Numeric()
 	names, optional := make([]string, len(columns)), make([]bool, len(columns))
 	for i, f := range columns {
 		names[i], optional[i] = f.Name, f.Missing != nil
 	}
-	return func(l *layout) error {
-		l.threshold, l.classify, l.bad, l.optional = schema.Threshold, b.classify, bad, optional
-		l.classes, l.quantities = schema.Classes, schema.Quantities
-		l.numericLabels = slices.Contains(schema.Quantities, schema.Label)
-		return errors.Join(l.bind(schema.Label, schema.IsNumber(), names), l.bindCategories(b.categoryDefs))
+	return func(l *tabular.Layout) error {
+		l.Threshold, l.Classify, l.Bad, l.Optional = schema.Threshold, b.classify, bad, optional
+		l.Classes, l.Quantities = schema.Classes, schema.Quantities
+		l.NumericLabels = slices.Contains(schema.Quantities, schema.Label)
+		return errors.Join(l.Bind(schema.Label, schema.IsNumber(), names), l.BindCategories(b.categoryDefs))
 	}
 }
 
 func (b *builder) classify(class string) (int32, error) {
-	number, known := b.classes.find(class)
-	if !known {
-		return 0, fmt.Errorf("%s is not one of the dataset's %d classes", excerpt(class), len(b.dataset.Schema.Classes))
+	number, found := b.classes.find(class)
+	if !found {
+		return 0, fmt.Errorf("%s is not one of the dataset's %d classes", tabular.Excerpt(class), len(b.dataset.Schema.Classes))
 	}
 	return number, nil
 }
 
 // add appends the selected records of a block to the table.
-func (b *builder) add(b2 *block) error {
+func (b *builder) add(decoded *tabular.Block) error {
 	first := b.nextRecord
-	b.nextRecord += uint64(b2.rows)
+	b.nextRecord += uint64(decoded.Rows)
 	if first < b.skipTo {
-		b2.filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
+		decoded.Filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
 	}
-	b2.keep(b.dataset.Selection, max(first, b.skipTo))
-	if b.records += b2.rows; b.records > b.dataset.Records {
+	b.dataset.Selection.filter(decoded, max(first, b.skipTo))
+	if b.records += decoded.Rows; b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
 	}
-	if err := b.addNumbers(b2); err != nil {
+	if err := b.addNumbers(decoded); err != nil {
 		return err
 	}
-	if err := b.addBags(b2.counts); err != nil {
+	if err := b.addBags(decoded.Counts); err != nil {
 		return err
 	}
-	return b.addKeys(b2.keys)
+	return b.addKeys(decoded.Keys)
 }
 
 // addNumbers normalizes and appends the features and the label.
-func (b *builder) addNumbers(b2 *block) error {
+func (b *builder) addNumbers(decoded *tabular.Block) error {
 	schema := &b.dataset.Schema
-	labels, err := b.labels.extend(len(b2.classes))
+	labels, err := b.labels.extend(len(decoded.Classes))
 	if err != nil {
 		return err
 	}
-	copy(labels, b2.classes)
-	features, err := b.features.extend(b2.rows * len(schema.Features))
+	copy(labels, decoded.Classes)
+	features, err := b.features.extend(decoded.Rows * len(schema.Features))
 	if err != nil {
 		return err
 	}
 	if schema.Target != nil { // A numeric label follows the features.
-		targets, err := b.targets.extend(b2.rows)
+		targets, err := b.targets.extend(decoded.Rows)
 		if err != nil {
 			return err
 		}
-		raw := len(b2.features) / max(b2.rows, 1)
+		raw := len(decoded.Features) / max(decoded.Rows, 1)
 		for row := range targets {
-			targets[row] = schema.Target.Normalize(b2.features[(row+1)*raw-1])
+			targets[row] = schema.Target.Normalize(decoded.Features[(row+1)*raw-1])
 		}
 		if !kernel.Finite(targets) {
 			return errors.New("cannot normalize the labels: a label is too large and overflows float32")
 		}
 	}
-	schema.Normalize(features, b2.features)
+	schema.Normalize(features, decoded.Features)
 	if !kernel.Finite(features) {
 		return errors.New("cannot normalize the features: a value is too large and overflows float32")
 	}
@@ -222,4 +223,66 @@ func (b *builder) reserve() {
 
 func hasLists(categories []model.Category) bool {
 	return slices.ContainsFunc(categories, model.Category.IsList)
+}
+
+// errEnough stops a scan before the end of the file.
+var errEnough = errors.New("enough records")
+
+// Head returns the normalized features and the labels of at most the first n records of a dataset. It stops decoding
+// once it has them and, unlike Open, does not verify the remaining files.
+func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, error) {
+	b, err := newBuilder(d)
+	if err != nil {
+		return model.Batch{}, err
+	}
+	bad := &tabular.BadRecords{Allowed: d.BadRecords}
+	for _, f := range d.Files {
+		_, err := scan(ctx, open, f, d.rules(), b.binder(bad), func(read *tabular.Block) error {
+			if err := b.add(read); err != nil || b.records < n {
+				return err
+			}
+			return errEnough
+		})
+		if errors.Is(err, errEnough) {
+			break
+		} else if err != nil {
+			return model.Batch{}, err
+		}
+	}
+	n = min(n, b.records)
+	head := model.Batch{Rows: n, Features: slices.Clone(b.features.values[:n*len(d.Schema.Features)])}
+	if d.Schema.IsNumber() {
+		head.Targets = slices.Clone(b.targets.values[:n])
+	} else {
+		head.Labels = slices.Clone(b.labels.values[:n])
+	}
+	return head, nil
+}
+
+// DescribeLike returns a dataset of all records in files, using the schema of a trained model. The files need not be
+// part of the model's split. It reads them once to count the records, and fails on any record that the model could not
+// accept.
+func DescribeLike(ctx context.Context, open Opener, files []File, schema model.Schema) (Dataset, error) {
+	if len(files) == 0 {
+		return Dataset{}, errors.New("data: no files to read")
+	}
+	files, err := sortFiles(files, schema.Edition)
+	if err != nil {
+		return Dataset{}, err
+	}
+	d := Dataset{Files: files, Schema: schema}
+	if d.Format, err = commonFormat(files); err != nil {
+		return Dataset{}, err
+	}
+	b, err := newBuilder(d)
+	if err != nil {
+		return Dataset{}, err
+	}
+	count := func(read *tabular.Block) error { d.Records += read.Rows; return nil }
+	for i, f := range files {
+		if files[i], err = scan(ctx, open, f, d.rules(), b.binder(&tabular.BadRecords{}), count); err != nil {
+			return Dataset{}, fmt.Errorf("read the data with the model's schema: %w", err)
+		}
+	}
+	return d, nil
 }

@@ -49,19 +49,19 @@ func newClassIndex(e edition.Edition, names []string) *classIndex {
 func (f *classIndex) mergesSpellings() bool { return f.byValue != nil }
 
 // find returns the index of the class that matches text.
-func (f *classIndex) find(text string) (number int32, known bool) {
-	if number, known = f.byText[text]; known || !f.mergesSpellings() {
-		return number, known
+func (f *classIndex) find(text string) (number int32, found bool) {
+	if number, found = f.byText[text]; found || !f.mergesSpellings() {
+		return number, found
 	}
 	value := model.PlainValue(text)
-	if number, known = f.byValue[value]; !known {
-		number, known = f.byLowercase[strings.ToLower(value)]
-		known = known && number != ambiguousClass
+	if number, found = f.byValue[value]; !found {
+		number, found = f.byLowercase[strings.ToLower(value)]
+		found = found && number != ambiguousClass
 	}
-	if known && len(f.byText) < maxSpellings {
+	if found && len(f.byText) < maxSpellings {
 		f.byText[strings.Clone(text)] = number
 	}
-	return number, known
+	return number, found
 }
 
 // classNames returns the distinct classes among labels, in the order of the model's outputs: numerically if all are
@@ -74,19 +74,19 @@ func classNames(e edition.Edition, labels []string) (names []string, merged [][2
 		number      int64
 	}
 	var classes []class
-	places := make(map[string]int, len(labels)) // index in classes, by value
+	indexes := make(map[string]int, len(labels)) // index in classes, by value
 	integers := true
 	for _, text := range labels {
 		value := text
 		if e.Has(edition.EqualValues) {
 			value, text = model.PlainValue(text), model.DecodeText(text)
 		}
-		if place, known := places[value]; known {
-			c := &classes[place]
+		if index, found := indexes[value]; found {
+			c := &classes[index]
 			c.name, c.other = min(c.name, text), max(c.name, c.other, text)
 			continue
 		}
-		places[value] = len(classes)
+		indexes[value] = len(classes)
 		number, err := strconv.ParseInt(value, 10, 64)
 		integers = integers && err == nil
 		classes = append(classes, class{name: text, value: value, number: number})
@@ -119,14 +119,14 @@ func mergeCase(names []string, records []int) (merged []ValueCount, variants []s
 		group := groups[fold(name)]
 		if best := slices.MaxFunc(group, func(a, b int) int { return cmp.Compare(records[a], records[b]) }); best == i {
 			all := 0
-			for _, place := range group {
-				all += records[place]
+			for _, index := range group {
+				all += records[index]
 			}
 			merged = append(merged, ValueCount{Value: name, Records: all})
 		}
 		if len(group) > 1 && variants == nil {
-			for _, place := range group {
-				variants = append(variants, names[place])
+			for _, index := range group {
+				variants = append(variants, names[index])
 			}
 		}
 	}

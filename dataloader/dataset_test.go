@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -211,7 +212,7 @@ func TestChangedFileIsReported(t *testing.T) {
 }
 
 func TestInvalidCSVIsRejected(t *testing.T) {
-	unclosed := `"` + strings.Repeat("a", maxRecordBytes+8192) // longer than the read-ahead
+	unclosed := `"` + strings.Repeat("a", tabular.MaxRecordBytes+8192) // longer than the read-ahead
 	for _, c := range []struct{ name, content, message string }{
 		{"empty file", "", "a.csv is empty"},
 		{"no records", "x,y\n", "no records after the header"},
@@ -233,7 +234,7 @@ func TestInvalidCSVIsRejected(t *testing.T) {
 		{"another encoding", "x,y\n1,\xfcber\n", `the label "\xfcber" is not valid UTF-8`},
 		{"long label", "x,y\n1," + strings.Repeat("a", 300), "longer than 256 bytes"},
 		{"long record", "x,y\n1,a\n" + unclosed, "a.csv, after line 2: the line is longer than 1 MiB"},
-		{"many columns", strings.Repeat("1,", maxColumns+1), "too many columns: got 16386, the limit is 16384"},
+		{"many columns", strings.Repeat("1,", tabular.MaxColumns+1), "too many columns: got 16386, the limit is 16384"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := Description{Files: []File{writeFile(t, "a.csv", c.content)}, Label: "y", Holdout: 0.001}
@@ -294,4 +295,29 @@ func TestOversizedDatasetIsRejectedBeforeAllocation(t *testing.T) {
 	if _, err := Open(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
 		t.Errorf("error %v", err)
 	}
+}
+
+func TestNormalizeTogether(t *testing.T) {
+	file := writeFile(t, "a.csv", "a,b,y\n1,5,0\n3,7,1\n")
+	train, _, err := Describe(t.Context(), openFile, Description{
+		Files: []File{file}, Test: []File{writeFile(t, "b.csv", "a,b,y\n9,9,1\n")}, Label: "y", Normalize: "together",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// 1, 3, 5 and 7 have the mean 4 and the variance 5.
+	for _, f := range train.Schema.Features {
+		if f.Offset != 4 || f.Scale < 0.4472 || f.Scale > 0.4473 {
+			t.Errorf("%+v", f)
+		}
+	}
+}
+
+// memoryFile is an input file in memory.
+type memoryFile struct{ *bytes.Reader }
+
+func (memoryFile) Close() error { return nil }
+
+func openBytes(content []byte) Opener {
+	return func(context.Context, string) (Input, error) { return memoryFile{bytes.NewReader(content)}, nil }
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -152,7 +153,7 @@ func Describe(ctx context.Context, open Opener, d Description) (train, test Data
 // records in memory. Errors name the file, the line or row, and the column.
 func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 	parts, err := split(ctx, open, d, false)
-	if needsDateOrder(err) {
+	if tabular.NeedsDateOrder(err) {
 		if d.Categories, err = inferDateOrders(ctx, open, d, err); err != nil {
 			return Parts{}, err
 		}
@@ -163,7 +164,7 @@ func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 	}
 	if report := d.LeftOut; report != nil { // The first pass has already reported the other invalid records.
 		d.LeftOut = func(err error) {
-			if errors.Is(err, errPlaceholder) {
+			if errors.Is(err, tabular.ErrPlaceholder) {
 				report(err)
 			}
 		}
@@ -195,8 +196,8 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err != nil {
 		return Parts{}, err
 	}
-	s := newSplitter(d, categories, numericLabels, &badRecords{allowed: d.BadRecords, report: d.LeftOut})
-	if slices.Contains(formatsWithoutHeader, format) {
+	s := newSplitter(d, categories, numericLabels, &tabular.BadRecords{Allowed: d.BadRecords, Report: d.LeftOut})
+	if formatNamed(format).is(headerless) {
 		if err := s.discoverColumns(ctx, open, files, format); err != nil {
 			return Parts{}, err
 		}
@@ -275,10 +276,10 @@ type splitter struct {
 	discovered []string   // columns found in headerless files
 	unusable   []string   // see findUnusable
 	training   *Selection // nil if all records of Files are training records
-	bad        *badRecords
+	bad        *tabular.BadRecords
 
-	numericLabels bool                     // All labels are numbers or times.
-	traits        map[string]*columnTraits // by categorical column
+	numericLabels bool                             // All labels are numbers or times.
+	traits        map[string]*tabular.ColumnTraits // by categorical column
 
 	bound    bool // The features have been determined.
 	features []string
@@ -296,13 +297,13 @@ type splitter struct {
 	perClass          []int    // parallel to seen: records in the training set
 	classNames        []string // set after all records have been read
 
-	file      *layout                     // layout of the current file
+	file      *tabular.Layout             // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
 
 	baselineSample baselineSample
 }
 
-func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *badRecords) *splitter {
+func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *tabular.BadRecords) *splitter {
 	return &splitter{
 		Description: d, categories: categories, numericLabels: numericLabels, bad: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
 		perClass:  make([]int, len(d.Classes)),
@@ -312,15 +313,15 @@ func newSplitter(d Description, categories []model.Category, numericLabels bool,
 
 // selectLast assigns the last records to the test set, and the records before them to the validation set.
 func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) error {
-	bind := func(*layout) error { return nil } // Counting records needs no columns.
-	if s.BadRecords > 0 {                      // Which records are invalid does depend on the columns.
-		counted := newSplitter(s.Description, s.categories, s.numericLabels, &badRecords{allowed: s.BadRecords})
+	bind := func(*tabular.Layout) error { return nil } // Counting records needs no columns.
+	if s.BadRecords > 0 {                              // Which records are invalid does depend on the columns.
+		counted := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
 		counted.discovered, counted.unusable = s.discovered, s.unusable
 		bind = counted.bindLayout
 	}
 	records := 0
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), bind, func(b *block) error { records += b.rows; return nil }); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), bind, func(b *tabular.Block) error { records += b.Rows; return nil }); err != nil {
 			return err
 		}
 	}
@@ -336,23 +337,23 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 
 // bindLayout selects the columns to read from a file. The first file determines the features; later files must have the
 // same columns, in any order.
-func (s *splitter) bindLayout(l *layout) (err error) {
+func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 	if !s.bound {
-		if l.openEnded {
-			l.header, l.openEnded = s.discovered, false
+		if l.OpenEnded {
+			l.Header, l.OpenEnded = s.discovered, false
 		}
-		if s.features, err = l.numericColumns(s.Label, s.Ignore, s.categories); err != nil {
+		if s.features, err = l.NumericColumns(s.Label, s.Ignore, s.categories); err != nil {
 			return err
 		}
 		s.dropUnusable(l)
-		if l.vectorLength != nil {
-			lengthOf := func(name string) (int, error) { return l.vectorLength(slices.Index(l.header, name)) }
+		if l.VectorLength != nil {
+			lengthOf := func(name string) (int, error) { return l.VectorLength(slices.Index(l.Header, name)) }
 			if s.features, err = expandVectors(s.features, lengthOf); err != nil {
 				return err
 			}
 		}
 		if len(s.features) > 0 && slices.Contains(model.Columns(s.categories), model.FeaturesInput) {
-			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column", l.name, model.FeaturesInput)
+			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column", l.Name, model.FeaturesInput)
 		}
 		if err := s.planImputation(l); err != nil {
 			return err
@@ -360,9 +361,9 @@ func (s *splitter) bindLayout(l *layout) (err error) {
 		s.columns, s.bound = make([]moments, len(s.features)+1), true
 		s.extents = newExtents(len(s.columns))
 	}
-	l.threshold, l.classify, l.bad, l.optional = s.Threshold, s.classify, s.bad, s.optional
-	l.classes, l.numericLabels = s.Classes, s.numericLabels
-	if err := errors.Join(l.bind(s.Label, s.Predict == "number", s.features), l.bindCategories(s.categories)); err != nil {
+	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.bad, s.optional
+	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
+	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindCategories(s.categories)); err != nil {
 		return err
 	}
 	s.trackTraits(l)
@@ -372,31 +373,31 @@ func (s *splitter) bindLayout(l *layout) (err error) {
 }
 
 // add updates the statistics with a block of records.
-func (s *splitter) add(b *block) error {
+func (s *splitter) add(b *tabular.Block) error {
 	first := uint64(s.records)
-	s.records += b.rows
-	for _, class := range b.classes {
+	s.records += b.Rows
+	for _, class := range b.Classes {
 		s.seen[class] = true
 	}
 	if s.updateExtents(b); s.inTestFiles {
 		return nil
 	}
 	if s.Validation > 0 {
-		for row := range uint64(b.rows) {
+		for row := range uint64(b.Rows) {
 			if s.training.subsetOf(first+row) == validationSet {
 				s.validationRecords++
 			}
 		}
 	}
-	b.keep(s.training, first)
+	s.training.filter(b, first)
 	s.sampleBaseline(b)
-	for _, class := range b.classes {
+	for _, class := range b.Classes {
 		s.perClass[class]++
 	}
-	width := len(b.features) / max(b.rows, 1)
-	for row := range b.rows {
+	width := len(b.Features) / max(b.Rows, 1)
+	for row := range b.Rows {
 		s.trainRecords++
-		for i, v := range b.features[row*width : (row+1)*width] {
+		for i, v := range b.Features[row*width : (row+1)*width] {
 			m := &s.columns[i]
 			if v != v {
 				m.missing++
@@ -415,7 +416,7 @@ func (s *splitter) check() error {
 	case !s.bound:
 		return errAllEmpty(s.Files[0].Path)
 	case s.records == 0:
-		return s.bad.noRecords(s.Files[0].Path)
+		return errNoRecords(s.bad, s.Files[0].Path)
 	case s.hasConstantLabel() && !s.Edition.Has(edition.IncrementalData):
 		return fmt.Errorf("column %q has the same value in all %d records, so there is nothing to learn", s.Label, s.records)
 	case s.Validation > 0 && s.validationRecords == 0:
@@ -490,4 +491,8 @@ func (s *splitter) feature(name string, column int) model.Feature {
 		f.Offset, f.Scale = s.columns[column].standardize(float64(s.trainRecords))
 	}
 	return f
+}
+
+func (d *Description) rules() tabular.Rules {
+	return tabular.Rules{Edition: d.Edition, GivenHeader: d.Header, MissingValues: d.MissingValues}
 }

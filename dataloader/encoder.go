@@ -2,13 +2,20 @@ package dataloader
 
 import (
 	"bytes"
-	"encoding/csv"
+	"compress/gzip"
+	stdcsv "encoding/csv"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/weir-ml/weir/dataloader/internal/format/csv"
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -42,11 +49,11 @@ var writableFormats = []string{formatCSV, formatJSON, formatParquet}
 // CheckWritable returns an error if name is not a valid name for an output table.
 func CheckWritable(name string) error {
 	if name == "" || strings.ContainsAny(name, "/\\\x00") || strings.HasPrefix(name, ".") || len(name) > 200 {
-		return fmt.Errorf("%s is not a valid file name; use a name such as table.csv, without a directory", excerpt(name))
+		return fmt.Errorf("%s is not a valid file name; use a name such as table.csv, without a directory", tabular.Excerpt(name))
 	}
 	format, err := FormatOf(name)
 	if err != nil || !slices.Contains(writableFormats, format) || shardSuffix.MatchString(name) || hasExtension(name, fallbackExtensions...) {
-		return fmt.Errorf("%s: unknown output format; use the extension .csv, .tsv or .jsonl (optionally followed by .gz or .zst), or .parquet", excerpt(name))
+		return fmt.Errorf("%s: unknown output format; use the extension .csv, .tsv or .jsonl (optionally followed by .gz or .zst), or .parquet", tabular.Excerpt(name))
 	}
 	return nil
 }
@@ -70,7 +77,7 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	format, err := FormatOf(name)
 	switch format {
 	case formatParquet:
-		e.writer, err = newParquetEncoding(fields, markers)
+		e.writer = parquet.NewWriter(fields, markers)
 	case formatJSON:
 		e.writer = newJSONWriter(name, fields, markers)
 	default:
@@ -164,13 +171,13 @@ func (e *textWriter) Restore([]byte) error {
 // csvWriter writes a header line, followed by one line per record.
 type csvWriter struct {
 	textWriter
-	lines *csv.Writer
+	lines *stdcsv.Writer
 }
 
 func newCSVWriter(name string, fields []Field) *csvWriter {
 	e := &csvWriter{textWriter: textWriter{name: name}}
-	e.lines = csv.NewWriter(&e.text)
-	if bare, _ := cutCompression(strings.ToLower(name)); strings.HasSuffix(bare, tabExtension) {
+	e.lines = stdcsv.NewWriter(&e.text)
+	if csv.IsTSV(name) {
 		e.lines.Comma = '\t'
 	}
 	header := make([]string, len(fields))
@@ -228,7 +235,7 @@ func (e *jsonWriter) Add(record []string) error {
 		switch {
 		case text == "", e.unquoted[i] && e.markers.Missing(strings.TrimSpace(text), true):
 			line = append(line, "null"...)
-		case e.unquoted[i] && (isJSONNumber(text) || text == "true" || text == "false"):
+		case e.unquoted[i] && (tabular.IsJSONNumber(text) || text == "true" || text == "false"):
 			line = append(line, text...)
 		default:
 			line = appendJSON(line, text)
@@ -253,3 +260,19 @@ func appendJSON(b []byte, text string) []byte {
 	_ = encoder.Encode(text) // Encoding a string cannot fail.
 	return append(b, bytes.TrimSuffix(encoded.Bytes(), []byte("\n"))...)
 }
+
+// Compressed returns a writer that compresses as the extension of name indicates. Closing it flushes the compressor,
+// but does not close w.
+func Compressed(name string, w io.Writer) (io.WriteCloser, error) {
+	switch _, compression := tabular.CutCompression(name); compression {
+	case ".gz":
+		return gzip.NewWriter(w), nil
+	case ".zst":
+		return zstd.NewWriter(w)
+	}
+	return plainWriter{w}, nil
+}
+
+type plainWriter struct{ io.Writer }
+
+func (plainWriter) Close() error { return nil }

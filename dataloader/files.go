@@ -3,7 +3,9 @@ package dataloader
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
 )
@@ -37,4 +39,81 @@ func commonFormat(files []File) (string, error) {
 		}
 	}
 	return first, nil
+}
+
+// idxName matches the name of an IDX file and captures its number of dimensions.
+var idxName = regexp.MustCompile(`idx([1-4])-ubyte(\.gz)?$`)
+
+// isLabelFile reports whether path names an IDX label file rather than an image file.
+func isLabelFile(path string) bool {
+	match := idxName.FindStringSubmatch(baseName(path))
+	return match != nil && match[1] == "1"
+}
+
+// labelPath returns the path of the label file that belongs to an IDX image file.
+func labelPath(path string) (string, error) {
+	name := baseName(path)
+	at := strings.LastIndex(name, "images")
+	if at < 0 {
+		return "", fmt.Errorf("data: no label file found for %s; name the files …images-idx3-ubyte and …labels-idx1-ubyte", path)
+	}
+	labels := name[:at] + "labels" + name[at+len("images"):]
+	dimensions := idxName.FindStringSubmatchIndex(labels)[2]
+	labels = labels[:dimensions] + "1" + labels[dimensions+1:]
+	dir := strings.LastIndex(path, name)
+	return path[:dir] + labels + path[dir+len(name):], nil
+}
+
+// joinLabels attaches a label file to every IDX image file: the one in files if the run recorded both, or else the one
+// in the same directory. Files of other formats are unchanged.
+func joinLabels(files []File) ([]File, error) {
+	labels := make(map[string]File)
+	var joined []File
+	for _, f := range files {
+		if isLabelFile(f.Path) {
+			labels[f.Path] = f
+		} else {
+			joined = append(joined, f)
+		}
+	}
+	for i, f := range joined {
+		if f.Labels != nil || !idxName.MatchString(baseName(f.Path)) { // Prepare may have joined them already.
+			continue
+		}
+		path, err := labelPath(f.Path)
+		if err != nil {
+			return nil, err
+		}
+		found, listed := labels[path]
+		if !listed {
+			found = File{Path: path}
+		}
+		joined[i].Labels = &found
+		delete(labels, path)
+	}
+	for _, f := range files {
+		if _, alone := labels[f.Path]; alone {
+			return nil, fmt.Errorf("data: %s contains only labels; specify the image file too", f.Path)
+		}
+	}
+	return joined, nil
+}
+
+// compareNames compares names in natural order, so that f9 sorts before f10.
+func compareNames(a, b string) int {
+	isDigit := func(r rune) bool { return r >= '0' && r <= '9' }
+	for a != "" && b != "" {
+		wordA, wordB := strings.IndexFunc(a, isDigit), strings.IndexFunc(b, isDigit)
+		if wordA < 0 || wordB < 0 || a[:wordA] != b[:wordB] {
+			break
+		}
+		a, b = strings.TrimLeft(a[wordA:], "0"), strings.TrimLeft(b[wordB:], "0")
+		restA, restB := strings.TrimLeftFunc(a, isDigit), strings.TrimLeftFunc(b, isDigit)
+		numberA, numberB := a[:len(a)-len(restA)], b[:len(b)-len(restB)]
+		if numberA != numberB {
+			return cmp.Or(cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB))
+		}
+		a, b = restA, restB
+	}
+	return cmp.Compare(a, b)
 }

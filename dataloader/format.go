@@ -1,66 +1,74 @@
 package dataloader
 
 import (
-	"compress/gzip"
 	"fmt"
-	"io"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/weir-ml/weir/dataloader/internal/directory"
+	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
+	"github.com/weir-ml/weir/dataloader/internal/format/npy"
+	"github.com/weir-ml/weir/dataloader/internal/format/tfrecord"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
-// Names of the file formats. They are stored in datasets.
+// formats lists the supported file formats, in the order in which Endings names them. To add one, see CONTRIBUTING.md.
+var formats = []fileFormat{
+	{formatCSV, []string{".csv", ".tsv", ".txt"}, textual | hasHeader, (*input).openCSV},
+	{formatJSON, []string{".json", ".jsonl", ".ndjson"}, textual | headerless, (*input).openJSON},
+	{formatLibSVM, []string{".libsvm", ".svm"}, textual | headerless, openStream(libsvm.NewReader)},
+	{"tfrecord", []string{".tfrecord", ".tfrecords"}, headerless, openStream(tfrecord.NewReader)},
+	{"npy", []string{".npy"}, 0, openStream(npy.NewReader)},
+	{"npz", []string{".npz"}, randomAccess, (*input).openNPZ},
+	{formatParquet, []string{".parquet"}, randomAccess | hasHeader, (*input).openParquet},
+	{formatXLSX, []string{".xlsx"}, randomAccess | hasHeader, (*input).openSheet},
+	{formatZip, []string{".zip"}, randomAccess, nil}, // holds one table in another format; see unzip
+	{formatIDX, nil, 0, (*input).openIDX},            // pairs of image and label files; see idxName
+}
+
+// Names of the formats that other code refers to.
 const (
-	formatCSV      = "csv"
-	formatJSON     = "jsonl"
-	formatLibSVM   = "libsvm"
-	formatTFRecord = "tfrecord"
-	formatNPY      = "npy"
-	formatNPZ      = "npz"
-	formatParquet  = "parquet"
-	formatIDX      = "idx" // pairs of image and label files; see joinLabels
-	formatXLSX     = "xlsx"
-	formatZip      = "zip" // an archive with one table in another format
+	formatCSV     = "csv"
+	formatJSON    = "jsonl"
+	formatLibSVM  = "libsvm"
+	formatParquet = "parquet"
+	formatIDX     = "idx"
+	formatXLSX    = "xlsx"
+	formatZip     = "zip"
 )
 
-// TabExtension is the extension of tab-separated files.
-const tabExtension = ".tsv"
+// MaxColumns is the maximum number of columns in any format.
+const MaxColumns = tabular.MaxColumns
 
-// formatsWithoutHeader are those whose records name their columns.
-var formatsWithoutHeader = []string{formatJSON, formatLibSVM, formatTFRecord}
+// fileFormat describes how to recognize and open the files of one format.
+type fileFormat struct {
+	name       string // stored in datasets, so it must not change
+	extensions []string
+	traits     formatTraits
+	open       func(*input, payload) (tabular.Reader, error)
+}
 
-// formatsWithHeader are those whose files each have their own list of named columns.
-var formatsWithHeader = []string{formatCSV, formatXLSX, formatParquet}
+// formatTraits is a set of properties of a file format.
+type formatTraits uint8
+
+const (
+	textual      formatTraits = 1 << iota // Files are text, so the magic bytes of another format are an error.
+	randomAccess                          // Files are read with ReadAt, and cannot have the suffix .gz or .zst.
+	hasHeader                             // Each file lists its column names, which may differ between files.
+	headerless                            // Records name their columns, so finding all columns takes a full pass.
+)
+
+// formatNamed returns the format with the given name, or CSV if there is none.
+func formatNamed(name string) fileFormat {
+	return formats[max(slices.IndexFunc(formats, func(f fileFormat) bool { return f.name == name }), 0)]
+}
+
+func (f fileFormat) is(trait formatTraits) bool { return f.traits&trait != 0 }
 
 // fallbackExtensions are also common for files that are not tables, or are not meant to be read.
 var fallbackExtensions = []string{".txt", ".json", ".xlsx", ".zip"}
-
-// endings tells the formats by the ends of names. Those that are read from front to back may be compressed.
-var endings = []struct {
-	ending, format string
-	compressed     bool
-}{
-	{".csv", formatCSV, true},
-	{tabExtension, formatCSV, true},
-	{".txt", formatCSV, true},
-	{".json", formatJSON, true},
-	{".jsonl", formatJSON, true},
-	{".ndjson", formatJSON, true},
-	{".libsvm", formatLibSVM, true},
-	{".svm", formatLibSVM, true},
-	{".tfrecord", formatTFRecord, true},
-	{".tfrecords", formatTFRecord, true},
-	{".npy", formatNPY, true},
-	{".npz", formatNPZ, false},
-	{".parquet", formatParquet, false},
-	{".xlsx", formatXLSX, false},
-	{".zip", formatZip, false},
-}
 
 // shardSuffix matches the suffix that TensorFlow appends to the files of a sharded dataset.
 var shardSuffix = regexp.MustCompile(`-\d{5}-of-\d{5}$`)
@@ -72,11 +80,11 @@ func FormatOf(path string) (string, error) {
 		return formatIDX, nil
 	}
 	name := strings.ToLower(baseName(path))
-	bare, _ := cutCompression(name)
-	whole := shardSuffix.ReplaceAllString(bare, "")
-	for _, e := range endings {
-		if strings.HasSuffix(whole, e.ending) && (e.compressed || bare == name) {
-			return e.format, nil
+	bare, _ := tabular.CutCompression(name)
+	extension := filepath.Ext(shardSuffix.ReplaceAllString(bare, ""))
+	for _, f := range formats {
+		if slices.Contains(f.extensions, extension) && (bare == name || !f.is(randomAccess)) {
+			return f.name, nil
 		}
 	}
 	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", baseName(path), Endings())
@@ -103,31 +111,21 @@ func RankOf(path string) int {
 
 // hasExtension reports whether name has one of the extensions, ignoring a compression or shard suffix.
 func hasExtension(name string, extensions ...string) bool {
-	bare, _ := cutCompression(strings.ToLower(name))
+	bare, _ := tabular.CutCompression(strings.ToLower(name))
 	return slices.Contains(extensions, filepath.Ext(shardSuffix.ReplaceAllString(bare, "")))
 }
 
 // Endings lists the supported file extensions, for use in messages.
 func Endings() string {
 	var compressed, plain []string
-	for _, e := range endings {
-		if e.compressed {
-			compressed = append(compressed, e.ending)
+	for _, f := range formats {
+		if f.is(randomAccess) {
+			plain = append(plain, f.extensions...)
 		} else {
-			plain = append(plain, e.ending)
+			compressed = append(compressed, f.extensions...)
 		}
 	}
 	return fmt.Sprintf("%s (each optionally followed by .gz or .zst), %s or -images-idx3-ubyte", strings.Join(compressed, ", "), strings.Join(plain, ", "))
-}
-
-// CutCompression splits a trailing .gz or .zst from a file name.
-func cutCompression(name string) (bare, compression string) {
-	for _, ending := range []string{".gz", ".zst"} {
-		if bare, found := strings.CutSuffix(name, ending); found {
-			return bare, ending
-		}
-	}
-	return name, ""
 }
 
 // baseName returns the last element of a path, or of a URL without its query.
@@ -137,22 +135,3 @@ func baseName(path string) string {
 	}
 	return filepath.Base(path)
 }
-
-// Compressed returns a writer that compresses as the extension of name indicates. Closing it flushes the compressor,
-// but does not close w.
-func Compressed(name string, w io.Writer) (io.WriteCloser, error) {
-	switch _, compression := cutCompression(name); compression {
-	case ".gz":
-		return gzip.NewWriter(w), nil
-	case ".zst":
-		return zstd.NewWriter(w)
-	}
-	return plainWriter{w}, nil
-}
-
-type plainWriter struct{ io.Writer }
-
-func (plainWriter) Close() error { return nil }
-
-// maxWindowBytes limits the memory of a zstd decoder. It equals the default limit of the zstd command.
-const maxWindowBytes = 128 << 20

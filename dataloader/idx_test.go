@@ -3,8 +3,6 @@ package dataloader
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,7 +13,7 @@ import (
 // idxFile returns an IDX file of unsigned bytes.
 func idxFile(values []byte, dimensions ...uint32) string {
 	var b bytes.Buffer
-	b.Write([]byte{0, 0, idxUnsignedByte, byte(len(dimensions))})
+	b.Write([]byte{0, 0, 8, byte(len(dimensions))})
 	for _, n := range dimensions {
 		b.Write(binary.BigEndian.AppendUint32(nil, n))
 	}
@@ -109,58 +107,6 @@ func TestInvalidIDXIsRejected(t *testing.T) {
 		_, _, err := Describe(t.Context(), openFile, Description{Files: []File{{Path: name}}, Label: "label", Holdout: 0.5})
 		if err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%s: error %v, want %q", name, err, message)
-		}
-	}
-}
-
-// For any input, the reader returns records of the right length, or an error that names the file.
-func FuzzIDX(f *testing.F) {
-	images, labels := idxFile([]byte{1, 2, 3, 4}, 2, 1, 2), idxFile([]byte{0, 1}, 2)
-	f.Add(images, labels)
-	f.Add(images[:17], labels)
-	f.Add(idxFile(nil, 1<<31, 1<<31, 1<<31), idxFile(nil, 1<<31))
-	f.Fuzz(func(t *testing.T, images, labels string) {
-		var arrays [2]*idxArray
-		for i, content := range []string{images, labels} {
-			var err error
-			if arrays[i], err = newIDXArray("fuzz", strings.NewReader(content)); err != nil {
-				if !strings.HasPrefix(err.Error(), "fuzz") {
-					t.Errorf("the error does not name the file: %v", err)
-				}
-				return
-			}
-		}
-		r, err := newIDXReader(arrays[0], arrays[1])
-		if err != nil {
-			return
-		}
-		for records := 0; ; records++ {
-			fields, err := r.ReadStrings()
-			if errors.Is(err, io.EOF) && records != arrays[0].records {
-				t.Errorf("%d records, the header has %d", records, arrays[0].records)
-			}
-			if err != nil {
-				return
-			}
-			if len(fields) != len(r.header) {
-				t.Errorf("%d fields for %d columns", len(fields), len(r.header))
-			}
-		}
-	})
-}
-
-func TestNormalizeTogether(t *testing.T) {
-	file := writeFile(t, "a.csv", "a,b,y\n1,5,0\n3,7,1\n")
-	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{file}, Test: []File{writeFile(t, "b.csv", "a,b,y\n9,9,1\n")}, Label: "y", Normalize: "together",
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	// 1, 3, 5 and 7 have the mean 4 and the variance 5.
-	for _, f := range train.Schema.Features {
-		if f.Offset != 4 || f.Scale < 0.4472 || f.Scale > 0.4473 {
-			t.Errorf("%+v", f)
 		}
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -155,11 +157,8 @@ const (
 	TypeStructure = "structure" // also a map or a list of lists
 )
 
-// Limits on the lists in a Profile.
-const (
-	maxListedErrors = 5
-	maxListedValues = 5
-)
+// maxListedValues limits Column.Frequent.
+const maxListedValues = 5
 
 // Inspect profiles files of one format in a single pass, using memory that does not depend on their size. It stops
 // after the given number of records, unless that is 0.
@@ -194,8 +193,8 @@ func (l Look) Inspect(ctx context.Context, open Opener, paths []string) (*Profil
 
 // InspectFiles is Inspect for the result of Preparation.Prepare.
 func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes []string) (_ *Profile, err error) {
-	p := profiler{recordLimit: l.Records, valueLimit: l.Values, rules: rules{edition: edition.Newest, givenHeader: l.Header}}
-	p.markers, p.Notes = p.rules.missingMarkers(), notes
+	p := profiler{recordLimit: l.Records, valueLimit: l.Values, rules: tabular.Rules{Edition: edition.Newest, GivenHeader: l.Header}}
+	p.markers, p.Notes = p.rules.MissingMarkers(), notes
 	if p.Format, err = commonFormat(files); err != nil {
 		return nil, err
 	}
@@ -207,7 +206,7 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 			return nil, err
 		}
 	}
-	if len(p.Empty) == len(files) && !slices.Contains(formatsWithoutHeader, p.Format) {
+	if len(p.Empty) == len(files) && !formatNamed(p.Format).is(headerless) {
 		return nil, errAllEmpty(files[0].Path)
 	}
 	for i := range p.columns {
@@ -231,7 +230,7 @@ type profiler struct {
 	Profile
 	recordLimit int // maximum number of records; 0 for no limit
 	valueLimit  int // maximum number of values; 0 for no limit
-	rules       rules
+	rules       tabular.Rules
 	markers     model.Markers
 	columns     []columnProfiler
 	indexes     map[string]int // index in columns, by name
@@ -251,24 +250,24 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 	}
 	defer in.close()
 	r, err := in.newReader()
-	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
-		p.Empty = append(p.Empty, f.Path)
-		return nil
-	}
 	if err != nil {
 		return err
 	}
-	known := len(p.columns)
-	if known == 0 {
+	if r == nil {
+		p.Empty = append(p.Empty, f.Path)
+		return nil
+	}
+	found := len(p.columns)
+	if found == 0 {
 		p.pandas = readPandas(r)
 	}
-	places, err := p.addRecords(ctx, r)
-	if !r.Columns().openEnded {
-		p.compareHeader(baseName(f.Path), known, places)
+	indexes, err := p.addRecords(ctx, r)
+	if !r.Columns().OpenEnded {
+		p.compareHeader(baseName(f.Path), found, indexes)
 	}
-	for column, shape := range r.Columns().shapes {
-		if column < len(places) { // Only an invalid record may have named the column.
-			c := &p.columns[places[column]]
+	for column, shape := range r.Columns().Shapes {
+		if column < len(indexes) { // Only an invalid record may have named the column.
+			c := &p.columns[indexes[column]]
 			c.shape = max(c.shape, shape)
 		}
 	}
@@ -277,59 +276,59 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 
 // compareHeader records which columns a file lacks, and which of its columns the first file lacks. known is the number
 // of columns before this file was read.
-func (p *profiler) compareHeader(file string, known int, places []int) {
+func (p *profiler) compareHeader(file string, found int, indexes []int) {
 	if p.first == "" {
 		p.first = file
 		return
 	}
 	for i := range p.columns {
 		switch c := &p.columns[i]; {
-		case i >= known:
+		case i >= found:
 			c.without, c.foreign = p.first, true
-		case c.without == "" && !slices.Contains(places, i):
+		case c.without == "" && !slices.Contains(indexes, i):
 			c.without = file
 		}
 	}
 }
 
 // addRecords profiles the records of a file. It returns the index in p.columns of each of the file's columns.
-func (p *profiler) addRecords(ctx context.Context, r Reader) (places []int, err error) {
-	places = p.addColumns(nil, r.Columns())
+func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []int, err error) {
+	indexes = p.addColumns(nil, r.Columns())
 	totals, lastTotal := 0, -1
 	for ctx.Err() == nil {
 		if p.Partial = p.limitReached(); p.Partial {
-			return places, nil
+			return indexes, nil
 		}
-		texts, err := r.ReadStrings()
-		if err == nil && !slices.ContainsFunc(texts, isNonBlank) {
+		values, err := r.ReadStrings()
+		if err == nil && !slices.ContainsFunc(values, tabular.IsNonBlank) {
 			err = r.WrapError(0, errEmptyRecord)
 		}
-		if wrong := (*recordError)(nil); errors.As(err, &wrong) {
-			if p.Unreadable++; p.Unreadable <= maxListedErrors {
+		if invalid := (*tabular.RecordError)(nil); errors.As(err, &invalid) {
+			if p.Unreadable++; p.Unreadable <= tabular.MaxListedErrors {
 				p.Errors = append(p.Errors, err.Error())
 			}
 			continue
 		}
 		if errors.Is(err, io.EOF) {
-			if totals == 1 && lastTotal == p.Records-1 && r.Columns().transcoder != nil { // CSV or a sheet
-				p.Notes = append(p.Notes, r.Columns().name+": the last row looks like a total, but is read as a record; delete it if it is a total")
+			if totals == 1 && lastTotal == p.Records-1 && r.Columns().Transcoder != nil { // CSV or a sheet
+				p.Notes = append(p.Notes, r.Columns().Name+": the last row looks like a total, but is read as a record; delete it if it is a total")
 			}
-			return places, nil
+			return indexes, nil
 		}
 		if err != nil {
-			return places, err
+			return indexes, err
 		}
-		places = p.addColumns(places, r.Columns())
-		for i, text := range texts {
-			p.columns[places[i]].add(text, func(err error) string { return r.WrapError(i, err).Error() })
+		indexes = p.addColumns(indexes, r.Columns())
+		for i, text := range values {
+			p.columns[indexes[i]].add(text, func(err error) string { return r.WrapError(i, err).Error() })
 		}
-		if isTotal(texts) {
+		if isTotal(values) {
 			totals, lastTotal = totals+1, p.Records
 		}
-		p.sample(places, texts)
+		p.sample(indexes, values)
 		p.Records++
 	}
-	return places, context.Cause(ctx)
+	return indexes, context.Cause(ctx)
 }
 
 // isTotal reports whether a record starts with the caption of a row of sums.
@@ -340,32 +339,29 @@ func isTotal(fields []string) bool {
 
 var totalCaptions = []string{"total", "totals", "grand total", "sum", "summe", "gesamt", "totale"}
 
-// IsNonBlank reports whether a field contains anything but white space.
-func isNonBlank(field string) bool { return strings.TrimSpace(field) != "" }
-
 // addColumns appends the indexes of the columns that the file has added to its header since the last call.
-func (p *profiler) addColumns(places []int, l *layout) []int {
-	for _, name := range l.header[len(places):] {
-		places = append(places, p.columnIndex(name, l))
+func (p *profiler) addColumns(indexes []int, l *tabular.Layout) []int {
+	for _, name := range l.Header[len(indexes):] {
+		indexes = append(indexes, p.columnIndex(name, l))
 	}
-	return places
+	return indexes
 }
 
 // columnIndex returns the index of a column in p.columns, adding the column if it is new.
-func (p *profiler) columnIndex(name string, l *layout) int {
-	if place, known := p.indexes[name]; known {
-		return place
+func (p *profiler) columnIndex(name string, l *tabular.Layout) int {
+	if index, found := p.indexes[name]; found {
+		return index
 	}
 	if p.indexes == nil {
 		p.indexes = make(map[string]int)
 	}
 	p.indexes[name] = len(p.columns)
-	p.columns = append(p.columns, newColumnProfiler(name, len(l.header), &p.markers))
+	p.columns = append(p.columns, newColumnProfiler(name, len(l.Header), &p.markers))
 	c := &p.columns[len(p.columns)-1]
-	c.decimalAdvice = l.decimalAdvice()
-	if l.sparse { // Earlier records have an implicit 0 in this column.
+	c.decimalAdvice = l.DecimalAdvice()
+	if l.Sparse { // Earlier records have an implicit 0 in this column.
 		for range p.Records {
-			c.add(l.absentText(), error.Error)
+			c.add(l.AbsentText(), error.Error)
 		}
 	}
 	return len(p.columns) - 1
@@ -406,9 +402,9 @@ func (c *valueCounter) addMany(text string, records int) {
 	if c.sample != nil {
 		c.sampleHash(hash)
 	}
-	if known := c.counts[hash]; known != nil {
-		if known.Records += records; known.Value != text {
-			known.addSpelling(truncate(text))
+	if found := c.counts[hash]; found != nil {
+		if found.Records += records; found.Value != text {
+			found.addSpelling(truncate(text))
 		}
 		return
 	}
@@ -418,15 +414,15 @@ func (c *valueCounter) addMany(text string, records int) {
 	}
 	if c.sample == nil {
 		c.sample = make(map[uint64]struct{})
-		for known := range c.counts {
-			c.sampleHash(known)
+		for found := range c.counts {
+			c.sampleHash(found)
 		}
 		c.sampleHash(hash)
 	}
 	c.decrements++
-	for known, value := range c.counts {
+	for found, value := range c.counts {
 		if value.Records--; value.Records == 0 {
-			delete(c.counts, known)
+			delete(c.counts, found)
 		}
 	}
 }
@@ -439,9 +435,9 @@ func (c *valueCounter) sampleHash(hash uint64) {
 	c.sample[hash] = struct{}{}
 	for len(c.sample) > 4*c.limit {
 		c.zeros++
-		for known := range c.sample {
-			if known&(1<<c.zeros-1) != 0 {
-				delete(c.sample, known)
+		for found := range c.sample {
+			if found&(1<<c.zeros-1) != 0 {
+				delete(c.sample, found)
 			}
 		}
 	}
@@ -477,4 +473,49 @@ func (p *Profile) Names() (names []string) {
 		names = append(names, column.Name)
 	}
 	return names
+}
+
+// maxSampled limits the records in the sample of a Profile. maxSampledValues reduces that limit for wide tables.
+const (
+	maxSampled       = 2048
+	maxSampledValues = 1 << 20
+)
+
+// sample adds the current record to the sample if its index is a multiple of the stride. When the sample is full, every
+// second record is dropped and the stride doubles, so the sample stays evenly spaced over any number of records.
+func (p *profiler) sample(indexes []int, values []string) {
+	if p.stride == 0 {
+		p.stride = 1
+	}
+	if p.Records%p.stride != 0 {
+		return
+	}
+	at := p.Records / p.stride
+	for i, text := range values {
+		c := &p.columns[indexes[i]]
+		for len(c.sample) < at { // Earlier records lacked this column.
+			c.sample, c.sampleNumbers = append(c.sample, 0), append(c.sampleNumbers, math.NaN())
+		}
+		hash, number := uint64(0), math.NaN()
+		if text = strings.TrimSpace(text); text != "" && !c.markers.Missing(text, false) {
+			hash = max(xxhash.Sum64String(text), 1)
+			if x, ok := parseProfiledNumber(text); ok {
+				number = x
+			}
+		}
+		c.sample, c.sampleNumbers = append(c.sample, hash), append(c.sampleNumbers, number)
+	}
+	if at+1 < max(min(maxSampled, maxSampledValues/len(p.columns)), 2) {
+		return
+	}
+	for i := range p.columns {
+		c := &p.columns[i]
+		kept := 0
+		for j := 0; j < len(c.sample); j += 2 {
+			c.sample[kept], c.sampleNumbers[kept] = c.sample[j], c.sampleNumbers[j]
+			kept++
+		}
+		c.sample, c.sampleNumbers = c.sample[:kept], c.sampleNumbers[:kept]
+	}
+	p.stride *= 2
 }

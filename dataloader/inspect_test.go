@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 func TestInspect(t *testing.T) {
@@ -27,7 +29,7 @@ func TestInspect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.Records != 10_000 || p.Unreadable != 6 || len(p.Errors) != maxListedErrors || !strings.HasPrefix(p.Errors[1], "a.csv.gz:5: the record has 1 columns") {
+	if p.Records != 10_000 || p.Unreadable != 6 || len(p.Errors) != tabular.MaxListedErrors || !strings.HasPrefix(p.Errors[1], "a.csv.gz:5: the record has 1 columns") {
 		t.Errorf("%d records, %d unreadable: %q", p.Records, p.Unreadable, p.Errors)
 	}
 	id, when, price, city, empty := p.Columns[0], p.Columns[1], p.Columns[2], p.Columns[3], p.Columns[4]
@@ -78,13 +80,13 @@ func TestInspectFormats(t *testing.T) {
 
 // As a string, a one-element list looks like a number and a struct is empty, so the reader must report their types.
 func TestInspectDetectsListsAndStructs(t *testing.T) {
-	type place struct{ X int64 }
+	type index struct{ X int64 }
 	type record struct {
 		IDs   []int64 `parquet:",list"`
-		Place place
+		Place index
 		Age   int64
 	}
-	records := []record{{[]int64{5}, place{1}, 7}, {[]int64{6}, place{2}, 8}, {nil, place{3}, 9}}
+	records := []record{{[]int64{5}, index{1}, 7}, {[]int64{6}, index{2}, 8}, {nil, index{3}, 9}}
 	var lines, columns bytes.Buffer
 	for _, r := range records {
 		if err := json.NewEncoder(&lines).Encode(r); err != nil {
@@ -99,9 +101,9 @@ func TestInspectDetectsListsAndStructs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ids, place, age := p.Columns[0], p.Columns[1], p.Columns[2]
-		if ids.Type != TypeList || ids.Missing != 1 || ids.Distinct != 2 || ids.Numbers != nil || place.Type != TypeStructure || age.Type != TypeInteger {
-			t.Errorf("%s: %+v, %+v, %+v", name, ids, place, age)
+		ids, index, age := p.Columns[0], p.Columns[1], p.Columns[2]
+		if ids.Type != TypeList || ids.Missing != 1 || ids.Distinct != 2 || ids.Numbers != nil || index.Type != TypeStructure || age.Type != TypeInteger {
+			t.Errorf("%s: %+v, %+v, %+v", name, ids, index, age)
 		}
 	}
 }
@@ -157,17 +159,17 @@ func TestInspectTypeMismatches(t *testing.T) {
 // Parquet rows are read in blocks, and numbered from 0 across them.
 func TestInspectReportsParquetRowNumbers(t *testing.T) {
 	type record struct{ X string }
-	records := make([]record, 2*blockRows+9)
+	records := make([]record, 2*tabular.BlockRows+9)
 	for i := range records {
 		records[i].X = "5"
 	}
-	records[blockRows+3].X = "hello"
+	records[tabular.BlockRows+3].X = "hello"
 	var content bytes.Buffer
 	if err := parquet.Write(&content, records); err != nil {
 		t.Fatal(err)
 	}
 	p, err := Inspect(t.Context(), openBytes(content.Bytes()), []string{"a.parquet"}, 0)
-	if want := fmt.Sprintf(`a.parquet, row %d (row group 0): column X: "hello" is not a number`, blockRows+3); err != nil || p.Columns[0].FirstOdd != want {
+	if want := fmt.Sprintf(`a.parquet, row %d (row group 0): column X: "hello" is not a number`, tabular.BlockRows+3); err != nil || p.Columns[0].FirstOdd != want {
 		t.Errorf("%v, %+v, want %q", err, p, want)
 	}
 }
@@ -182,7 +184,7 @@ func TestInspectNoRecords(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if hasHeader := !slices.Contains(formatsWithoutHeader, p.Format); p.Records != 0 || hasHeader != (len(p.Columns) == 2) {
+		if hasHeader := !formatNamed(p.Format).is(headerless); p.Records != 0 || hasHeader != (len(p.Columns) == 2) {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -298,5 +300,50 @@ func TestInspectFilesWithOtherColumns(t *testing.T) {
 	}
 	if want := []string{"x  false", "y 2.csv false", "label  false", "X 1.csv true"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// The error for a record with too many fields suggests the likely cause.
+func TestExtraFieldsErrorSuggestsFix(t *testing.T) {
+	for content, want := range map[string]string{
+		"t,y\n\"say \\\"a, b\\\"\",1\n": `escape a quote inside a quoted field as "", not as \"`,
+		"t,y\n1,a,0\n2,b,1\n":           "if the first column holds row names, add a name for it to the header",
+		"t,y\na,0\n1,b,1\n":             `unexpected "1" in column 3`,
+	} {
+		p, err := Inspect(t.Context(), openBytes([]byte(content)), []string{"a.csv"}, 0)
+		if err != nil || len(p.Errors) == 0 || !strings.HasSuffix(p.Errors[0], want) {
+			t.Errorf("%q: %+v, %v, want %q", content, p, err, want)
+		}
+	}
+}
+
+// The sample is bounded, covers the whole table, and has the same records for all columns.
+func TestSampleIsSpreadOverAllRecords(t *testing.T) {
+	const records = 10_000
+	var text strings.Builder
+	text.WriteString("x,double,gap\n")
+	for i := range records {
+		gap := ""
+		if i >= records/2 {
+			gap = "late"
+		}
+		fmt.Fprintf(&text, "%d,%d,%s\n", i, 2*i, gap)
+	}
+	p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", text.String()).Path}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x, double, gap := p.Columns[0].Sample, p.Columns[1].Sample, p.Columns[2].Sample
+	if len(x) < maxSampled/2-1 || len(x) > maxSampled || len(double) != len(x) || len(gap) != len(x) {
+		t.Fatalf("%d, %d and %d values", len(x), len(double), len(gap))
+	}
+	late := 0
+	for _, hash := range gap {
+		if hash != 0 {
+			late++
+		}
+	}
+	if share := float64(late) / float64(len(gap)); share < 0.49 || share > 0.51 {
+		t.Errorf("fraction with a value is %v, want 0.5", share)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // MinDistinctNumbers is the fewest distinct numbers for which a label is considered numeric rather than a set of class
@@ -45,18 +47,18 @@ func (d Description) validateClasses() error {
 // classify returns the index of a label in Classes if that is set. Otherwise it numbers each spelling in order of
 // appearance: spellings can only be merged into classes after all records have been read and the invalid ones skipped.
 func (s *splitter) classify(class string) (int32, error) {
-	if number, known := s.classes.find(class); known {
+	if number, found := s.classes.find(class); found {
 		return number, nil
 	}
 	if s.Classes != nil {
 		const listed = 8
-		return 0, &valueError{fmt.Sprintf("%s is not one of the classes %s", excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), listed)], ", ")), ""}
+		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), listed)], ", "))}
 	}
 	if len(s.seen) == s.maxSpellings() {
-		return 0, &classError{errManyClasses}
+		return 0, &tabular.ClassError{Err: errManyClasses}
 	}
 	if !s.classes.mergesSpellings() && !utf8.ValidString(class) { // The schema could not store the name.
-		return 0, &classError{fmt.Errorf("the label %s is not valid UTF-8; save the file as UTF-8", excerpt(class))}
+		return 0, &tabular.ClassError{Err: fmt.Errorf("the label %s is not valid UTF-8; save the file as UTF-8", tabular.Excerpt(class))}
 	}
 	return s.addClass(class), nil
 }
@@ -79,21 +81,21 @@ func (s *splitter) addClass(class string) int32 {
 
 // collectClasses returns the classes of all valid records, in the order of the model's outputs.
 func (s *splitter) collectClasses() []string {
-	var texts []string
+	var values []string
 	if s.Classes != nil {
 		for i, class := range s.Classes {
 			if s.seen[i] {
-				texts = append(texts, class)
+				values = append(values, class)
 			}
 		}
-		return texts
+		return values
 	}
 	for text, number := range s.classes.byText {
 		if s.seen[number] {
-			texts = append(texts, text)
+			values = append(values, text)
 		}
 	}
-	names, merged := classNames(s.Edition, texts)
+	names, merged := classNames(s.Edition, values)
 	if len(merged) > 0 && s.Merged != nil {
 		s.Merged(s.Label, len(merged), merged[0])
 	}
@@ -107,7 +109,7 @@ func (s *splitter) classRecords() []int {
 	}
 	records, classes := make([]int, len(s.classNames)), newClassIndex(s.Edition, s.classNames)
 	for text, number := range s.classes.byText {
-		if class, known := classes.find(text); known {
+		if class, found := classes.find(text); found {
 			records[class] += s.perClass[number]
 		}
 	}

@@ -2,7 +2,9 @@ package dataloader
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 )
 
 // labelCSV returns CSV text with the given number of records and generated labels.
@@ -164,5 +167,42 @@ func TestGivenClassesMustBeDifferentValues(t *testing.T) {
 	d := Description{Edition: edition.Newest, Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5, Classes: []string{"0", "1", "true"}}
 	if _, _, err := Describe(t.Context(), openBytes([]byte("x,y\n1,1\n2,0\n")), d); err == nil || !strings.Contains(err.Error(), `"1" and "true" are the same value`) {
 		t.Errorf("error %v", err)
+	}
+}
+
+func TestWarmStartAcceptsSuggestedClassesAfterCaseChange(t *testing.T) {
+	describe := func(values string, classes []string) model.Schema {
+		t.Helper()
+		all := strings.Fields(values)
+		content := labelCSV(60, func(i int) string { return all[i%len(all)] })
+		d := Description{Edition: edition.Newest, Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.2, Classes: classes}
+		train, _, err := Describe(t.Context(), openBytes([]byte(content)), d)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return train.Schema
+	}
+	for _, c := range []struct{ before, after, want string }{
+		{"no yes", "NO YES", "no yes"},
+		{"no yes", "no Yes", "no yes"},
+		{"cat dog eel", "CAT dog fox", "cat dog eel fox"},
+		{"no yes", "NO YES maybe", ""},
+	} {
+		previous := describe(c.before, nil)
+		_, notes, err := describe(c.after, nil).Continue(previous)
+		advice := regexp.MustCompile(`set 'classes: (\[.*?\])`).FindStringSubmatch(fmt.Sprint(notes, err))
+		if (advice != nil) != (c.want != "") {
+			t.Fatalf("%v: notes %q, error %v", c, notes, err)
+		}
+		if advice == nil {
+			continue
+		}
+		var classes []string
+		if err := json.Unmarshal([]byte(advice[1]), &classes); err != nil {
+			t.Fatal(err)
+		}
+		if next, _, err := describe(c.after, classes).Continue(previous); err != nil || !slices.Equal(next.Classes, strings.Fields(c.want)) {
+			t.Errorf("%v: with %s the classes are %q, error %v", c, advice[1], next.Classes, err)
+		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 )
 
@@ -55,12 +57,12 @@ func TestLibSVMIndexesAreAList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var texts []string
+	var values []string
 	if err := ReadTexts(t.Context(), openFile, train, []string{"qid", "features"}, func(fields []string) error {
-		texts = append(texts, strings.Join(fields, ":"))
+		values = append(values, strings.Join(fields, ":"))
 		return nil
-	}); err != nil || !slices.Equal(texts, []string{"7:20000|9999999999", "7:", "8:3"}) {
-		t.Errorf("texts %q, %v", texts, err)
+	}); err != nil || !slices.Equal(values, []string{"7:20000|9999999999", "7:", "8:3"}) {
+		t.Errorf("got %q, %v", values, err)
 	}
 }
 
@@ -129,6 +131,6 @@ func FuzzLibSVM(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, content string) {
-		checkRows(t, func() (*rowReader, error) { return newLibSVMReader("fuzz", strings.NewReader(content)), nil })
+		checkRows(t, func() (*tabular.RowReader, error) { return libsvm.NewReader("fuzz", strings.NewReader(content)) })
 	})
 }

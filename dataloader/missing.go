@@ -1,10 +1,12 @@
 package dataloader
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -32,8 +34,8 @@ func parseImputation(text string) (r imputation, err error) {
 		return imputation{allowed: true, isMean: true}, nil
 	}
 	r.allowed = true
-	if r.number, err = parseNumber(text); err != nil {
-		return imputation{}, fmt.Errorf("%s must be 'fail', 'mean' or a number", excerpt(text))
+	if r.number, err = tabular.ParseNumber(text); err != nil {
+		return imputation{}, fmt.Errorf("%s must be 'fail', 'mean' or a number", tabular.Excerpt(text))
 	}
 	return r, nil
 }
@@ -49,7 +51,7 @@ func CheckMissing(missing map[string]string) (column string, err error) {
 }
 
 // planImputation determines the imputation of every feature.
-func (s *splitter) planImputation(l *layout) error {
+func (s *splitter) planImputation(l *tabular.Layout) error {
 	if column, err := CheckMissing(s.Missing); err != nil {
 		return fmt.Errorf("missing: column %s: %w", column, err)
 	}
@@ -59,7 +61,7 @@ func (s *splitter) planImputation(l *layout) error {
 		case slices.Contains(model.Columns(s.categories), column):
 			return fmt.Errorf("missing: column %q is categorical, so a missing value is already a separate category; remove it from 'missing'", column)
 		default:
-			return fmt.Errorf("missing: %s has no numeric feature %q%s", l.name, column, suggest(column, s.features))
+			return fmt.Errorf("missing: %s has no numeric feature %q%s", l.Name, column, tabular.Suggest(column, s.features))
 		}
 	}
 	s.imputations, s.optional = make([]imputation, len(s.features)), make([]bool, len(s.features))
@@ -106,3 +108,84 @@ func (s *splitter) addFeatures(schema *model.Schema, column int) {
 		schema.Features = append(schema.Features, model.Feature{Name: f.Name, Scale: 1, Indicator: true})
 	}
 }
+
+// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers depend on them.
+func (s *splitter) trackTraits(l *tabular.Layout) {
+	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() {
+		return
+	}
+	if s.traits == nil {
+		s.traits = make(map[string]*tabular.ColumnTraits)
+	}
+	l.Traits = make([]*tabular.ColumnTraits, l.Categories.NumColumns())
+	for i := range l.Traits {
+		column := l.Header[l.Categories.Place(i)]
+		if s.traits[column] == nil {
+			s.traits[column] = new(tabular.ColumnTraits)
+		}
+		l.Traits[i] = s.traits[column]
+	}
+}
+
+// reportCodes reports the string columns in which NA and empty fields become the same category.
+func (s *splitter) reportCodes() {
+	for _, column := range slices.Sorted(maps.Keys(s.traits)) {
+		if seen := s.traits[column]; seen.HasWords && seen.HasCode && seen.HasEmpty && s.Code != nil {
+			s.Code(column)
+		}
+	}
+}
+
+// quantities returns the categorical columns that hold only numbers or times, followed by the label if it does too.
+func (s *splitter) quantities() []string {
+	markers := s.rules().MissingMarkers()
+	if !markers.HavePlaceholders() {
+		return nil
+	}
+	var columns []string
+	for column, seen := range s.traits {
+		if !seen.HasWords {
+			columns = append(columns, column)
+		}
+	}
+	if slices.Sort(columns); s.labelsAreQuantities() {
+		columns = append(columns, s.Label)
+	}
+	return columns
+}
+
+// errNumericLabels makes Divide repeat the split with placeholders as missing labels.
+var errNumericLabels = errors.New("all labels are numbers or times")
+
+// labelsAreQuantities reports whether all labels are numbers or times, apart from placeholders.
+func (s *splitter) labelsAreQuantities() bool {
+	markers := s.rules().MissingMarkers()
+	if s.Classes != nil || s.Threshold != nil || s.Predict == "number" || !markers.HavePlaceholders() {
+		return false
+	}
+	found := false
+	for class := range s.classes.byText {
+		if markers.Placeholder(class) {
+			continue
+		}
+		if found = model.IsQuantity(class); !found {
+			return false
+		}
+	}
+	return found
+}
+
+// hasPlaceholderClass reports whether a placeholder was taken for a class although the other labels are numbers or
+// times.
+func (s *splitter) hasPlaceholderClass() bool {
+	markers := s.rules().MissingMarkers()
+	for class := range s.classes.byText {
+		if markers.Placeholder(class) {
+			return !s.numericLabels && s.labelsAreQuantities()
+		}
+	}
+	return false
+}
+
+// IsUnlabelled reports whether err means that a record has no label.
+func IsUnlabelled(err error) bool { return errors.Is(err, tabular.ErrUnlabeled) }

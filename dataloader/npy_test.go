@@ -9,6 +9,9 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/weir-ml/weir/dataloader/internal/format/npy"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // npyFile returns an array as numpy.save writes it.
@@ -18,7 +21,7 @@ func npyFile(descr, shape string, columns bool, elements string) string {
 		order = "True"
 	}
 	header := fmt.Sprintf("{'descr': %s, 'fortran_order': %s, 'shape': (%s), }\n", descr, order, shape)
-	return string(binary.LittleEndian.AppendUint16([]byte(npyMagic+"\x01\x00"), uint16(len(header)))) + header + elements
+	return string(binary.LittleEndian.AppendUint16([]byte("\x93NUMPY\x01\x00"), uint16(len(header)))) + header + elements
 }
 
 // npzFile returns an archive. arrays alternates names and contents.
@@ -97,11 +100,11 @@ func FuzzNPY(f *testing.F) {
 		f.Add(archive, true)
 	}
 	f.Fuzz(func(t *testing.T, content []byte, archive bool) {
-		checkRows(t, func() (*rowReader, error) {
+		checkRows(t, func() (*tabular.RowReader, error) {
 			if archive {
-				return newNPZReader("fuzz", memoryFile{bytes.NewReader(content)})
+				return npy.NewArchiveReader("fuzz", memoryFile{bytes.NewReader(content)})
 			}
-			return newNPYReader("fuzz", bytes.NewReader(content))
+			return npy.NewReader("fuzz", bytes.NewReader(content))
 		})
 	})
 }

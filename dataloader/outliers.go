@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // Outlier is a value so far from the others of its column that it dominates their mean and deviation.
@@ -38,7 +40,7 @@ type rangeSketch struct {
 func newRangeSketch(columns int) rangeSketch {
 	width := bits.Len(uint(min(maxSketchSlots, max(maxSketchValues/max(columns, 1), 64)))) - 1
 	return rangeSketch{
-		slots: slices.Repeat([]float32{missingNumber}, 1<<width), shift: 32 - width,
+		slots: slices.Repeat([]float32{tabular.MissingNumber}, 1<<width), shift: 32 - width,
 		min: math.MaxFloat32, max: -math.MaxFloat32,
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
+
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // pandasMetadata is the part of a Parquet file's "pandas" key that describes the columns.
@@ -18,10 +21,9 @@ type pandasMetadata struct {
 }
 
 // readPandas returns the pandas metadata of a Parquet file, or the zero value.
-func readPandas(r Reader) (metadata pandasMetadata) {
-	if p, ok := r.(*parquetReader); ok {
-		text, _ := p.file.Lookup("pandas")
-		_ = json.Unmarshal([]byte(text), &metadata) // The values can be read without it.
+func readPandas(r tabular.Reader) (metadata pandasMetadata) {
+	if p, ok := r.(*parquet.Reader); ok {
+		_ = json.Unmarshal([]byte(p.Metadata("pandas")), &metadata) // The values can be read without it.
 	}
 	return metadata
 }

@@ -2,11 +2,7 @@ package dataloader
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -15,19 +11,7 @@ import (
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
-
-	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/model"
 )
-
-// memoryFile is an input file in memory.
-type memoryFile struct{ *bytes.Reader }
-
-func (memoryFile) Close() error { return nil }
-
-func openBytes(content []byte) Opener {
-	return func(context.Context, string) (Input, error) { return memoryFile{bytes.NewReader(content)}, nil }
-}
 
 // testdata/types.parquet was written by pyarrow 26.0.1 with three row groups, zstd, dictionaries and checksums.
 // types.csv contains the same records, and both must yield bit-identical tables.
@@ -71,19 +55,19 @@ func TestParquetMatchesCSV(t *testing.T) {
 }
 
 func TestReadTextsMatchesAcrossFormats(t *testing.T) {
-	read := func(file string) (texts []string) {
+	read := func(file string) (values []string) {
 		d := Dataset{Files: []File{{Path: filepath.Join("testdata", file)}}, Selection: &Selection{From: 10, Test: true}}
 		err := ReadTexts(t.Context(), openFile, d, []string{"when", "city"}, func(fields []string) error {
-			texts = append(texts, strings.Join(fields, " "))
+			values = append(values, strings.Join(fields, " "))
 			return nil
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return texts
+		return values
 	}
 	if csv, parquet := read("types.csv"), read("types.parquet"); len(csv) < 40 || !slices.Equal(csv, parquet) {
-		t.Errorf("texts differ:\n%q\n%q", csv, parquet)
+		t.Errorf("strings differ:\n%q\n%q", csv, parquet)
 	}
 }
 
@@ -162,119 +146,4 @@ func numbersInGroups(t testing.TB, rows, missing int, group int64, options ...pa
 		t.Fatal(err)
 	}
 	return b.Bytes()
-}
-
-// FuzzParquet runs checkParquet on arbitrary input.
-func FuzzParquet(f *testing.F) {
-	for _, seed := range parquetFiles(f) {
-		f.Add(seed)
-	}
-	f.Fuzz(checkParquet)
-}
-
-// The test corrupts random bytes of valid files. Their pages have checksums, as those of most writers do.
-func TestDamagedParquetFiles(t *testing.T) {
-	for i, whole := range parquetFiles(t) {
-		rng := rand.New(rand.NewPCG(uint64(i), 1))
-		for range 500 {
-			damaged := bytes.Clone(whole)
-			for range 1 + rng.IntN(3) {
-				damaged[rng.IntN(len(damaged))] = byte(rng.Uint32())
-			}
-			checkParquet(t, damaged)
-		}
-	}
-}
-
-func BenchmarkReadParquet(b *testing.B) {
-	content := numbersInGroups(b, 30_000, -1, 10_000)
-	var into block
-	b.ReportAllocs()
-	for b.Loop() {
-		r, err := newParquetReader("a.parquet", memoryFile{bytes.NewReader(content)})
-		if err != nil {
-			b.Fatal(err)
-		}
-		if err := r.bind("label", false, []string{"x", "y"}); err != nil {
-			b.Fatal(err)
-		}
-		r.classify = func(string) (int32, error) { return 0, nil }
-		for err == nil {
-			err = r.ReadBlock(&into)
-		}
-		if !errors.Is(err, io.EOF) {
-			b.Fatal(err)
-		}
-	}
-	b.ReportMetric(30_000*float64(b.N)/b.Elapsed().Seconds(), "records/s")
-}
-
-func parquetFiles(t testing.TB) [][]byte {
-	files := [][]byte{numbersFile(t, 70, -1), numbersFile(t, 0, -1), listFile(t, parquet.Repeated(parquet.String()), randomLists(30))}
-	for _, name := range []string{"types.parquet", "lists.parquet"} {
-		whole, err := os.ReadFile(filepath.Join("testdata", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, whole)
-	}
-	return files
-}
-
-// checkParquet reads a file, which may be rejected but must not cause a panic or yield a non-finite value. List columns
-// become categories, alternately by element and as a whole.
-func checkParquet(t *testing.T, content []byte) {
-	r, err := newParquetReader("fuzz.parquet", memoryFile{bytes.NewReader(content)})
-	if err != nil {
-		return
-	}
-	r.maxBytes = 1 << 20
-	var names, texts []string
-	for i, column := range r.file.Root().Columns() {
-		switch repeated, _, err := listShape(column); {
-		case err != nil || r.header[i] == "label":
-		case repeated == nil:
-			names = append(names, r.header[i])
-		case len(texts)%2 == 0:
-			texts = append(texts, "each("+r.header[i]+")")
-		default:
-			texts = append(texts, r.header[i])
-		}
-	}
-	categories, err := model.ParseCategories(texts)
-	if err != nil {
-		return
-	}
-	if r.bind("label", false, names) != nil || r.bindCategories(categories) != nil {
-		return
-	}
-	r.classify = func(class string) (int32, error) {
-		if class == "" {
-			t.Error("empty class accepted")
-		}
-		return 0, nil
-	}
-	for {
-		var b block
-		err := r.ReadBlock(&b)
-		if err != nil {
-			if !errors.Is(err, io.EOF) && !strings.HasPrefix(err.Error(), "fuzz.parquet") {
-				t.Errorf("the error does not name the file: %v", err)
-			}
-			return
-		}
-		if !kernel.Finite(b.features) || len(b.features) != b.rows*len(names) || len(b.classes) != b.rows {
-			t.Errorf("invalid block: %d records, %d classes, features %v", b.rows, len(b.classes), b.features)
-		}
-		keys := b.rows * len(categories)
-		if len(categories) > 0 { // The first category is a list.
-			keys = 0
-			for _, n := range b.counts {
-				keys += int(n)
-			}
-		}
-		if len(b.keys) != keys {
-			t.Errorf("block of %d records has %d keys, want %d", b.rows, len(b.keys), keys)
-		}
-	}
 }

@@ -3,9 +3,7 @@ package dataloader
 import (
 	"bytes"
 	"encoding/csv"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -54,7 +52,7 @@ func TestParquetListsMatchTextFormats(t *testing.T) {
 		})
 	}
 	if _, got := firstStrings(t, "testdata/lists.parquet", 100); len(got) != 60 || !reflect.DeepEqual(got, rows) {
-		t.Errorf("texts differ:\n%q\n%q", got, rows)
+		t.Errorf("strings differ:\n%q\n%q", got, rows)
 	}
 }
 
@@ -197,44 +195,6 @@ func TestListsAreBounded(t *testing.T) {
 		train, test, err := Describe(t.Context(), openBytes(content), d)
 		if err != nil || train.Records+test.Records != len(lists)-c.bad {
 			t.Errorf("%d and %d records, error %v", train.Records, test.Records, err)
-		}
-	}
-}
-
-// BenchmarkReadParquetLists reads lists with an average of two elements.
-func BenchmarkReadParquetLists(b *testing.B) {
-	const records = 50_000
-	lists := make([][]string, records)
-	for i := range lists {
-		for j := range i % 5 {
-			lists[i] = append(lists[i], fmt.Sprint("tag", i*(j+1)%1000))
-		}
-	}
-	plain := parquet.String()
-	for name, node := range map[string]parquet.Node{"dictionary": parquet.Encoded(plain, &parquet.RLEDictionary), "plain": plain} {
-		content := listFile(b, parquet.Optional(parquet.List(parquet.Optional(node))), lists, parquet.PageBufferSize(1<<16), parquet.MaxRowsPerRowGroup(records))
-		for _, category := range []string{"each(tags)", "tags"} {
-			b.Run(name+"/"+category, func(b *testing.B) {
-				categories, err := model.ParseCategories([]string{category})
-				if err != nil {
-					b.Fatal(err)
-				}
-				var into block
-				b.ReportAllocs()
-				for b.Loop() {
-					r, err := newParquetReader("a.parquet", memoryFile{bytes.NewReader(content)})
-					if err := errors.Join(err, r.bind("label", true, nil), r.bindCategories(categories)); err != nil {
-						b.Fatal(err)
-					}
-					for err == nil {
-						err = r.ReadBlock(&into)
-					}
-					if !errors.Is(err, io.EOF) {
-						b.Fatal(err)
-					}
-				}
-				b.ReportMetric(records*float64(b.N)/b.Elapsed().Seconds(), "records/s")
-			})
 		}
 	}
 }

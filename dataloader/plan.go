@@ -100,12 +100,12 @@ func (p Plan) drawChunks(dst []int, epoch uint64, from, to int) []int {
 		end := min(first+size, p.Records)
 		order := newPermutation(end-first, p.shuffleKey(epoch|uint64(window+1)<<32)) // Epoch numbers are below 2^32.
 		for ; i < min(to, end); i++ {
-			place := first + order.at(i-first)
-			chunk := place / p.Chunk
+			index := first + order.at(i-first)
+			chunk := index / p.Chunk
 			if chunk < whole {
 				chunk = chunks.at(chunk)
 			}
-			dst = append(dst, chunk*p.Chunk+place%p.Chunk)
+			dst = append(dst, chunk*p.Chunk+index%p.Chunk)
 		}
 	}
 	return dst

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
+	"github.com/weir-ml/weir/dataloader/internal/format/csv"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 )
 
@@ -91,30 +93,27 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
 		bare := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet}}
-		in, err := openInput(ctx, open, bare, rules{edition: edition.Newest, givenHeader: s.Header})
+		in, err := openInput(ctx, open, bare, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
 		if err != nil {
 			return err
 		}
 		defer in.close()
 		in.sample = s
 		r, err := in.newReader()
-		if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
-			return nil
-		}
-		if err != nil {
+		if r == nil {
 			return err
 		}
 		if format == formatZip {
 			format, s.options.Format = in.unpacked, in.unpacked
 		}
-		if slices.Contains(formatsWithHeader, format) {
-			s.header = slices.Clone(r.Columns().header)
+		if formatNamed(format).is(hasHeader) {
+			s.header = slices.Clone(r.Columns().Header)
 		}
 		if s.budget != nil && s.columns != nil && s.separator != ',' {
 			s.searchMark(ctx, r)
 		}
 	}
-	if s.options.Constants != nil && format != formatJSON && !slices.Contains(formatsWithHeader, format) {
+	if s.options.Constants != nil && format != formatJSON && !formatNamed(format).is(hasHeader) {
 		s.log.add("%s: key=value directories are not read as columns for the format %s; store the values in the files", s.name, format)
 		s.options.Constants = nil
 	}
@@ -131,8 +130,8 @@ const (
 
 // searchMark extends the sample until a value reveals the decimal mark. Otherwise a late 1.200 would be read as a
 // fraction in a file that starts with integers.
-func (s *fileSample) searchMark(ctx context.Context, r Reader) {
-	markers := r.Columns().markers
+func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
+	markers := r.Columns().Markers
 	hasMark := func(value string) bool { return strings.ContainsAny(value, ".,") }
 	for n := 0; *s.budget > 0; n++ {
 		if n%sampleRecords == 0 {
@@ -142,7 +141,7 @@ func (s *fileSample) searchMark(ctx context.Context, r Reader) {
 			}
 		}
 		fields, err := r.ReadStrings()
-		if bad := (*recordError)(nil); err != nil && !errors.As(err, &bad) {
+		if bad := (*tabular.RecordError)(nil); err != nil && !errors.As(err, &bad) {
 			return // The full pass reports the error.
 		}
 		if n < s.sampled {
@@ -165,7 +164,7 @@ func (s *fileSample) searchMark(ctx context.Context, r Reader) {
 }
 
 // sniff infers the options of a text file. It returns a reader that is positioned at the start of the text.
-func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet bool) io.Reader {
+func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isSheet bool) io.Reader {
 	buffered := bufio.NewReaderSize(text, sampleBytes)
 	start, err := buffered.Peek(sampleBytes) // The next read repeats an error.
 	head, o := string(start), &s.options
@@ -175,7 +174,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 	if err == nil {
 		head = head[:strings.LastIndexByte(head, '\n')+1]
 	}
-	markers, candidates := rules.missingMarkers(), dialect.Separators
+	markers, candidates := rules.MissingMarkers(), dialect.Separators
 	missing := func(value string) bool { return markers.Missing(value, true) }
 	if o.Separator = s.ReadOptions.separator(); isSheet {
 		o.Separator = ","
@@ -190,28 +189,28 @@ func (s *fileSample) sniff(name string, text io.Reader, rules rules, isSheet boo
 	}
 	if s.SkipRows != nil {
 		o.SkipLines = max(o.SkipLines, *s.SkipRows)
-	} else if rules.givenHeader == nil {
-		rest, _ := io.ReadAll(o.lines(strings.NewReader(head))) // Reading from memory cannot fail.
+	} else if rules.GivenHeader == nil {
+		rest, _ := io.ReadAll(csv.Preprocess(strings.NewReader(head), o)) // Reading from memory cannot fail.
 		if skip, separator := dialect.FindHeader(string(rest), candidates, missing); skip > 0 {
 			o.SkipLines, o.Separator = skip, string(separator)
 			s.log.add("%s: line %d is read as the header, and the lines above it are skipped; if that is wrong, set read: {skip_rows: N}", name, skip+1)
 		}
 	}
-	r, err := newCSVReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
+	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
 	if err != nil || isSheet && s.decimalMark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
-	r.edition, s.separator, s.header, s.columns = rules.edition, r.scanner.separator, r.header, make([]dialect.Column, len(r.header))
+	r.Edition, s.separator, s.header, s.columns = rules.Edition, r.Separator(), r.Header, make([]dialect.Column, len(r.Header))
 	for i := range s.columns {
 		s.columns[i].Separator = s.separator
 	}
 	for ; s.sampled < sampleRecords; s.sampled++ {
 		fields, err := r.ReadStrings()
-		if bad := (*recordError)(nil); err != nil && !errors.As(err, &bad) {
+		if bad := (*tabular.RecordError)(nil); err != nil && !errors.As(err, &bad) {
 			break
 		}
 		for i, value := range fields {
-			if value = strings.TrimSpace(value); !missing(value) && !(isSheet && isStoredNumber(value)) {
+			if value = strings.TrimSpace(value); !missing(value) && !(isSheet && tabular.IsJSONNumber(value)) {
 				s.columns[i].Add(value)
 			}
 		}
@@ -259,13 +258,13 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 	case strings.Contains(example, "."):
 		s.log.add(`%s: %s read with a decimal point, but a value such as %s is ambiguous; `+
 			`set read: {decimal: ","} if 1.234 means 1234, or read: {decimal: "."} if it is a decimal number`,
-			s.name, columnsAre(ambiguous), excerpt(example))
+			s.name, columnsAre(ambiguous), tabular.Excerpt(example))
 	case ambiguous == nil && isUnknown && s.separator == ';':
 		s.log.add(`%s: the first %d MiB of the table do not reveal the decimal separator, so a later value such as 1.234 is read as a decimal number; `+
 			`set read: {decimal: ","} if it means 1234, or else read: {decimal: "."}`, s.name, searchBytes>>20)
 	case ambiguous != nil:
 		s.log.add(`%s: %s left unchanged, because a value such as %s is ambiguous; set read: {decimal: "."} if 1,234 means 1234, or read: {decimal: ","} if it means 1.234`,
-			s.name, columnsAre(ambiguous), excerpt(example))
+			s.name, columnsAre(ambiguous), tabular.Excerpt(example))
 	}
 }
 
@@ -286,20 +285,20 @@ func columnsAre(names []string) string {
 // export. The files of a Delta Lake table get all columns of its schema.
 func addLaterColumns(samples []fileSample) error {
 	var later []Field
-	var known map[string]bool
+	var found map[string]bool
 	for _, s := range samples {
-		isFirst := known == nil && s.header != nil
+		isFirst := found == nil && s.header != nil
 		if isFirst {
-			known = make(map[string]bool)
+			found = make(map[string]bool)
 		}
 		for _, name := range s.names() {
-			if !isFirst && !known[name] && s.options.Schema == nil {
+			if !isFirst && !found[name] && s.options.Schema == nil {
 				later = append(later, Field{Name: name})
 			}
-			known[name] = true
+			found[name] = true
 		}
-		if len(known) > maxColumns {
-			return fmt.Errorf("%s: the files have more than %d different columns; check that each starts with a header", s.name, maxColumns)
+		if len(found) > tabular.MaxColumns {
+			return fmt.Errorf("%s: the files have more than %d different columns; check that each starts with a header", s.name, tabular.MaxColumns)
 		}
 	}
 	for i := range samples {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/model"
 )
@@ -33,10 +34,10 @@ type columnProfiler struct {
 	stamps               timeProfiler // numbers that are also times, such as 20060102
 	words                int          // total words in all strings
 	lists                int          // records with a string that contains |
-	vectors              listStats
-	allIntegers          bool // All numbers are integers.
-	padded               bool // Some number has a leading zero.
-	shape                Kind // List or Nested, if the file declares it
+	vectors              tabular.ListStats
+	allIntegers          bool         // All numbers are integers.
+	padded               bool         // Some number has a leading zero.
+	shape                tabular.Kind // List or Nested, if the file declares it
 	// Errors for the first value that is not a number, and the first that is not a time.
 	firstNonNumber, firstNonTime string
 	decimalAdvice                string // see tabular.Layout.DecimalAdvice
@@ -87,16 +88,16 @@ func (c *columnProfiler) add(text string, at func(error) string) {
 	}
 	if !isTime && !isNumber {
 		c.words += strings.Count(text, " ") + 1
-		if strings.Contains(text, listSeparator) {
+		if strings.Contains(text, tabular.ListSeparator) {
 			c.lists++
-			c.vectors.add(text)
+			c.vectors.Add(text)
 		}
 	}
 }
 
 // increment increments the count of text. It clones a new key, so that the map does not retain the reader's buffer.
 func increment(counts map[string]int, text string) {
-	if _, known := counts[text]; !known {
+	if _, found := counts[text]; !found {
 		text = strings.Clone(text)
 	}
 	counts[text]++
@@ -145,10 +146,10 @@ func (c *columnProfiler) addNonNumber(text string, at func(error) string) {
 	if c.firstNonNumber != "" {
 		return
 	}
-	_, err := parseNumber(text)
+	_, err := tabular.ParseNumber(text)
 	c.firstNonNumber = at(err)
-	if value := (*valueError)(nil); errors.As(err, &value) && value.advice != "" {
-		c.firstNonNumber += ": " + value.advice + c.decimalAdvice
+	if value := (*tabular.ValueError)(nil); errors.As(err, &value) && value.Advice != "" {
+		c.firstNonNumber += ": " + value.Advice + c.decimalAdvice
 	}
 }
 
@@ -157,7 +158,7 @@ const valuesPerMismatch = 10
 
 // describe infers the column's type and returns its statistics. records is the number of records in the table.
 func (c *columnProfiler) describe(records int) Column {
-	if c.shape == Nested {
+	if c.shape == tabular.Nested {
 		return Column{Name: c.name, Type: TypeStructure}
 	}
 	if limit := c.present / valuesPerMismatch; c.present-c.numbers > limit && c.present-c.times.count() > limit {
@@ -170,10 +171,10 @@ func (c *columnProfiler) describe(records int) Column {
 	column := Column{Name: c.name, Missing: records - c.present, Sample: c.sample}
 	column.Distinct, column.Estimated, column.Frequent = c.values.summary(maxListedValues)
 	c.values.describeSpellings(&column)
-	if c.shape == List && c.present > 0 {
+	if c.shape == tabular.List && c.present > 0 {
 		column.Type = TypeList
 		if c.lists == c.present {
-			column.Length = c.vectors.vectorLength()
+			column.Length = c.vectors.VectorLength()
 		}
 		return column
 	}
@@ -218,14 +219,52 @@ func (c *columnProfiler) describe(records int) Column {
 // missingValues returns the missing-value markers found in the columns. It returns nil if one of them is an ordinary
 // value in some column, because no single list then fits all columns.
 func missingValues(columns []columnProfiler) []string {
-	texts := make(map[string]int)
+	values := make(map[string]int)
 	for i := range columns {
 		c := &columns[i]
 		if c.isText && len(c.placeholders) > 0 {
 			return nil
 		}
-		maps.Copy(texts, c.marked)
-		maps.Copy(texts, c.placeholders)
+		maps.Copy(values, c.marked)
+		maps.Copy(values, c.placeholders)
 	}
-	return slices.Sorted(maps.Keys(texts))
+	return slices.Sorted(maps.Keys(values))
+}
+
+// minGrouped is the number of values that must look like grouped thousands. That many fractions rarely all have three
+// digits by chance.
+const minGrouped = 20
+
+// notation tracks how a column writes its numbers, to distinguish thousands separators from decimal points.
+type notation struct {
+	grouped            string // the first number with one point followed by three digits
+	groups             int    // count of such numbers
+	short, contradicts bool   // There is an integer below 1000; there is a number that rules out points as thousands separators.
+}
+
+func (n *notation) add(text string) {
+	digits := strings.TrimLeft(text, "+-")
+	whole, fraction, hasPoint := strings.Cut(digits, ".")
+	if !model.IsDigits(whole) || hasPoint && !model.IsDigits(fraction) {
+		n.contradicts = true
+		return
+	}
+	switch {
+	case !hasPoint && len(whole) <= 3:
+		n.short = true
+	case hasPoint && len(fraction) == 3 && len(whole) <= 3 && whole != "0":
+		if n.groups++; n.grouped == "" {
+			n.grouped = strings.Clone(text)
+		}
+	default:
+		n.contradicts = true
+	}
+}
+
+// thousands returns an example number if the column's points are probably thousands separators, or else "".
+func (n *notation) thousands() string {
+	if n.contradicts || !n.short || n.groups < minGrouped {
+		return ""
+	}
+	return n.grouped
 }

@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -8,62 +9,24 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // Opener opens an input file. The caller supplies it, so that this package performs no I/O of its own; package source
 // has the implementations.
 type Opener func(ctx context.Context, path string) (Input, error)
 
-// Input is an open input file, local or remote. Read is sequential; ReadAt does not change its position. An Input is
-// used by one goroutine at a time.
-type Input interface {
-	io.ReadCloser
-	io.ReaderAt
-	// Size returns the size in bytes.
-	Size() int64
-}
-
-// Reader reads the records of one file in order. It is the interface between package dataloader and a file format. A
-// caller uses either ReadBlock or ReadStrings, not both.
-type Reader interface {
-	// Columns returns the layout, through which the caller selects columns before it reads the first record.
-	Columns() *layout
-	// ReadBlock overwrites b with the next records. b is empty if all of them were skipped as invalid. After the last
-	// record, ReadBlock returns io.EOF.
-	ReadBlock(b *block) error
-	// ReadStrings returns the next record with one string per column, regardless of which features are bound. The slice
-	// is valid until the next call.
-	ReadStrings() ([]string, error)
-	// WrapError prefixes err with the position of a column in the last record that ReadStrings returned.
-	WrapError(column int, err error) error
-}
-
-// RecordReader reads one record at a time. BlockReader adapts it to Reader.
-type RecordReader interface {
-	Columns() *layout
-	ReadStrings() ([]string, error)
-	// ReadRecord stores the features of the next record in dst and its category keys in Layout.Keys, and returns its
-	// label. After the last record, it returns io.EOF.
-	ReadRecord(dst []float32) (label string, err error)
-	// Errorf returns a RecordError for a column of the last record.
-	Errorf(column int, format string, args ...any) error
-}
-
 // scan reads all records of a file in order. It calls bind once the header is known, unless the file is empty. It
 // returns f with its size and SHA-256. If f already has a SHA-256 and the content differs, the error names the file.
-func scan(ctx context.Context, open Opener, f File, rules rules, bind func(*layout) error, visit visitor) (File, error) {
+func scan(ctx context.Context, open Opener, f File, rules tabular.Rules, bind func(*tabular.Layout) error, visit visitor) (File, error) {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return File{}, err
 	}
 	defer in.close()
 	failure := in.decode(ctx, bind, visit)
-	if empty := (*emptyFileError)(nil); errors.As(failure, &empty) {
-		failure = nil
-	}
 	if ctx.Err() != nil {
 		return File{}, context.Cause(ctx)
 	}
@@ -77,7 +40,7 @@ func scan(ctx context.Context, open Opener, f File, rules rules, bind func(*layo
 
 // input is an open file that is hashed while it is read.
 type input struct {
-	rules
+	tabular.Rules
 	path   string
 	file   Input
 	hash   hash.Hash
@@ -90,12 +53,12 @@ type input struct {
 }
 
 // openInput opens a file, and its label file if it has one. The caller must call close.
-func openInput(ctx context.Context, open Opener, f File, rules rules) (*input, error) {
+func openInput(ctx context.Context, open Opener, f File, rules tabular.Rules) (*input, error) {
 	file, err := open(ctx, f.Path)
 	if err != nil {
 		return nil, err
 	}
-	in := &input{path: f.Path, rules: rules, file: file, hash: sha256.New(), options: f.options()}
+	in := &input{path: f.Path, Rules: rules, file: file, hash: sha256.New(), options: f.options()}
 	if f.Labels != nil {
 		if in.labels, err = openInput(ctx, open, *f.Labels, rules); err != nil {
 			return nil, errors.Join(err, file.Close())
@@ -119,126 +82,77 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// newReader returns a reader for the file's format, with the rules and constants applied. For a file without content,
-// the error is a *tabular.EmptyFileError.
-func (in *input) newReader() (Reader, error) {
+// newReader returns a reader for the file's format, with the rules and constants applied. The reader is nil if there is
+// an error or if the file is empty, which is not an error.
+func (in *input) newReader() (tabular.Reader, error) {
 	r, err := in.open()
+	if empty := (*tabular.EmptyFileError)(nil); errors.As(err, &empty) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	l := r.Columns()
-	if l.rules, l.markers = in.rules, in.rules.missingMarkers(); l.openEnded {
-		l.constants = in.options.Constants
+	if l.Rules, l.Markers = in.Rules, in.Rules.MissingMarkers(); l.OpenEnded {
+		l.Constants = in.options.Constants
 	} else {
-		l.addConstants(in.options.Constants)
+		l.AddConstants(in.options.Constants)
 	}
 	return r, nil
 }
 
-func (in *input) open() (Reader, error) {
+// open selects the format by the name and the content of the file, and returns its reader.
+func (in *input) open() (tabular.Reader, error) {
 	format, err := FormatOf(in.path)
 	switch {
 	case err != nil && in.options.Format != "":
 		format = in.options.Format
-	case err != nil && in.rules.requested != nil:
+	case err != nil && in.Rules.Requested != nil:
 		format = formatCSV
 	case err != nil:
 		return nil, err
 	}
-	p := payload{name: baseName(in.path), format: format, stream: in, file: in.file}
+	p := payload{name: baseName(in.path), format: formatNamed(format), stream: in, file: in.file}
 	if in.file.Size() == 0 {
-		return nil, &emptyFileError{p.name + " is empty"}
+		return nil, &tabular.EmptyFileError{Text: p.name + " is empty"}
 	}
 	if format == formatZip {
 		if p, err = unzip(p); err != nil {
 			return nil, err
 		}
-		in.unpacked = p.format
+		in.unpacked = p.format.name
 	}
-	if in.rules.givenHeader != nil && p.format != formatCSV && p.format != formatXLSX {
-		return nil, fmt.Errorf("%s: the 'header' setting applies only to CSV files, and this file is %s", p.name, p.format)
+	if in.Rules.GivenHeader != nil && p.format.name != formatCSV && p.format.name != formatXLSX {
+		return nil, fmt.Errorf("%s: the 'header' setting applies only to CSV files, and this file is %s", p.name, p.format.name)
 	}
-	if p.format == formatParquet {
-		return newParquetReader(p.name, p.file)
+	if p.format.is(randomAccess) {
+		return p.format.open(in, p)
 	}
-	records, err := in.records(p)
-	if errors.Is(err, errParquet) {
-		return newParquetReader(p.name, p.file)
-	}
-	if err != nil {
+	if p.content, p.head, err = decompress(p.name, p.stream); err != nil {
 		return nil, err
 	}
-	return &BlockReader{RecordReader: records}, nil
-}
-
-// records returns a reader for a format that is read record by record.
-func (in *input) records(p payload) (RecordReader, error) {
-	name, format := p.name, p.format
-	switch format {
-	case formatNPZ:
-		return newNPZReader(name, p.file)
-	case formatXLSX:
-		return in.openSheet(p)
-	}
-	content, head, err := decompress(name, p.stream)
-	if err != nil {
-		return nil, err
-	}
-	if slices.Contains(textFormatNames, format) {
-		if err := checkText(name, head); err != nil {
+	if p.format.is(textual) {
+		if bytes.HasPrefix(p.head, []byte(parquet.Magic)) {
+			return in.openParquet(p)
+		}
+		if err := checkText(p.name, p.head); err != nil {
 			return nil, err
 		}
 	}
-	switch format {
-	case formatJSON:
-		if hasExtension(name, ".json") || in.edition.Has(edition.SniffedFiles) && arrayStart.Match(head) {
-			return newJSONArrayReader(name, ToUTF8(content)), nil
-		}
-		return newJSONReader(name, in.rules.decodeText(content)), nil
-	case formatLibSVM:
-		return newLibSVMReader(name, in.rules.decodeText(content)), nil
-	case formatTFRecord:
-		return newTFRecordReader(name, content), nil
-	case formatNPY:
-		return newNPYReader(name, content)
-	case formatIDX:
-		return in.openIDX(name, content)
-	}
-	return in.openDelimited(name, ToUTF8(content), false)
-}
-
-// openIDX returns a reader for an IDX image file and its label file.
-func (in *input) openIDX(name string, content io.Reader) (RecordReader, error) {
-	if in.labels == nil {
-		return nil, fmt.Errorf("%s: no matching label file found", name)
-	}
-	images, err := newIDXArray(name, content)
-	if err != nil {
-		return nil, err
-	}
-	labelsName := baseName(in.labels.path)
-	labelled, _, err := decompress(labelsName, in.labels)
-	if err != nil {
-		return nil, err
-	}
-	labels, err := newIDXArray(labelsName, labelled)
-	if err != nil {
-		return nil, err
-	}
-	return newIDXReader(images, labels)
+	return p.format.open(in, p)
 }
 
 // decode passes all records of the file to visit.
-func (in *input) decode(ctx context.Context, bind func(*layout) error, visit visitor) error {
+func (in *input) decode(ctx context.Context, bind func(*tabular.Layout) error, visit visitor) error {
 	r, err := in.newReader()
-	if err != nil {
+	if r == nil {
 		return err
 	}
 	if err := bind(r.Columns()); err != nil {
 		return err
 	}
-	var b block
-	for number := 0; ; number += b.rows {
+	var b tabular.Block
+	for number := 0; ; number += b.Rows {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -249,11 +163,11 @@ func (in *input) decode(ctx context.Context, bind func(*layout) error, visit vis
 		if err != nil {
 			return err
 		}
-		if b.rows == 0 {
+		if b.Rows == 0 {
 			continue // All records of the block were skipped.
 		}
 		if err := visit(&b); err != nil {
-			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.rows, number, err)
+			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.Rows, number, err)
 		}
 	}
 }
@@ -278,3 +192,6 @@ func (in *input) verify(f File) (File, error) {
 	}
 	return read, nil
 }
+
+// visitor receives the next records of a file. It may modify the block, but must not retain it.
+type visitor func(b *tabular.Block) error

@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -52,12 +53,12 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 	return Source{Files: sorted, Header: header, MissingValues: missingValues}, err
 }
 
-func (s Source) rules() rules {
-	return rules{edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), givenHeader: s.Header, missingValues: s.MissingValues, exact: true}
+func (s Source) rules() tabular.Rules {
+	return tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues, Exact: true}
 }
 
 // Markers returns the strings that denote a missing value.
-func (s Source) Markers() model.Markers { return s.rules().missingMarkers() }
+func (s Source) Markers() model.Markers { return s.rules().MissingMarkers() }
 
 // Names returns the names of all columns, in the order of the first non-empty file. Headerless files are read
 // completely to find them.
@@ -66,7 +67,7 @@ func (s Source) Names(ctx context.Context, open Opener) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if slices.Contains(formatsWithoutHeader, format) {
+	if formatNamed(format).is(headerless) {
 		names, _, err := collectColumns(ctx, open, s.Files, s.rules(), 0)
 		return names, err
 	}
@@ -87,13 +88,10 @@ func (s Source) header(ctx context.Context, open Opener, f File) ([]string, erro
 	}
 	defer in.close()
 	r, err := in.newReader()
-	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
-		return nil, nil
-	}
-	if err != nil {
+	if r == nil {
 		return nil, err
 	}
-	return slices.Clone(r.Columns().header), nil
+	return slices.Clone(r.Columns().Header), nil
 }
 
 // Read calls visit with the given columns of every record, in order. The slice is valid until visit returns; its
@@ -114,13 +112,20 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 	}
 	defer in.close()
 	r, err := in.newReader()
-	if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
-		return nil
-	}
-	if err != nil {
+	if r == nil {
 		return err
 	}
-	failure := visitTexts(ctx, r, columns, visit)
+	l := r.Columns()
+	at := &Place{name: l.Name}
+	failure := visitStrings(ctx, r, nil, columns, func(fields []string, number int64, locator *fieldLocator) error {
+		at.fieldLocator, at.record = *locator, number
+		for i, column := range locator.columns {
+			if l.Shapes[column] == tabular.Nested {
+				return fmt.Errorf("%s: column %s contains structs, which cannot be copied; exclude it", l.Name, columns[i])
+			}
+		}
+		return visit(fields, at)
+	})
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -131,60 +136,15 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 	return cmp.Or(err, failure)
 }
 
-func visitTexts(ctx context.Context, r Reader, columns []string, visit func(fields []string, at *Place) error) error {
-	l := r.Columns()
-	at := &Place{fieldLocator: fieldLocator{r, make([]int, len(columns))}, name: l.name}
-	for i, name := range columns {
-		var err error
-		if at.columns[i], err = l.column(name); err != nil {
-			return err
-		}
-	}
-	l.projection = at.columns
-	fields := make([]string, len(columns))
-	for at.record = 1; ctx.Err() == nil; at.record++ {
-		record, err := r.ReadStrings()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		for i, place := range at.columns {
-			if fields[i] = l.absentText(); place < len(record) {
-				fields[i] = record[place]
-			}
-			if l.shapes[place] == Nested {
-				return fmt.Errorf("%s: column %s contains structs, which cannot be copied; exclude it", l.name, columns[i])
-			}
-		}
-		if err := visit(fields, at); err != nil {
-			return err
-		}
-	}
-	return context.Cause(ctx)
-}
-
-// exactText returns the value as it is written, or "" if it is missing.
-func (f *Value) exactText() string {
-	switch f.kind {
-	case String, List:
-		return f.str
-	case Decimal:
-		return strings.TrimPrefix(f.str, "+") // LibSVM labels are often written +1.
-	}
-	return f.text()
-}
-
 // Plain returns a field of the record in the canonical form that datasets use, which is the form that a model was
 // trained on.
 func (p *Place) Plain(field int, text string) string {
 	switch r := p.reader.(type) {
-	case *BlockReader:
-		if rows, ok := r.RecordReader.(*rowReader); ok && p.columns[field] < len(rows.strings) {
-			return rows.Value(p.columns[field]).text()
+	case *tabular.BlockReader:
+		if rows, ok := r.RecordReader.(*tabular.RowReader); ok {
+			return rows.PlainText(p.columns[field], text)
 		}
-	case *parquetReader:
+	case *parquet.Reader:
 		text = strings.TrimSpace(text)
 		if at := strings.LastIndexByte(text, '.'); at > len("15:04:05")-1 && text[at-3] == ':' && text[at-6] == ':' { // Drop fractional seconds.
 			zone := strings.TrimLeft(text[at+1:], "0123456789")
@@ -196,14 +156,14 @@ func (p *Place) Plain(field int, text string) string {
 
 // Number parses a field of the record as datasets do. It returns NaN if the value is missing.
 func (p *Place) Number(field int, text string) (float32, error) {
-	if number, ok := parseSmallInt(text); ok && text != "" {
+	if number, ok := tabular.ParseSmallInt(text); ok && text != "" {
 		return number, nil
 	}
 	l := p.reader.Columns()
-	if text = strings.TrimSpace(text); l.markers.Missing(text, true) {
-		return missingNumber, nil
+	if text = strings.TrimSpace(text); l.Markers.Missing(text, true) {
+		return tabular.MissingNumber, nil
 	}
-	number, err := l.number(text)
+	number, err := l.Number(text)
 	if err != nil {
 		return 0, p.Wrong(field, err)
 	}
@@ -224,7 +184,7 @@ func (p RecordPlace) String() string { return fmt.Sprintf("%s, record %d", p.Fil
 // Quantity parses a number at float64 precision, in any notation that datasets accept. It returns NaN if the value is
 // missing.
 func Quantity(text string, markers *model.Markers) (float64, error) {
-	if x, ok := parseSmallInt(text); ok && text != "" && !markers.HasNumbers() {
+	if x, ok := tabular.ParseSmallInt(text); ok && text != "" && !markers.HasNumbers() {
 		return float64(x), nil
 	}
 	if x, err := strconv.ParseFloat(text, 64); err == nil && !math.IsInf(x, 0) && !math.IsNaN(x) && !markers.HasNumbers() {
@@ -238,11 +198,11 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 			return x, nil
 		}
 	}
-	return 0, numberError(text, strconv.ErrSyntax)
+	return 0, tabular.NumberError(text, strconv.ErrSyntax)
 }
 
 // Where returns the file and the line or row of a field.
 func (p *Place) Where(field int) string {
-	where, _, _ := strings.Cut(p.Wrong(field, errMissing).Error(), ": column ")
+	where, _, _ := strings.Cut(p.Wrong(field, tabular.ErrMissing).Error(), ": column ")
 	return where
 }

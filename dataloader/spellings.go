@@ -6,17 +6,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
 )
 
 // trackSpellings makes a file's reader count the categorical values that have several spellings.
-func (s *splitter) trackSpellings(l *layout) {
-	for i := range l.categories.NumColumns() {
-		column := l.header[l.categories.Place(i)]
+func (s *splitter) trackSpellings(l *tabular.Layout) {
+	for i := range l.Categories.NumColumns() {
+		column := l.Header[l.Categories.Place(i)]
 		if s.spellings[column] == nil {
 			s.spellings[column] = new(model.Spellings)
 		}
-		l.categories.CountSpellings(i, s.spellings[column])
+		l.Categories.CountSpellings(i, s.spellings[column])
 	}
 }
 
@@ -33,18 +34,18 @@ func (s *splitter) vocabulary() map[string][]string {
 		// Only after the full pass is it known whether a column is numeric, in which case placeholders are missing
 		// values too.
 		inNumbers := slices.Contains(quantities, column)
-		texts := slices.DeleteFunc(s.spellings[column].Vocabulary(), func(text string) bool { return markers.Missing(text, inNumbers) })
+		values := slices.DeleteFunc(s.spellings[column].Vocabulary(), func(text string) bool { return markers.Missing(text, inNumbers) })
 		size := 0
-		for _, text := range texts {
+		for _, text := range values {
 			size += len(text) + 3 // with quotes and a comma
 		}
-		if len(texts) == 0 || size > remaining {
+		if len(values) == 0 || size > remaining {
 			continue
 		}
 		if all == nil {
 			all = make(map[string][]string)
 		}
-		all[column], remaining = texts, remaining-size
+		all[column], remaining = values, remaining-size
 	}
 	return all
 }
@@ -78,8 +79,8 @@ func (s *splitter) reportPrecisionLoss() {
 
 // reportEncoding reports the current file if it contained text that is not UTF-8.
 func (s *splitter) reportEncoding() {
-	if s.file != nil && s.file.transcoder != nil && s.file.transcoder.firstLine > 0 && s.Foreign != nil {
-		s.Foreign(s.file.name, s.file.transcoder.firstLine)
+	if s.file != nil && s.file.Transcoder != nil && s.file.Transcoder.FirstLine > 0 && s.Foreign != nil {
+		s.Foreign(s.file.Name, s.file.Transcoder.FirstLine)
 	}
 	s.file = nil
 }

@@ -26,7 +26,7 @@ var cities = []string{"Zürich", "Köln", "Málaga", "Oslo", "naïve – €"}
 
 // spell returns the record's values in randomly chosen spellings that programs produce.
 func (m member) spell(random *rand.Rand) (user, active, city, late string) {
-	pick := func(texts ...string) string { return texts[random.IntN(len(texts))] }
+	pick := func(values ...string) string { return values[random.IntN(len(values))] }
 	truth := func(is bool) string {
 		if is {
 			return pick("true", "True", "TRUE", "1", "1.0")
@@ -77,7 +77,7 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 		}
 		return 0
 	}
-	type texts struct {
+	type stringRow struct {
 		User, Active, City, Late string
 	}
 	type integers struct {
@@ -100,7 +100,7 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 	var mixed, plain, lines strings.Builder
 	mixed.WriteString("User,Active,City,Late\n")
 	plain.WriteString("City,Late,User,Active\n")
-	spelled := make([]texts, len(members))
+	spelled := make([]stringRow, len(members))
 	several := map[string]int{} // spellings by user
 	for i, m := range members {
 		s := &spelled[i]
@@ -125,7 +125,7 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 	}
 	files := map[string][]byte{
 		"plain.csv": []byte(plain.String()), "mixed.csv": []byte(mixed.String()), "a.jsonl": []byte(lines.String()),
-		"texts.parquet":    parquetOf(t, spelled, func(s texts) texts { return s }),
+		"texts.parquet":    parquetOf(t, spelled, func(s stringRow) stringRow { return s }),
 		"integers.parquet": parquetOf(t, members, func(m member) integers { return integers{m.user, number(m.active), m.city, number(m.late)} }),
 		"floats.parquet": parquetOf(t, members, func(m member) floats {
 			return floats{float(m.user), float64(number(m.active)), m.city, float64(number(m.late))}
@@ -200,5 +200,21 @@ func TestLongNumbersStayDistinct(t *testing.T) {
 		if len(want) != 2 || !slices.Equal(table.keys, want) || !slices.Equal(train.Schema.Classes, []string{"0", "1"}) || !slices.Equal(table.labels, []int32{1, 0, 1}) {
 			t.Errorf("%s: keys %x, want %x; classes %q, labels %v", name, table.keys, want, train.Schema.Classes, table.labels)
 		}
+	}
+}
+
+// Only features that lose significant precision as float32 are reported.
+func TestPrecisionLossIsReported(t *testing.T) {
+	var text strings.Builder
+	text.WriteString("seconds,metres,latitude,year,number,constant,label\n")
+	for i := range 200 {
+		fmt.Fprintf(&text, "%d,%.2f,%.5f,%d,%d,1700000001,%d\n", 1_700_000_000+i*7, 5_334_567+float64(i)/100, 52+float64(i)/1000, 2000+i%20, 5_000_000+i%20, i%2)
+	}
+	var reported []string
+	d := Description{Files: []File{writeFile(t, "a.csv", text.String())}, Label: "label", Holdout: 0.5}
+	d.Coarse = func(column string, step float64) { reported = append(reported, fmt.Sprint(column, " ", step)) }
+	load(t, d)
+	if want := []string{"seconds 128", "metres 0.5"}; !slices.Equal(reported, want) {
+		t.Errorf("reported %q, want %q", reported, want)
 	}
 }

@@ -8,39 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/parquet-go/parquet-go"
-	"github.com/parquet-go/parquet-go/format"
-
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
 )
-
-// Storage is the type in which a typed format stores a column.
-type Storage string
-
-// The storage types. A numeric column is stored as text if no other type preserves its notation, as with 007, or 1.5
-// next to 1.50.
-const (
-	StoreText    Storage = "text"
-	StoreInteger Storage = "integer" // int64
-	StoreNumber  Storage = "number"  // float64
-	StoreSingle  Storage = "single"  // float32
-	StoreBoolean Storage = "boolean"
-	StoreDecimal Storage = "decimal" // a fixed number of decimal places
-	StoreDate    Storage = "date"
-	StoreTime    Storage = "time" // a date with a time of day
-)
-
-// Field is the name and type of a column, as a Source reports it.
-type Field struct {
-	Name    string  `json:"name"`
-	Storage Storage `json:"storage"`
-	// Decimals is the number of decimal places of a StoreDecimal, or of the seconds of a StoreTime (3, 6 or 9).
-	Decimals int `json:"decimals,omitempty"`
-	// Instant means that a StoreTime is an absolute instant rather than a local time without a zone.
-	Instant bool `json:"instant,omitempty"`
-	// Quantity means that all values are numbers, regardless of how they are stored.
-	Quantity bool `json:"quantity,omitempty"`
-}
 
 // Fields returns the types of the given columns. Parquet files declare them; other files are read to infer them.
 func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Field, error) {
@@ -49,18 +20,18 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 	}
 	inferrers := make([]storageInferrer, len(columns))
 	markers := s.Markers()
-	var reader Reader
+	var reader tabular.Reader
 	hasStrings := make([]bool, len(columns))
-	var places []int
+	var indexes []int
 	noteStrings := func() {
-		for i, place := range places {
-			hasStrings[i] = hasStrings[i] || reader.Columns().hasStrings[place]
+		for i, index := range indexes {
+			hasStrings[i] = hasStrings[i] || reader.Columns().HasStrings[index]
 		}
 	}
 	err := s.Read(ctx, open, columns, func(fields []string, at *Place) error {
 		if at.reader != reader { // the next file
 			noteStrings()
-			reader, places = at.reader, at.columns
+			reader, indexes = at.reader, at.columns
 		}
 		for i, text := range fields {
 			inferrers[i].add(text, &markers)
@@ -118,7 +89,7 @@ func (o *storageInferrer) add(text string, markers *model.Markers) {
 
 // isQuantity reports whether text is a number to compute with, rather than a code such as 007.
 func isQuantity(text string) bool {
-	if _, err := parseNumber(text); err != nil {
+	if _, err := tabular.ParseNumber(text); err != nil {
 		return false
 	}
 	digits := strings.TrimLeft(strings.TrimSpace(text), "+-")
@@ -183,11 +154,11 @@ func (s Source) declaredFields(ctx context.Context, open Opener, columns []strin
 		}
 		typed, err := in.declaredFields(columns)
 		in.close()
-		if empty := (*emptyFileError)(nil); errors.As(err, &empty) {
-			continue
-		}
 		if err != nil {
 			return nil, err
+		}
+		if typed == nil { // The file is empty.
+			continue
 		}
 		if fields == nil {
 			fields = typed
@@ -211,69 +182,23 @@ func (s Source) declaredFields(ctx context.Context, open Opener, columns []strin
 
 func (in *input) declaredFields(columns []string) ([]Field, error) {
 	r, err := in.newReader()
-	if err != nil {
+	if r == nil {
 		return nil, err
 	}
-	p, ok := r.(*parquetReader)
+	p, ok := r.(*parquet.Reader)
 	fields := make([]Field, len(columns))
 	for i, name := range columns {
 		fields[i] = Field{Name: name, Storage: StoreText}
-		place, err := r.Columns().column(name)
+		index, err := r.Columns().Column(name)
 		if err != nil {
 			return nil, err
 		}
-		if ok && p.constantAt(place) != nil {
-			fields[i] = p.constantAt(place).Field
-		}
-		if ok && place < len(p.file.Root().Columns()) {
-			if leaf := p.file.Root().Columns()[place]; leaf.Leaf() && !leaf.Repeated() {
-				c := &columnReader{}
-				c.setLeaf(p, leaf)
-				c.describe(&fields[i])
-			}
+		if ok {
+			p.DescribeField(index, &fields[i])
 		}
 	}
 	return fields, nil
 }
-
-// describe fills in the storage type of the column. It leaves f as text if the type cannot be written back.
-func (c *columnReader) describe(f *Field) {
-	switch logical := c.logical.(type) {
-	case nil, *format.IntType:
-		switch kind := c.leaf.Type().Kind(); {
-		case kind == parquet.Boolean:
-			f.Storage = StoreBoolean
-		case (kind == parquet.Int32 || kind == parquet.Int64) && !(c.isUnsigned() && kind == parquet.Int64):
-			f.Storage, f.Quantity = StoreInteger, true
-		case kind == parquet.Float:
-			f.Storage, f.Quantity = StoreSingle, true
-		case kind == parquet.Double:
-			f.Storage, f.Quantity = StoreNumber, true
-		case kind == parquet.Int96:
-			f.Storage, f.Decimals, f.Instant = StoreTime, 9, true
-		}
-	case *format.Float16Type:
-		f.Storage, f.Quantity = StoreSingle, true
-	case *format.DateType:
-		f.Storage = StoreDate
-	case *format.TimestampType:
-		f.Storage, f.Instant, f.Decimals = StoreTime, logical.IsAdjustedToUTC, 9
-		switch logical.Unit.Value.(type) {
-		case *format.MilliSeconds:
-			f.Decimals = 3
-		case *format.MicroSeconds:
-			f.Decimals = 6
-		}
-	case *format.DecimalType:
-		f.Quantity = true
-		if logical.Precision <= 18 && logical.Scale >= 0 {
-			f.Storage, f.Decimals = StoreDecimal, int(logical.Scale)
-		}
-	}
-}
-
-// maxFields limits the columns of an output table.
-const maxFields = maxColumns
 
 // CheckFields returns an error if the column names or their number are invalid for a table.
 func CheckFields(fields []Field) error {
@@ -287,8 +212,8 @@ func CheckFields(fields []Field) error {
 		}
 		seen[f.Name] = true
 	}
-	if len(fields) == 0 || len(fields) > maxFields {
-		return errors.New("a table must have between 1 and " + strconv.Itoa(maxFields) + " columns")
+	if len(fields) == 0 || len(fields) > tabular.MaxColumns {
+		return errors.New("a table must have between 1 and " + strconv.Itoa(tabular.MaxColumns) + " columns")
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ type tableHeader struct {
 	Features   uint64 // per record
 	Categories uint64 // per record
 	Bags       uint64 // values in the bags section
-	Places     uint64 // values in the categories section
+	Indexes    uint64 // values in the categories section
 	Keys       uint64
 	Sums       [numSections]uint32 // CRC-32C of each section
 	Sum        uint32              // CRC-32C of the preceding header bytes
@@ -41,15 +41,15 @@ var tableMagic = [8]byte([]byte("weirtab2"))
 var errDamagedTable = errors.New("the table file is damaged")
 
 // sections returns the offset and size of each section. The extra offset is the end of the last section.
-func (h *tableHeader) sections() (begin [numSections + 1]int64, sizes [numSections]int64) {
+func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
-		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Bags), 4 * int64(h.Places), 8 * int64(h.Keys),
+		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys),
 	}
-	begin[0] = align(int64(binary.Size(h)))
+	offsets[0] = align(int64(binary.Size(h)))
 	for i, size := range sizes {
-		begin[i+1] = align(begin[i] + size)
+		offsets[i+1] = align(offsets[i] + size)
 	}
-	return begin, sizes
+	return offsets, sizes
 }
 
 func align(offset int64) int64 {
@@ -88,18 +88,18 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		h.Bags = h.Records*h.Categories + 1
 	}
 	// Only the sizes of the last two sections depend on the data, and those sections are written one after the other.
-	begin, _ := h.sections()
-	b.features.file, b.features.offset = file, begin[0]
-	b.labels.file, b.labels.offset = file, begin[1]
-	b.targets.file, b.targets.offset = file, begin[1]
-	b.bags.file, b.bags.offset = file, begin[2]
-	b.categories.file, b.categories.offset = file, begin[3]
+	offsets, _ := h.sections()
+	b.features.file, b.features.offset = file, offsets[0]
+	b.labels.file, b.labels.offset = file, offsets[1]
+	b.targets.file, b.targets.offset = file, offsets[1]
+	b.bags.file, b.bags.offset = file, offsets[2]
+	b.categories.file, b.categories.offset = file, offsets[3]
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
-	h.Places, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
-	begin, _ = h.sections()
-	keys := column[uint64]{values: b.keys, file: file, offset: begin[4]}
+	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
+	offsets, _ = h.sections()
+	keys := column[uint64]{values: b.keys, file: file, offset: offsets[4]}
 	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bags.flush(), keys.flush()); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if _, err := file.WriteAt(content, 0); err != nil {
 		return err
 	}
-	_, err = file.WriteAt(tableMagic[:], begin[numSections])
+	_, err = file.WriteAt(tableMagic[:], offsets[numSections])
 	return err
 }
 
@@ -132,7 +132,7 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 	if h.Magic != tableMagic || h.Sum != crc32.Checksum(content[:length-4], castagnoli) {
 		return h, errDamagedTable
 	}
-	for _, n := range []uint64{h.Records, h.Features, h.Categories, h.Bags, h.Places, h.Keys} {
+	for _, n := range []uint64{h.Records, h.Features, h.Categories, h.Bags, h.Indexes, h.Keys} {
 		if n > maxTableValues {
 			return h, errDamagedTable
 		}
@@ -140,10 +140,10 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 	if h.Features > 0 && h.Records > maxTableValues/h.Features || h.Categories > 0 && h.Records > maxTableValues/h.Categories {
 		return h, errDamagedTable
 	}
-	if lists := h.Bags == h.Records*h.Categories+1; !lists && (h.Bags > 0 || h.Places != h.Records*h.Categories) {
+	if lists := h.Bags == h.Records*h.Categories+1; !lists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
 		return h, errDamagedTable
 	}
-	if begin, _ := h.sections(); begin[numSections]+int64(len(tableMagic)) != int64(len(content)) {
+	if offsets, _ := h.sections(); offsets[numSections]+int64(len(tableMagic)) != int64(len(content)) {
 		return h, errDamagedTable
 	}
 	return h, nil
@@ -157,8 +157,8 @@ func Map(content []byte) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	begin, sizes := h.sections()
-	section := func(i int) []byte { return content[begin[i]:][:sizes[i]:sizes[i]] }
+	offsets, sizes := h.sections()
+	section := func(i int) []byte { return content[offsets[i]:][:sizes[i]:sizes[i]] }
 	t := &Table{
 		records: int(h.Records), width: int(h.Features), features: valuesIn[float32](section(0)),
 		numCategories: int(h.Categories), categories: valuesIn[uint32](section(3)), keys: valuesIn[uint64](section(4)),
@@ -180,11 +180,13 @@ func Verify(content []byte) error {
 	if err != nil {
 		return err
 	}
-	begin, sizes := h.sections()
+	offsets, sizes := h.sections()
 	for i, sum := range h.Sums {
-		if crc32.Checksum(content[begin[i]:begin[i]+sizes[i]], castagnoli) != sum {
+		if crc32.Checksum(content[offsets[i]:offsets[i]+sizes[i]], castagnoli) != sum {
 			return errDamagedTable
 		}
 	}
 	return nil
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

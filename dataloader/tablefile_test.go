@@ -149,10 +149,10 @@ func TestVerifyDetectsCorruption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	begin, sizes := h.sections()
+	offsets, sizes := h.sections()
 	for i, size := range sizes {
 		damaged := bytes.Clone(whole)
-		damaged[begin[i]+size-1] ^= 1
+		damaged[offsets[i]+size-1] ^= 1
 		if Verify(damaged) == nil {
 			t.Errorf("corruption in section %d was not detected", i)
 		}

@@ -2,19 +2,24 @@ package dataloader
 
 import (
 	"encoding/binary"
+	"hash/crc32"
 	"math"
+	"math/bits"
 	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/weir-ml/weir/dataloader/internal/format/tfrecord"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // frame returns a record with its length and checksums.
 func frame(data []byte) string {
 	head := binary.LittleEndian.AppendUint64(nil, uint64(len(data)))
-	head = binary.LittleEndian.AppendUint32(head, maskedCRC(head))
-	return string(binary.LittleEndian.AppendUint32(append(head, data...), maskedCRC(data)))
+	head = binary.LittleEndian.AppendUint32(head, frameCRC(head))
+	return string(binary.LittleEndian.AppendUint32(append(head, data...), frameCRC(data)))
 }
 
 // message returns a length-delimited protobuf field.
@@ -61,7 +66,7 @@ func TestInvalidTFRecordsAreRejected(t *testing.T) {
 	damaged := []byte(good + good)
 	damaged[len(damaged)-6] ^= 1
 	long := binary.LittleEndian.AppendUint64(nil, 1<<60)
-	long = binary.LittleEndian.AppendUint32(long, maskedCRC(long))
+	long = binary.LittleEndian.AppendUint32(long, frameCRC(long))
 	checkRejected(t, []invalidFile{
 		{"a.tfrecord", good + good[:len(good)-1], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
 		{"a.tfrecord", good + good[:5], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
@@ -81,6 +86,13 @@ func FuzzTFRecord(f *testing.F) {
 		if framed { // Otherwise the checksums would reject nearly all input before it reaches the example decoder.
 			content = []byte(frame(content))
 		}
-		checkRows(t, func() (*rowReader, error) { return newTFRecordReader("fuzz", strings.NewReader(string(content))), nil })
+		checkRows(t, func() (*tabular.RowReader, error) {
+			return tfrecord.NewReader("fuzz", strings.NewReader(string(content)))
+		})
 	})
+}
+
+// frameCRC returns the masked CRC-32C that TFRecord uses.
+func frameCRC(data []byte) uint32 {
+	return bits.RotateLeft32(crc32.Checksum(data, castagnoli), -15) + 0xa282ead8
 }

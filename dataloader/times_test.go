@@ -86,7 +86,7 @@ func int96(at time.Time) deprecated.Int96 {
 }
 
 // timeCategories returns the keys and key indexes that several time categories yield for a file.
-func timeCategories(t *testing.T, name, content string, e edition.Edition, zone string) (keys []uint64, places []uint32) {
+func timeCategories(t *testing.T, name, content string, e edition.Edition, zone string) (keys []uint64, indexes []uint32) {
 	t.Helper()
 	train, _, err := Describe(t.Context(), openBytes([]byte(content)), Description{
 		Files: []File{{Path: name}}, Label: "y", Edition: e, Zone: zone, Holdout: 0.1, Categories: []string{"minute(t) * hour(t)", "dayofyear(t) * year(t)", "weekday(t)"},
@@ -136,10 +136,10 @@ func TestInstantsMatchAcrossFormats(t *testing.T) {
 			t.Fatal(err)
 		}
 		clocks := csvOfTimes(times, func(at time.Time) string { return at.In(zone).Format("2006-01-02 15:04") })
-		keys, places := timeCategories(t, "clocks.csv", clocks, edition.First, "")
+		keys, indexes := timeCategories(t, "clocks.csv", clocks, edition.First, "")
 		for file, content := range files {
 			gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, name)
-			if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, places) {
+			if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, indexes) {
 				t.Errorf("seed %d, zone %q: %s differs from the local times", seed, name, file)
 			}
 		}
@@ -152,7 +152,7 @@ func TestLocalTimesAreNotConverted(t *testing.T) {
 	for i := range 100 {
 		times = append(times, time.Date(2026, 3, 1, i, 7*i%60, 0, 0, time.UTC))
 	}
-	keys, places := timeCategories(t, "a.csv", csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04") }), edition.First, "")
+	keys, indexes := timeCategories(t, "a.csv", csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04") }), edition.First, "")
 	for file, content := range map[string]string{
 		"usual.csv":     csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02T15:04") }),
 		"slashes.csv":   csvOfTimes(times, func(at time.Time) string { return at.Format("2006/1/2 15:04:05") }),
@@ -160,7 +160,7 @@ func TestLocalTimesAreNotConverted(t *testing.T) {
 		"local.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) localTimes { return localTimes{at.UnixMicro(), y} }),
 	} {
 		gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, "Asia/Tokyo")
-		if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, places) {
+		if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, indexes) {
 			t.Errorf("%s differs", file)
 		}
 	}

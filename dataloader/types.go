@@ -1,70 +1,31 @@
 package dataloader
 
-import (
-	"context"
+import "github.com/weir-ml/weir/dataloader/internal/tabular"
 
-	"github.com/weir-ml/weir/internal/datetime"
-	"github.com/weir-ml/weir/internal/formula"
-	"github.com/weir-ml/weir/model"
+// These types are part of this package's API. They are defined in package tabular because the format packages use them.
+type (
+	// Input is an open input file: an io.ReadCloser and io.ReaderAt with a method Size() int64. ReadAt does not change
+	// the position of Read. An Input is used by one goroutine at a time.
+	Input = tabular.Input
+	// Field is the name and type of a column, as a Source reports it.
+	Field = tabular.Field
+	// Storage is the type in which a typed format stores a column.
+	Storage = tabular.Storage
+	// FileOptions records what was inferred about one file, so that every reader of a dataset gets the same records.
+	FileOptions = tabular.FileOptions
+	// Constant is a column that a file does not store: a partition column, or one that only other files have.
+	Constant = tabular.Constant
 )
 
-// TypeDetector infers the type of a column for formulas. It parses values as Inspect does, and infers the order of day,
-// month and year as Divide does.
-type TypeDetector struct{ column columnProfiler }
-
-// NewTypeDetector returns a detector without any values.
-func NewTypeDetector(markers *model.Markers) *TypeDetector {
-	return &TypeDetector{newColumnProfiler("", maxColumns, markers)} // Claiming the maximum width minimizes the samples.
-}
-
-// Add adds the next value of the column.
-func (d *TypeDetector) Add(text string) { d.column.add(text, func(error) string { return "unused" }) }
-
-// Type returns the type of the majority of the values. Other values then cause errors, instead of making the whole
-// column compare as strings.
-func (d *TypeDetector) Type() formula.Type {
-	c := &d.column
-	t := formula.Type{Numbers: 2*c.numbers > c.present}
-	t.Times = !t.Numbers && 2*c.times.count() > c.present
-	var described Column
-	c.times.describe(&described)
-	for _, order := range described.Orders {
-		t.Orders = append(t.Orders, datetime.Order(order))
-	}
-	return t
-}
-
-// Types reads the table and returns the types of the given columns.
-func (s Source) Types(ctx context.Context, open Opener, columns []string) ([]formula.Type, error) {
-	markers := s.Markers()
-	detectors := make([]*TypeDetector, len(columns))
-	for i := range detectors {
-		detectors[i] = NewTypeDetector(&markers)
-	}
-	err := s.Read(ctx, open, columns, func(fields []string, _ *Place) error {
-		for i, text := range fields {
-			detectors[i].Add(text)
-		}
-		return nil
-	})
-	types := make([]formula.Type, len(columns))
-	for i, d := range detectors {
-		types[i] = d.Type()
-	}
-	return types, err
-}
-
-// ExactQuantity parses a number like Quantity, but keeps all digits of an integer of up to 64 bits.
-func ExactQuantity(text string, markers *model.Markers) (formula.Value, error) {
-	x, err := Quantity(text, markers)
-	if err != nil {
-		return formula.Value{}, err
-	}
-	const fewestDigits = 16 // shortest integer that a float64 may round
-	if len(text) >= fewestDigits {
-		if amount := model.Amount(text); amount != "" {
-			text = amount
-		}
-	}
-	return formula.Exact(x, text), nil
-}
+// The storage types. A numeric column is stored as text if no other type preserves its notation, as with 007, or 1.5
+// next to 1.50.
+const (
+	StoreText    = tabular.StoreText
+	StoreInteger = tabular.StoreInteger // int64
+	StoreNumber  = tabular.StoreNumber  // float64
+	StoreSingle  = tabular.StoreSingle  // float32
+	StoreBoolean = tabular.StoreBoolean
+	StoreDecimal = tabular.StoreDecimal // a fixed number of decimal places
+	StoreDate    = tabular.StoreDate
+	StoreTime    = tabular.StoreTime // a date with a time of day
+)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
 // In every format, an embedding is equivalent to one numeric column per element.
@@ -33,7 +35,7 @@ func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 	var pointers []nullable
 	plain, lines := strings.Builder{}, bytes.Buffer{}
 	plain.WriteString("n,vector0,vector1,vector2,tags,y\n")
-	for i := range 3 * blockRows {
+	for i := range 3 * tabular.BlockRows {
 		r := embedded{int64(i), []float64{float64(random.IntN(900)) / 8, float64(random.IntN(9)), 0.5}, []int64{1, int64(i % 3)}, int64(i % 2)}
 		var vector []*float32
 		for _, x := range r.Vector {

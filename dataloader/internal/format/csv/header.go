@@ -1,0 +1,108 @@
+package csv
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+// NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
+// The caller binds the layout next.
+func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (c *Reader, err error) {
+	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options)}, options: options}
+	lenient := rules.Edition.Has(edition.LooseText)
+	given := rules.GivenHeader
+	if given == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
+		given = rules.Requested
+	}
+	if len(given) > 0 {
+		c.scanner.lenient = lenient
+		return c, c.useHeader(given)
+	}
+	if options.Separator != "" {
+		c.scanner.separator, c.scanner.lenient = options.Separator[0], lenient
+	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient); err != nil {
+		return nil, err
+	}
+	first, below := c.scanner.peek(c.scanner.separator)
+	if given != nil {
+		for i := range first {
+			first[i] = "column" + strconv.Itoa(i+1)
+		}
+		c.Layout, err = tabular.NewLayout(name, first)
+		return c, err
+	}
+	columns, err := c.readHeader()
+	if err != nil {
+		return nil, err
+	}
+	if lenient {
+		columns = trimTrailingColumns(columns, below)
+	}
+	c.Layout, err = tabular.NewLayout(name, columns)
+	return c, err
+}
+
+// readHeader returns the column names in the first line.
+func (c *Reader) readHeader() ([]string, error) {
+	fields, err := c.readFields()
+	if errors.Is(err, io.EOF) {
+		return nil, &tabular.EmptyFileError{Text: c.Name + " is empty; it needs a header line with the column names"}
+	}
+	if err != nil {
+		return nil, err
+	}
+	columns := make([]string, len(fields))
+	for i, column := range fields {
+		columns[i] = strings.Clone(strings.TrimSpace(column))
+	}
+	return columns, checkNames(c.Name, columns)
+}
+
+// useHeader names the columns of a file whose first line is a record.
+func (c *Reader) useHeader(columns []string) (err error) {
+	if c.scanner.separator, err = separatorFor(c.Name, &c.scanner, columns, cmp.Or(c.options.Separator, separators)); err != nil {
+		return err
+	}
+	c.Layout, err = tabular.NewLayout(c.Name, columns)
+	return err
+}
+
+// trimTrailingColumns drops the trailing columns that have neither a name nor a value in the first record. Spreadsheets
+// write such trailing separators.
+func trimTrailingColumns(columns, below []string) []string {
+	end := len(columns)
+	for end > 1 && columns[end-1] == "" {
+		end--
+	}
+	if len(below) > end && slices.ContainsFunc(below[end:], tabular.IsNonBlank) {
+		return columns // The first line may be a title above the header.
+	}
+	return columns[:end]
+}
+
+// checkNames rejects a header that shows that the file is not plain CSV.
+func checkNames(file string, columns []string) error {
+	if strings.HasPrefix(columns[0], "sep=") {
+		return fmt.Errorf("%s:1: the line %s is a spreadsheet directive; delete it so that the header comes first", file, tabular.Excerpt(columns[0]))
+	}
+	if strings.HasPrefix(columns[0], `{"`) || strings.HasPrefix(columns[0], `[{"`) {
+		return fmt.Errorf("%s contains JSON, not CSV; rename it to end in .json or .jsonl", file)
+	}
+	for _, column := range columns {
+		switch {
+		case strings.Contains(column, "\x00"):
+			return fmt.Errorf("%s is not a text file; export it as UTF-8 CSV", file)
+		case strings.Contains(column, "\r"):
+			return fmt.Errorf("%s: the lines end in a bare carriage return; save the file with Unix or Windows line endings", file)
+		}
+	}
+	return nil
+}

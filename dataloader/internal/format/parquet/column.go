@@ -1,0 +1,441 @@
+package parquet
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/sparse"
+)
+
+// columnReader decodes the values of one column to 64-bit words: the bits of a feature, a class index, or the values of
+// a category's terms. Each dictionary entry is converted once per row group, however many records use it.
+type columnReader struct {
+	index     int // index in the header
+	leaf      *parquet.Column
+	logical   format.LogicalTypeValue // nil for plain numbers and bytes
+	edition   edition.Edition
+	width     int  // words per value
+	isFeature bool // The word holds the bits of a float32.
+	isVector  bool // Each word holds the float32 bits of one list element.
+	// isOptional means that a value may be missing. Its word then holds the bits of NaN.
+	isOptional bool
+	layout     *tabular.Layout // nil if the conversion does not depend on it
+	// convert computes the words of a value. An error means that the value is invalid.
+	convert func(v *parquet.Value, words []uint64) error
+	lists   [][]uint64 // indexed by the word, if values convert to a variable number of words
+	strings []string   // indexed by the word, if the column is read as strings
+	words   []uint64   // output of the last readWords
+	invalid []invalidValue
+	done    int // rows of words that are complete
+
+	constant *tabular.Constant // set instead of leaf for a column that the file does not store
+	elements *listElements     // set for a list column, whose pages it reads
+
+	stored chunk // the column chunk of the current row group
+	pages  *parquet.FilePages
+	page   parquet.Page // nil before the first page
+	left   int          // unread values in the current page
+	unread int64        // values in later pages
+	// The rest of the current page is in one of three forms.
+	entries []int32 // dictionary indexes
+	numbers []byte  // packed little-endian numbers
+	others  parquet.ValueReader
+
+	dictionary parquet.Dictionary
+	converted  []uint64      // words of each dictionary entry
+	known      []bool        // which entries have been converted
+	cache      tabular.Cache // for values that are not in a dictionary
+	bits       [tabular.BlockRows]uint64
+
+	values  []parquet.Value
+	scratch []byte
+}
+
+// invalidValue is a value that could not be converted, with its row in the output of readWords.
+type invalidValue struct {
+	row int
+	err error
+}
+
+// setLeaf sets the leaf column to read and determines its logical type.
+func (c *columnReader) setLeaf(r *Reader, leaf *parquet.Column) {
+	c.layout, c.leaf, c.edition = &r.Layout, leaf, r.Edition
+	if logical := leaf.Type().LogicalType(); logical != nil {
+		c.logical = logical.Value
+	} else if leaf.Type().Kind() == parquet.FixedLenByteArray && leaf.Type().Length() == 2 {
+		c.logical = r.float16Type(leaf.Index())
+	}
+}
+
+// float16Type returns the logical type of a leaf column if it is Float16, or else nil. The library does not report that
+// type (parquet-go v0.32, schemaElementTypeOf).
+func (r *Reader) float16Type(leaf int) format.LogicalTypeValue {
+	for _, element := range r.file.Metadata().Schema {
+		if !element.Type.Valid { // a group
+			continue
+		}
+		if set, ok := element.LogicalType.Value.(*format.Float16Type); ok && leaf == 0 {
+			return set
+		}
+		leaf--
+	}
+	return nil
+}
+
+func (c *columnReader) metadata(r *Reader) *format.ColumnMetaData {
+	return &r.stored.RowGroups[r.group].Columns[c.leaf.Index()].MetaData
+}
+
+// load reads the column chunk of the current row group and validates its page headers. It returns the memory needed to
+// decode it.
+func (c *columnReader) load(r *Reader) (decoded int64, err error) {
+	defer recoverCorruption(&err)
+	if c.elements != nil {
+		c.elements.rows = r.left
+		return c.elements.load(r)
+	}
+	first, size, err := chunkRange(c.metadata(r), r.in.Size())
+	if err != nil {
+		return 0, err
+	}
+	c.stored.offset, c.stored.data = first, sparse.Resize(c.stored.data, int(size))
+	if _, err := r.in.ReadAt(c.stored.data, first); err != nil && !errors.Is(err, io.EOF) {
+		return 0, err
+	}
+	entryBytes := int64(8*c.width + 1)
+	if r.Categories.HasLists() && !c.isFeature {
+		entryBytes += listBytes
+	}
+	c.unread, decoded, err = c.stored.checkPages(entryBytes)
+	if err != nil && c.stored.omittedBytes() > 0 {
+		rest := make([]byte, c.stored.omittedBytes())
+		if n, _ := r.in.ReadAt(rest, first+size); n == len(rest) { // Otherwise keep the first error.
+			c.stored.data = append(c.stored.data, rest...)
+			c.unread, decoded, err = c.stored.checkPages(entryBytes)
+		}
+	}
+	if err != nil {
+		return 0, err
+	}
+	if codec := c.metadata(r).Codec; isLZ4(codec) {
+		if err := c.stored.inflate(codec == format.Lz4, r.checkMemory); err != nil {
+			return 0, err
+		}
+		decoded += int64(len(c.stored.data))
+	}
+	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.stored.data)) // Repairs may have enlarged the chunk.
+	// A list column has one value per element, and one for each empty list.
+	if isList := c.leaf.MaxRepetitionLevel() > 0; c.unread != r.left && !(isList && c.unread > r.left) {
+		return 0, fmt.Errorf("corrupt Parquet file: the row group has %d rows, but the column has %d values", r.left, c.unread)
+	}
+	column, ok := r.file.RowGroups()[r.group].ColumnChunks()[c.leaf.Index()].(*parquet.FileColumnChunk)
+	if !ok {
+		return 0, errors.New("the column is not in the file")
+	}
+	c.release()
+	c.pages = column.PagesFrom(&c.stored)
+	c.clearRetained()
+	return decoded, nil
+}
+
+// listBytes is the approximate memory of a short entry in columnReader.lists.
+const listBytes = 48
+
+// maxRetained limits the lists or strings that a column retains for repeated values, in addition to those of its
+// dictionary.
+const maxRetained = 1 << 16
+
+// clearRetained drops the retained lists or strings, and the cached words that index them.
+func (c *columnReader) clearRetained() {
+	if c.lists != nil || c.strings != nil {
+		c.lists, c.strings, c.cache = c.lists[:0], c.strings[:0], tabular.Cache{}
+		clear(c.known)
+	}
+}
+
+// release returns the memory of the current page to the library.
+func (c *columnReader) release() {
+	if c.page != nil {
+		parquet.Release(c.page)
+	}
+	c.page, c.left, c.entries, c.numbers, c.others = nil, 0, nil, nil, nil
+}
+
+// readWords decodes the next rows into c.words and lists invalid values in c.invalid. An error means that the file is
+// corrupt after the first c.done rows.
+func (c *columnReader) readWords(rows int) (err error) {
+	defer recoverCorruption(&err)
+	if c.elements != nil {
+		return c.readLists(rows)
+	}
+	if len(c.strings) > maxRetained || len(c.lists) > maxRetained+len(c.known) {
+		c.clearRetained()
+	}
+	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
+	if c.constant != nil {
+		c.readConstant(rows)
+	}
+	for c.done < rows {
+		for c.left == 0 {
+			if err := c.nextPage(); err != nil {
+				return err
+			}
+		}
+		if c.entries == nil && c.cache.Keys == nil {
+			c.cache = tabular.NewCache(c.width)
+		}
+		n := min(c.left, rows-c.done)
+		words := c.words[c.done*c.width : (c.done+n)*c.width]
+		switch {
+		case c.entries != nil:
+			c.readEntries(words, c.entries[:n])
+			c.entries = c.entries[n:]
+		case c.numbers != nil:
+			c.readNumbers(words, n)
+		default:
+			if err := c.readOthers(words, n); err != nil {
+				return err
+			}
+		}
+		c.left -= n
+		c.done += n
+	}
+	return nil
+}
+
+// reject marks the value at an offset from c.done as invalid.
+func (c *columnReader) reject(index int, err error) {
+	c.invalid = append(c.invalid, invalidValue{c.done + index, err})
+	clear(c.words[(c.done+index)*c.width:][:c.width])
+}
+
+func (c *columnReader) nextPage() error {
+	c.release()
+	page, err := c.pages.ReadPage()
+	if err != nil {
+		return fmt.Errorf("the file is damaged: %w", err)
+	}
+	c.page, c.left = page, int(page.NumValues())
+	c.unread -= page.NumValues()
+	switch dictionary := page.Dictionary(); {
+	case dictionary != nil:
+		c.useDictionary(dictionary)
+		data := page.Data()
+		c.entries = data.Int32()
+		if page.NumNulls() > 0 {
+			c.entries = withNulls(c.entries, page.DefinitionLevels(), byte(c.leaf.MaxDefinitionLevel()), int32(dictionary.Len()))
+		}
+	case page.NumNulls() == 0 && numberBytes(c.leaf.Type().Kind()) > 0:
+		data := page.Data()
+		c.numbers, _ = data.Data()
+	default:
+		c.others = page.Values()
+	}
+	return nil
+}
+
+// useDictionary allocates words for the entries of a dictionary, plus a final entry for null.
+func (c *columnReader) useDictionary(dictionary parquet.Dictionary) {
+	if c.dictionary == dictionary {
+		return
+	}
+	c.dictionary = dictionary
+	c.converted = sparse.Resize(c.converted, (dictionary.Len()+1)*c.width)
+	c.known = sparse.Resize(c.known, dictionary.Len()+1)
+	clear(c.known)
+}
+
+// withNulls expands entries to one per definition level, inserting missing for each null.
+func withNulls(entries []int32, levels []byte, present byte, missing int32) []int32 {
+	all := make([]int32, len(levels))
+	for i, level := range levels {
+		all[i] = missing
+		if level == present {
+			all[i], entries = entries[0], entries[1:]
+		}
+	}
+	return all
+}
+
+// readEntries decodes dictionary indexes, converting each entry on first use.
+func (c *columnReader) readEntries(words []uint64, entries []int32) {
+	for i, entry := range entries {
+		if !c.known[entry] {
+			var v parquet.Value
+			if int(entry) < c.dictionary.Len() {
+				v = c.dictionary.Index(entry)
+			}
+			if err := c.convert(&v, c.converted[int(entry)*c.width:][:c.width]); err != nil {
+				c.reject(i, err)
+				continue
+			}
+			c.known[entry] = true
+		}
+	}
+	if c.width == 1 {
+		for i, entry := range entries {
+			words[i] = c.converted[entry]
+		}
+		return
+	}
+	for i, entry := range entries {
+		copy(words[i*c.width:(i+1)*c.width], c.converted[int(entry)*c.width:])
+	}
+}
+
+// numberBytes returns the stored size of a numeric kind, or 0 for other kinds.
+func numberBytes(kind parquet.Kind) int {
+	switch kind {
+	case parquet.Int32, parquet.Float:
+		return 4
+	case parquet.Int64, parquet.Double:
+		return 8
+	}
+	return 0
+}
+
+// readNumbers decodes rows of a page of packed numbers.
+func (c *columnReader) readNumbers(words []uint64, rows int) {
+	kind := c.leaf.Type().Kind()
+	size := numberBytes(kind)
+	data := c.numbers[:rows*size]
+	c.numbers = c.numbers[rows*size:]
+	if c.isFeature && c.isPlain() && !c.layout.Markers.HasNumbers() {
+		for index := 0; index < rows; index++ {
+			read, err := plainFeatures(words[index:], data[index*size:], kind, c.isUnsigned())
+			if index += read; err != nil && !c.isAllowedMissing(words[index]) {
+				c.reject(index, err)
+			}
+		}
+		return
+	}
+	numbers := c.bits[:rows]
+	if size == 4 {
+		for i := range numbers {
+			numbers[i] = uint64(binary.LittleEndian.Uint32(data[4*i:]))
+		}
+	} else {
+		for i := range numbers {
+			numbers[i] = binary.LittleEndian.Uint64(data[8*i:])
+		}
+	}
+	seen := c.cache.Keys
+	var single *[tabular.CacheSlots]uint64 // the cache's words, in the common case of one word per value
+	if c.width == 1 {
+		single = (*[tabular.CacheSlots]uint64)(c.cache.Words)
+	}
+	for i, number := range numbers {
+		if entry := tabular.SlotOf(number); single != nil && seen[entry] == number {
+			words[i] = single[entry]
+			continue
+		}
+		known, ok := c.cache.Find(number, nil)
+		if !ok {
+			v := numberValue(kind, number)
+			if err := c.convert(&v, known); err != nil {
+				c.cache.Invalidate(number)
+				c.reject(i, err)
+				continue
+			}
+			c.cache.Store(number, nil)
+		}
+		copy(words[i*c.width:(i+1)*c.width], known)
+	}
+}
+
+// plainFeatures is the fast path of columnReader.number for numbers without a logical type other than integer. It stops
+// at the first invalid value and returns its index.
+func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool) (read int, err error) {
+	for i := range words {
+		var x float32
+		switch kind {
+		case parquet.Int32:
+			if v := binary.LittleEndian.Uint32(data[4*i:]); unsigned {
+				x = float32(v)
+			} else {
+				x = float32(int32(v))
+			}
+		case parquet.Int64:
+			if v := binary.LittleEndian.Uint64(data[8*i:]); unsigned {
+				x = float32(v)
+			} else {
+				x = float32(int64(v))
+			}
+		case parquet.Float:
+			x, err = tabular.Finite(float64(math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))))
+		default:
+			x, err = tabular.Finite(math.Float64frombits(binary.LittleEndian.Uint64(data[8*i:])))
+		}
+		if words[i] = uint64(math.Float32bits(x)); err != nil {
+			return i, err
+		}
+	}
+	return len(words), nil
+}
+
+// isAllowedMissing reports whether word is a missing number in an optional column.
+func (c *columnReader) isAllowedMissing(word uint64) bool {
+	return c.isOptional && math.IsNaN(float64(math.Float32frombits(uint32(word))))
+}
+
+// readOthers decodes rows of a page that has strings, nulls or an uncommon type.
+func (c *columnReader) readOthers(words []uint64, rows int) error {
+	c.values = sparse.Resize(c.values, rows)
+	for read := 0; read < rows; {
+		n, end := c.others.ReadValues(c.values[:rows-read])
+		for i := range c.values[:n] {
+			if err := c.convertCached(&c.values[i], words[read*c.width:(read+1)*c.width]); err != nil {
+				c.reject(read, err)
+			}
+			read++
+		}
+		if end != nil && read < rows { // The last values are returned together with io.EOF.
+			return fmt.Errorf("the file is damaged: %w", end)
+		}
+	}
+	return nil
+}
+
+// convertCached is convert with a cache.
+func (c *columnReader) convertCached(v *parquet.Value, words []uint64) error {
+	number, text, common := cacheKey(v)
+	if !common {
+		return c.convert(v, words)
+	}
+	known, ok := c.cache.Find(number, text)
+	if !ok {
+		if err := c.convert(v, known); err != nil {
+			c.cache.Invalidate(number)
+			return err
+		}
+		c.cache.Store(number, text)
+	}
+	copy(words, known)
+	return nil
+}
+
+// readConstant fills the words of the next rows of a constant column.
+func (c *columnReader) readConstant(rows int) {
+	var value parquet.Value
+	if c.constant.Value != "" {
+		value = parquet.ByteArrayValue([]byte(c.constant.Value))
+	}
+	if c.isFeature && c.constant.Storage == tabular.StoreBoolean && !value.IsNull() {
+		value = parquet.BooleanValue(c.constant.Value == "true")
+	}
+	err := c.convert(&value, c.words[:c.width])
+	for row := range rows {
+		if copy(c.words[row*c.width:], c.words[:c.width]); err != nil {
+			c.reject(row, err)
+		}
+	}
+	c.done = rows
+}

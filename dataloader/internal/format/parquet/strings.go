@@ -1,0 +1,104 @@
+package parquet
+
+import (
+	"slices"
+
+	"github.com/parquet-go/parquet-go"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+)
+
+// stringRows buffers a block of rows for ReadStrings. The words of each column index its strings.
+type stringRows struct {
+	rows, next int
+	fields     []string
+	vectors    map[int][]int // columns of a vector's elements, by the vector's column
+}
+
+// ReadStrings implements tabular.Reader. Lists are joined as in a CSV file. Nested columns are empty, or an error if
+// the projection includes them.
+func (r *Reader) ReadStrings() ([]string, error) {
+	t := r.stringRows
+	if t == nil {
+		t = &stringRows{fields: make([]string, len(r.Header))}
+		r.stringRows = t
+		for index, part := range r.Elements {
+			if t.vectors == nil {
+				t.vectors = make(map[int][]int)
+			}
+			t.vectors[part.Column] = tabular.SetElementColumn(t.vectors[part.Column], part.Index, index)
+		}
+		for index, column := range r.file.Root().Columns() {
+			repeated, _, err := listShape(column)
+			switch {
+			case err != nil:
+				r.NoteShape(index, tabular.Nested)
+			case repeated != nil:
+				r.NoteShape(index, tabular.List)
+			}
+			if slices.Contains(r.Projection, index) || t.vectors[index] != nil || r.Projection == nil && err == nil {
+				r.Features = append(r.Features, index)
+			}
+		}
+		for i := range r.Constants {
+			if index := len(r.file.Root().Columns()) + i; r.Projection == nil || slices.Contains(r.Projection, index) {
+				r.Features = append(r.Features, index)
+			}
+		}
+	}
+	if t.next == t.rows {
+		if err := r.fillStringRows(t); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range r.numbers {
+		t.fields[c.index] = c.strings[c.words[t.next]]
+	}
+	t.next++
+	for vector, indexes := range t.vectors {
+		if err := tabular.SplitVector(t.fields, t.fields[vector], indexes); err != nil {
+			return nil, r.WrapError(vector, err)
+		}
+	}
+	return t.fields, nil
+}
+
+// WrapError implements tabular.Reader.
+func (r *Reader) WrapError(column int, err error) error {
+	row := r.row - int64(r.stringRows.rows-r.stringRows.next) - 1 // r.row is the end of the buffered block.
+	return &tabular.RecordError{Err: r.errorAt(column, row, err)}
+}
+
+func (r *Reader) fillStringRows(t *stringRows) error {
+	for r.left == 0 {
+		if err := r.nextGroup(); err != nil {
+			return err
+		}
+	}
+	t.rows, t.next = int(min(r.left, tabular.BlockRows)), 0
+	for _, c := range r.numbers {
+		if err := c.readWords(t.rows); err != nil {
+			return r.errorAt(c.index, r.row+int64(c.done), err)
+		}
+		if len(c.invalid) > 0 { // Only an oversized list has no string form.
+			return r.errorAt(c.index, r.row+int64(c.invalid[0].row), c.invalid[0].err)
+		}
+	}
+	r.left -= int64(t.rows)
+	r.row += int64(t.rows)
+	return nil
+}
+
+// decodeAsStrings makes c convert values to indexes into c.strings.
+func (c *columnReader) decodeAsStrings() {
+	c.isFeature = false
+	c.convert = func(v *parquet.Value, words []uint64) error {
+		words[0] = uint64(len(c.strings))
+		if c.layout != nil && c.layout.Exact {
+			c.strings = append(c.strings, c.exactText(v))
+			return nil
+		}
+		c.strings = append(c.strings, c.text(v))
+		return nil
+	}
+}

@@ -1,0 +1,121 @@
+package tabular
+
+import (
+	"errors"
+	"io"
+	"slices"
+)
+
+// BlockRows is the number of records that are decoded together: enough to amortize the call, and few enough to stay in
+// the CPU cache.
+const BlockRows = 512
+
+// Block holds consecutive decoded records of a file in row-major order.
+type Block struct {
+	Rows     int
+	Features []float32 // Rows × len(Layout.Features)
+	Keys     []uint64  // the keys of each category of each record
+	Counts   []uint32  // number of keys per category and record; empty if that is always one
+	Classes  []int32   // class indexes from Layout.Classify; empty if the label is numeric
+}
+
+// Filter removes, in place, the records for which keep returns false.
+func (b *Block) Filter(keep func(row int) bool) {
+	if b.Rows == 0 {
+		return
+	}
+	width, numCounts, numClasses := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows
+	numKeys := len(b.Keys) / b.Rows
+	kept, from, to := 0, 0, 0 // records kept; read and write offsets in Keys
+	for row := range b.Rows {
+		if numCounts > 0 {
+			numKeys = 0
+			for _, n := range b.Counts[row*numCounts : (row+1)*numCounts] {
+				numKeys += int(n)
+			}
+		}
+		if keep(row) {
+			if kept < row {
+				copyRow(b.Features, kept, row, width)
+				copyRow(b.Counts, kept, row, numCounts)
+				copyRow(b.Classes, kept, row, numClasses)
+				copy(b.Keys[to:to+numKeys], b.Keys[from:])
+			}
+			kept++
+			to += numKeys
+		}
+		from += numKeys
+	}
+	b.Rows, b.Features, b.Keys = kept, b.Features[:kept*width], b.Keys[:to]
+	b.Counts, b.Classes = b.Counts[:kept*numCounts], b.Classes[:kept*numClasses]
+}
+
+// copyRow copies row from over row to.
+func copyRow[T any](values []T, to, from, width int) {
+	copy(values[to*width:(to+1)*width], values[from*width:])
+}
+
+// BlockReader adapts a RecordReader to the Reader interface.
+type BlockReader struct {
+	RecordReader
+	label string // label of the previous record, cached together with its class
+	class int32
+	count int64 // records read so far, including skipped ones
+	done  bool
+}
+
+// WrapError implements Reader.
+func (r *BlockReader) WrapError(column int, err error) error {
+	if column >= len(r.Columns().Header) { // No record has named a column yet.
+		return r.Errorf(column, "%w", err)
+	}
+	return r.Errorf(column, "column %s: %w", r.Columns().Header[column], err)
+}
+
+// ReadBlock implements Reader.
+func (r *BlockReader) ReadBlock(b *Block) error {
+	l := r.Columns()
+	width := len(l.Features)
+	b.Rows, b.Features, b.Keys, b.Classes = 0, slices.Grow(b.Features[:0], BlockRows*width), b.Keys[:0], b.Classes[:0]
+	b.Counts = b.Counts[:0]
+	hasLists := l.Categories.HasLists()
+	for !r.done && b.Rows < BlockRows {
+		b.Features = b.Features[:(b.Rows+1)*width]
+		label, err := r.ReadRecord(b.Features[b.Rows*width:])
+		if errors.Is(err, io.EOF) {
+			r.done, b.Features = true, b.Features[:b.Rows*width]
+			break
+		}
+		r.count++
+		if err != nil {
+			if err := l.Bad.Skip(r.count-1, err); err != nil {
+				return err
+			}
+			b.Features = b.Features[:b.Rows*width]
+			continue
+		}
+		if l.Label >= 0 {
+			if label != r.label || label == "" {
+				class, err := l.Classify(label)
+				if err != nil {
+					if err := l.Bad.Skip(r.count-1, r.Errorf(l.Label, "column %s: %w", l.Header[l.Label], err)); err != nil {
+						return err
+					}
+					b.Features = b.Features[:b.Rows*width]
+					continue
+				}
+				r.label, r.class = label, class
+			}
+			b.Classes = append(b.Classes, r.class)
+		}
+		b.Keys = append(b.Keys, l.Keys...)
+		if hasLists {
+			b.Counts = l.Categories.AppendCounts(b.Counts)
+		}
+		b.Rows++
+	}
+	if b.Rows == 0 {
+		return io.EOF
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package tabular
+
+import "unsafe"
+
+// Cache is a direct-mapped cache from a column's recent values to their decoded 64-bit words. Most columns repeat a few
+// thousand values. Values that map to the same slot evict each other, so the size is fixed and there is no eviction
+// order to maintain.
+type Cache struct {
+	width   int
+	Keys    *[CacheSlots]uint64 // each slot's number, or the hash of its string
+	strings []string
+	Words   []uint64 // width words per slot
+}
+
+// CacheSlots is the number of slots in a Cache. It must match the shift in SlotOf.
+const CacheSlots = 1 << 12
+
+// NewCache returns an empty cache that stores width words per value.
+func NewCache(width int) Cache {
+	m := Cache{width: width, Keys: new([CacheSlots]uint64), strings: make([]string, CacheSlots), Words: make([]uint64, CacheSlots*width)}
+	// A slot is empty if its key maps to another slot. The zero key does so in every slot but its own.
+	m.Keys[SlotOf(0)] = 1
+	return m
+}
+
+// SlotOf returns the slot of a key, by Fibonacci hashing.
+func SlotOf(number uint64) uint64 {
+	const golden = 0x9e3779b97f4a7c15
+	return number * golden >> 52
+}
+
+// Find returns the words in the value's slot, and whether they belong to that value. On a miss, the caller fills them
+// in and calls Store, or calls Invalidate if that fails.
+func (m *Cache) Find(number uint64, text []byte) (words []uint64, found bool) {
+	slot := SlotOf(number)
+	return m.Words[int(slot)*m.width:][:m.width], m.Keys[slot] == number && m.strings[slot] == string(text)
+}
+
+// Store assigns the value's slot to it.
+func (m *Cache) Store(number uint64, text []byte) {
+	slot := SlotOf(number)
+	m.Keys[slot], m.strings[slot] = number, string(text)
+}
+
+// Invalidate empties the slot of a key, after its words were partly overwritten.
+func (m *Cache) Invalidate(number uint64) {
+	slot := SlotOf(number)
+	m.Keys[slot], m.strings[slot] = 0, ""
+	if slot == SlotOf(0) {
+		m.Keys[slot] = 1
+	}
+}
+
+// stringBytes returns the memory of a string without copying it. The caller must not modify it.
+func stringBytes(text string) []byte { return unsafe.Slice(unsafe.StringData(text), len(text)) }

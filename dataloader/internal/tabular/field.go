@@ -1,0 +1,60 @@
+package tabular
+
+// Storage is the type in which a typed format stores a column.
+type Storage string
+
+// The storage types. A numeric column is stored as text if no other type preserves its notation, as with 007, or 1.5
+// next to 1.50.
+const (
+	StoreText    Storage = "text"
+	StoreInteger Storage = "integer" // int64
+	StoreNumber  Storage = "number"  // float64
+	StoreSingle  Storage = "single"  // float32
+	StoreBoolean Storage = "boolean"
+	StoreDecimal Storage = "decimal" // a fixed number of decimal places
+	StoreDate    Storage = "date"
+	StoreTime    Storage = "time" // a date with a time of day
+)
+
+// Field is the name and type of a column, as a Source reports it.
+type Field struct {
+	Name    string  `json:"name"`
+	Storage Storage `json:"storage"`
+	// Decimals is the number of decimal places of a StoreDecimal, or of the seconds of a StoreTime (3, 6 or 9).
+	Decimals int `json:"decimals,omitempty"`
+	// Instant means that a StoreTime is an absolute instant rather than a local time without a zone.
+	Instant bool `json:"instant,omitempty"`
+	// Quantity means that all values are numbers, regardless of how they are stored.
+	Quantity bool `json:"quantity,omitempty"`
+}
+
+// FileOptions records what was determined about one file, so that every reader of a dataset gets the same records. A
+// file without any is read as in editions 1 and 2.
+type FileOptions struct {
+	// Format is set if the file's name does not identify it, as for a ZIP archive.
+	Format string `json:"format,omitempty"`
+	Sheet  string `json:"sheet,omitempty"`
+	// Separator is empty if the header determines it.
+	Separator string `json:"separator,omitempty"`
+	SkipLines int    `json:"skip_lines,omitempty"`
+	// CarriageReturns means that lines end in a carriage return alone.
+	CarriageReturns bool `json:"carriage_returns,omitempty"`
+	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.
+	DecimalComma []int `json:"decimal_comma,omitempty"`
+	DecimalPoint []int `json:"decimal_point,omitempty"`
+	// Constants are appended to every record, unless the file has a column of the same name.
+	Constants []Constant `json:"constants,omitempty"`
+	// Schema lists the columns of the Delta Lake table to which the file belongs. Only Prepare uses it.
+	Schema []Field `json:"-"`
+}
+
+// Constant is a column that a file does not store: a partition column, or one that only other files have.
+type Constant struct {
+	// Field has no Storage if the files that store the column determine it.
+	Field
+	// Value is empty if it is missing.
+	Value string `json:"value,omitempty"`
+}
+
+// LocalTimeLayout is the layout of a time without a zone.
+const LocalTimeLayout = "2006-01-02 15:04:05.999999999"

@@ -1,0 +1,104 @@
+package tabular
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
+)
+
+// ColumnTraits records what kinds of values a categorical column contains. If it has only numbers and times,
+// placeholders such as "?" denote missing values; among words they are ordinary values.
+type ColumnTraits struct {
+	HasWords          bool
+	HasCode, HasEmpty bool // The column contains model.AmbiguousMarker; it contains an empty field.
+}
+
+func (s *ColumnTraits) add(text string, markers *model.Markers) {
+	s.HasCode, s.HasEmpty = s.HasCode || text == model.AmbiguousMarker, s.HasEmpty || text == ""
+	if s.HasWords {
+		return
+	}
+	text = strings.TrimSpace(text)
+	s.HasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
+}
+
+// Number is like ParseNumber, but also accepts currency amounts and recognizes missing-value markers.
+func (l *Layout) Number(field string) (float32, error) {
+	v, err := ParseNumber(field)
+	if err != nil && err != ErrMissing && l.Markers.Missing(strings.TrimSpace(field), true) {
+		return MissingNumber, ErrMissing
+	}
+	if err != nil && l.Rules.Edition.Has(edition.Amounts) {
+		if number := model.Amount(field); number != "" {
+			return ParseNumber(number)
+		}
+	}
+	if invalid, ok := err.(*ValueError); ok && invalid.Advice != "" && l.Requested == nil {
+		invalid.Advice += l.DecimalAdvice()
+	}
+	return v, err
+}
+
+// DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's
+// format has one.
+func (l *Layout) DecimalAdvice() string {
+	if l.Transcoder == nil || !l.Edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
+		return ""
+	}
+	return `, or set read: {decimal: ","} for 1.234,5 or read: {thousands: ","} for 1,234.5`
+}
+
+// MaskSentinels replaces numeric missing-value markers, such as -999, with NaN. It returns the index of the first such
+// feature that is not optional, or -1.
+func (l *Layout) MaskSentinels(numbers []float32) int {
+	if !l.Markers.HasNumbers() {
+		return -1
+	}
+	for i, x := range numbers {
+		if !l.Markers.MissingNumber(x) {
+			continue
+		}
+		if numbers[i] = MissingNumber; !l.IsAllowedMissing(i, MissingNumber) {
+			return i
+		}
+	}
+	return -1
+}
+
+// SetCategory passes the field of categorical column i to the categories.
+func (l *Layout) SetCategory(i int, field string) error {
+	if l.Traits != nil {
+		l.Traits[i].add(field, &l.Markers)
+	}
+	return l.Categories.Set(i, field)
+}
+
+// checkLabel rejects a label that denotes a missing value, unless it is one of Classes.
+func (l *Layout) checkLabel(text string) error {
+	if l.Markers.Ordinary(text) {
+		return nil
+	}
+	reason := ErrUnlabeled
+	switch {
+	case text == "":
+		return ErrUnlabeled
+	case l.Markers.Missing(text, false):
+	case (l.Threshold != nil || l.NumericLabels) && l.Markers.Placeholder(text):
+		reason = ErrPlaceholder
+	default:
+		return nil
+	}
+	if slices.Contains(l.Classes, text) {
+		return nil
+	}
+	return fmt.Errorf("%s is read as a missing value: %w", Excerpt(text), reason)
+}
+
+// ErrUnlabeled is the error for a record without a label.
+var ErrUnlabeled error = &ValueError{"the label is empty", ""}
+
+// ErrPlaceholder is ErrUnlabeled for a placeholder, such as "?", among labels that are numbers or times.
+var ErrPlaceholder = fmt.Errorf("%w", ErrUnlabeled)

@@ -1,0 +1,156 @@
+package tabular
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/weir-ml/weir/model"
+)
+
+// LineReader reads text with one record per line. It implements RowSource.
+type LineReader struct {
+	Name       string // file name, for messages
+	in         *bufio.Reader
+	LineNumber int    // 1-based number of the current line
+	Line       string // the current line, trimmed and not empty
+	long       []byte // buffer for a line that does not fit in the buffer of in
+}
+
+// NewLineReader returns a reader that is positioned before the first line.
+func NewLineReader(name string, content io.Reader) LineReader {
+	return LineReader{Name: name, in: bufio.NewReaderSize(content, BufferBytes)}
+}
+
+// Position returns the file name and the current line number.
+func (l *LineReader) Position() string { return fmt.Sprintf("%s:%d", l.Name, l.LineNumber) }
+
+// Next advances to the next non-empty line.
+func (l *LineReader) Next() error {
+	for {
+		line, err := l.read()
+		if errors.Is(err, io.EOF) && len(line) == 0 {
+			return io.EOF
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
+			return fmt.Errorf("%s, after line %d: %w", l.Name, l.LineNumber, err)
+		}
+		l.LineNumber++
+		if l.Line = strings.TrimSpace(string(line)); l.Line != "" {
+			return nil
+		}
+	}
+}
+
+// read returns a line with its terminator, valid until the next call. It returns the last line together with io.EOF.
+func (l *LineReader) read() ([]byte, error) {
+	line, err := l.in.ReadSlice('\n')
+	if !errors.Is(err, bufio.ErrBufferFull) {
+		return line, err
+	}
+	l.long = l.long[:0]
+	for errors.Is(err, bufio.ErrBufferFull) {
+		if l.long = append(l.long, line...); len(l.long) > MaxRecordBytes {
+			return nil, fmt.Errorf("the line is longer than %d MiB; each line must contain one record", MaxRecordBytes>>20)
+		}
+		line, err = l.in.ReadSlice('\n')
+	}
+	l.long = append(l.long, line...)
+	return l.long, err
+}
+
+// BufferBytes is the initial size of a read buffer. A buffer may grow if a record needs more.
+const BufferBytes = 64 << 10
+
+// CutCompression splits a trailing .gz or .zst from a file name.
+func CutCompression(name string) (bare, compression string) {
+	for _, extension := range []string{".gz", ".zst"} {
+		if bare, found := strings.CutSuffix(name, extension); found {
+			return bare, extension
+		}
+	}
+	return name, ""
+}
+
+// ArrayFile streams a file whose header declares a number of fixed-size records, as in the NPY and IDX formats.
+type ArrayFile struct {
+	Name    string
+	Content *bufio.Reader
+	Records int
+}
+
+// ReadError wraps an error from reading the named part of the file. It reports an early EOF as truncation.
+func (a *ArrayFile) ReadError(err error, what string) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%s is truncated in %s; copy or download the file again", a.Name, what)
+	}
+	return fmt.Errorf("%s, in %s: %w", a.Name, what, err)
+}
+
+// ReadInto fills dst with the next record, whose index is record. After the last record it returns io.EOF, or an error
+// if the file has trailing data.
+func (a *ArrayFile) ReadInto(dst []byte, record int) error {
+	if record < a.Records {
+		if _, err := io.ReadFull(a.Content, dst); err != nil {
+			return a.ReadError(err, fmt.Sprintf("record %d of %d", record, a.Records))
+		}
+		return nil
+	}
+	switch _, err := a.Content.ReadByte(); {
+	case err == nil:
+		return fmt.Errorf("%s has extra data after the %d records that its header declares", a.Name, a.Records)
+	case !errors.Is(err, io.EOF):
+		return a.ReadError(err, "its end")
+	}
+	return io.EOF
+}
+
+// Transcoder converts fields that are not valid UTF-8 with model.DecodeText; spreadsheets on Windows write such files.
+// Each field is converted independently, so the result does not depend on what was read before, and files that mix
+// encodings work too.
+type Transcoder struct {
+	FirstLine int // line of the first converted field, or 0
+}
+
+// Convert converts, in place, the fields of a record that starts on the given line.
+func (f *Transcoder) Convert(fields []string, line int) {
+	for i, field := range fields {
+		if utf8.ValidString(field) {
+			continue
+		}
+		if fields[i] = model.DecodeText(field); f.FirstLine == 0 {
+			f.FirstLine = line
+		}
+	}
+}
+
+// ToUTF8 strips the byte order mark that spreadsheets write, and converts UTF-16, with or without that mark, to UTF-8.
+func ToUTF8(content *bufio.Reader) io.Reader {
+	const mark = "\ufeff"
+	first, _ := content.Peek(4) // The next read returns the error again.
+	endian, isWide := unicode.LittleEndian, false
+	switch {
+	case bytes.HasPrefix(first, []byte(mark)):
+		_, _ = content.Discard(len(mark)) // The bytes are buffered, so this cannot fail.
+	case bytes.HasPrefix(first, []byte{0xff, 0xfe}):
+		isWide = true
+	case bytes.HasPrefix(first, []byte{0xfe, 0xff}):
+		endian, isWide = unicode.BigEndian, true
+	case len(first) == 4 && !slices.Contains(first, 0): // the common case: not UTF-16
+	case len(first) == 4 && first[0] != 0 && first[1] == 0 && first[2] != 0 && first[3] == 0:
+		isWide = true
+	case len(first) == 4 && first[0] == 0 && first[1] != 0 && first[2] == 0 && first[3] != 0:
+		endian, isWide = unicode.BigEndian, true
+	}
+	if isWide {
+		return unicode.UTF16(endian, unicode.UseBOM).NewDecoder().Reader(content)
+	}
+	return content
+}

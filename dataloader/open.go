@@ -1,0 +1,152 @@
+package dataloader
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"path"
+
+	"github.com/weir-ml/weir/dataloader/internal/archive"
+	"github.com/weir-ml/weir/dataloader/internal/dialect"
+	"github.com/weir-ml/weir/dataloader/internal/format/csv"
+	"github.com/weir-ml/weir/dataloader/internal/format/idx"
+	"github.com/weir-ml/weir/dataloader/internal/format/jsonl"
+	"github.com/weir-ml/weir/dataloader/internal/format/npy"
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/dataloader/internal/xlsx"
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+// payload is the table in a file: the file itself, or the one file of a ZIP archive.
+type payload struct {
+	name   string
+	format fileFormat
+	file   Input // for formats with random access
+
+	stream  io.Reader     // raw bytes, for the other formats
+	content *bufio.Reader // stream, decompressed
+	head    []byte        // the first bytes of content
+}
+
+// unzip opens the table in a ZIP archive.
+func unzip(p payload) (payload, error) {
+	member, err := archive.Open(p.file, p.file.Size(), func(name string) int {
+		if format, _ := FormatOf(name); format == formatZip || format == formatIDX {
+			return 0
+		}
+		return RankOf(name)
+	})
+	if err != nil {
+		return p, fmt.Errorf("%s: %w", p.name, err)
+	}
+	format, err := FormatOf(member.Name)
+	if err != nil {
+		return p, err
+	}
+	inner := payload{name: p.name + "/" + path.Base(member.Name), format: formatNamed(format), file: p.file}
+	if inner.format.is(randomAccess) {
+		var content []byte
+		content, err = archive.Load(member)
+		inner.file = memoryInput{bytes.NewReader(content)}
+	} else {
+		inner.stream, err = member.Open() // The reader holds no resources, so it need not be closed.
+	}
+	if err != nil {
+		return p, fmt.Errorf("%s: %w", p.name, err)
+	}
+	return inner, nil
+}
+
+type memoryInput struct{ *bytes.Reader }
+
+func (memoryInput) Close() error { return nil }
+
+// inBlocks adapts the result of a record reader's constructor.
+func inBlocks(r tabular.RecordReader, err error) (tabular.Reader, error) {
+	return &tabular.BlockReader{RecordReader: r}, err
+}
+
+// openStream returns the open function of a row format that needs nothing but the decompressed content of a file.
+func openStream(newReader func(name string, content io.Reader) (*tabular.RowReader, error)) func(*input, payload) (tabular.Reader, error) {
+	return func(in *input, p payload) (tabular.Reader, error) {
+		if p.format.is(textual) {
+			return inBlocks(newReader(p.name, in.DecodeText(p.content)))
+		}
+		return inBlocks(newReader(p.name, p.content))
+	}
+}
+
+func (in *input) openCSV(p payload) (tabular.Reader, error) {
+	return in.openDelimited(p.name, tabular.ToUTF8(p.content), false)
+}
+
+func (in *input) openJSON(p payload) (tabular.Reader, error) {
+	if hasExtension(p.name, ".json") || in.Edition.Has(edition.SniffedFiles) && jsonl.ArrayStart.Match(p.head) {
+		return inBlocks(jsonl.NewArrayReader(p.name, tabular.ToUTF8(p.content)), nil)
+	}
+	return inBlocks(jsonl.NewReader(p.name, in.DecodeText(p.content)), nil)
+}
+
+func (*input) openNPZ(p payload) (tabular.Reader, error) {
+	return inBlocks(npy.NewArchiveReader(p.name, p.file))
+}
+
+func (*input) openParquet(p payload) (tabular.Reader, error) {
+	return parquet.NewReader(p.name, p.file)
+}
+
+// openSheet returns a reader for a sheet of an Excel workbook.
+func (in *input) openSheet(p payload) (tabular.Reader, error) {
+	sheet, err := xlsx.Open(p.file, p.file.Size(), in.options.Sheet)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", p.name, err)
+	}
+	if in.sample != nil && sheet.Others != nil {
+		in.sample.log.add("%s: only the sheet %q is read, not %q; to read another sheet, set read: {sheet: NAME}", p.name, sheet.Name, sheet.Others)
+	}
+	return in.openDelimited(p.name, sheet, true)
+}
+
+// openDelimited returns a reader for CSV text. If the file is being sampled, it first infers the options.
+func (in *input) openDelimited(name string, text io.Reader, isSheet bool) (tabular.Reader, error) {
+	options := in.options
+	if s := in.sample; s != nil {
+		text = s.sniff(name, text, in.Rules, isSheet)
+		if in.Rules.Note != nil { // ReadRecords has no separate sampling pass.
+			s.chooseMarks(dialect.Evidence{})
+		}
+		options = s.options
+	}
+	if isSheet {
+		options.Separator = ","
+	}
+	r, err := csv.NewReader(name, text, in.Rules, options)
+	if err != nil {
+		return nil, err
+	}
+	r.IsSheet = isSheet
+	return inBlocks(r, nil)
+}
+
+// openIDX returns a reader for an IDX image file and its label file.
+func (in *input) openIDX(p payload) (tabular.Reader, error) {
+	if in.labels == nil {
+		return nil, fmt.Errorf("%s: no matching label file found", p.name)
+	}
+	images, err := idx.NewArray(p.name, p.content)
+	if err != nil {
+		return nil, err
+	}
+	labelsName := baseName(in.labels.path)
+	content, _, err := decompress(labelsName, in.labels)
+	if err != nil {
+		return nil, err
+	}
+	labels, err := idx.NewArray(labelsName, content)
+	if err != nil {
+		return nil, err
+	}
+	return inBlocks(idx.NewReader(images, labels))
+}

@@ -1,0 +1,161 @@
+package dataloader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
+)
+
+// ReadTexts calls visit with the given columns of every record of a dataset, as strings, in the same order as Open.
+// Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
+// digests.
+func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
+	markers := d.Schema.Markers()
+	inNumbers := make([]bool, len(columns))
+	for i, name := range columns {
+		inNumbers[i] = slices.Contains(d.Schema.Quantities, name) || slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
+	}
+	number := uint64(0)
+	for _, f := range d.Files {
+		bad, err := d.invalidRecords(ctx, open, f)
+		if err != nil {
+			return err
+		}
+		skipTo := number + uint64(f.Skip)
+		if err := readStrings(ctx, open, f, d.rules(), bad, columns, func(fields []string, record int64, _ *fieldLocator) error {
+			number++
+			if number <= skipTo || !d.Selection.contains(number-1) {
+				return nil
+			}
+			for i, field := range fields {
+				if markers.Missing(strings.TrimSpace(field), inNumbers[i]) {
+					fields[i] = ""
+				}
+			}
+			if err := visit(fields); err != nil {
+				return fmt.Errorf("%s, record %d: %w", baseName(f.Path), record, err)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReadRecords calls visit with the given columns of every record in a file of any format, as strings. Columns are
+// matched by name; the file may have them in any order, and may have others. If bare is set, or the first line of a CSV
+// file names none of the columns, the file has no header and exactly these columns. A file name without a known
+// extension means CSV. wrapError prefixes an error with the position of a field.
+func ReadRecords(ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error) error {
+	return ReadRecordsWithNotes(ctx, open, path, columns, bare, func(string) {}, visit)
+}
+
+// ReadRecordsWithNotes is like ReadRecords, and passes to note what it infers about the file, as Preparation.Prepare
+// does.
+func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns []string, bare bool, note func(string),
+	visit func(fields []string, wrapError func(field int, err error) error) error,
+) error {
+	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note}
+	if bare {
+		r.GivenHeader = columns
+	}
+	return readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error { return visit(fields, at.wrapError) })
+}
+
+// Number parses a number as datasets do.
+func Number(text string) (float32, error) {
+	l := tabular.Layout{Rules: tabular.Rules{Edition: edition.Newest}}
+	return l.Number(text)
+}
+
+// invalidRecords returns the ascending indexes of the records in a file that Open skips. Reading strings alone cannot
+// identify them.
+func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int64, error) {
+	if d.BadRecords == 0 {
+		return nil, nil
+	}
+	b, err := newBuilder(d)
+	if err != nil {
+		return nil, err
+	}
+	bad := &tabular.BadRecords{Allowed: d.BadRecords}
+	_, err = scan(ctx, open, f, b.dataset.rules(), b.binder(bad), func(*tabular.Block) error { return nil })
+	return bad.Indexes, err
+}
+
+// fieldLocator maps the requested fields to the columns of a reader.
+type fieldLocator struct {
+	reader  tabular.Reader
+	columns []int // column index of each requested field
+}
+
+func (p *fieldLocator) wrapError(field int, err error) error {
+	return p.reader.WrapError(p.columns[field], err)
+}
+
+// readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
+// in bad.
+func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error) error {
+	in, err := openInput(ctx, open, f, rules)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	if rules.Note != nil && rules.GivenHeader == nil { // The file may be a stream, which cannot be opened twice.
+		in.sample = &fileSample{name: baseName(f.Path), log: new(noteLog)}
+	}
+	r, err := in.newReader()
+	if r == nil {
+		return err
+	}
+	if in.sample != nil {
+		for _, text := range in.sample.log.notes {
+			finding, _, _ := strings.Cut(text, "; ") // The rest suggests a setting that this caller does not have.
+			rules.Note(finding)
+		}
+	}
+	return visitStrings(ctx, r, bad, columns, visit)
+}
+
+// visitStrings is readStrings for a file that is already open.
+func visitStrings(ctx context.Context, r tabular.Reader, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error) (err error) {
+	l := r.Columns()
+	at := &fieldLocator{r, make([]int, len(columns))}
+	for i, name := range columns {
+		if at.columns[i], err = l.Column(name); err != nil {
+			return err
+		}
+	}
+	l.Projection = at.columns
+	fields := make([]string, len(columns))
+	for number := int64(1); ctx.Err() == nil; number++ {
+		record, err := r.ReadStrings()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if len(bad) > 0 && bad[0] == number-1 {
+			bad = bad[1:]
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for i, index := range at.columns {
+			if fields[i] = l.AbsentText(); index < len(record) {
+				fields[i] = record[index]
+			}
+		}
+		if err := visit(fields, number, at); err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
