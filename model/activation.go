@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// activation is the function that a layer applies to each of its outputs.
+// activation is the elementwise function that a layer applies to its outputs.
 type activation int
 
 const (
@@ -16,11 +16,11 @@ const (
 	sigmoid
 )
 
-// activations has the names of a Spec; the empty one is the default.
+// activations maps the names used in a Spec; the empty name is the default.
 var activations = map[string]activation{"": relu, "relu": relu, "tanh": tanh, "sigmoid": sigmoid, "none": none}
 
-// limit bounds the first weights before an activation, which are uniform in ±limit: He et al. 2015 for a rectifier, √(6/inputs),
-// and Glorot & Bengio 2010 for all others, √(6/(inputs+outputs)).
+// limit returns the bound of the initial weights, which are uniform in ±limit: √(6/inputs) for ReLU (He et al. 2015),
+// and √(6/(inputs+outputs)) otherwise (Glorot & Bengio 2010).
 func (a activation) limit(inputs, outputs int) float32 {
 	fan := inputs + outputs
 	if a == relu {
@@ -29,7 +29,7 @@ func (a activation) limit(inputs, outputs int) float32 {
 	return float32(math.Sqrt(6 / float64(fan)))
 }
 
-// forward replaces x by the activation of x.
+// forward applies the activation to x in place.
 func (a activation) forward(x []float32) {
 	switch a {
 	case relu:
@@ -41,8 +41,8 @@ func (a activation) forward(x []float32) {
 	}
 }
 
-// backward turns delta, the gradient with respect to the outputs out, into the one with respect to the inputs. All
-// derivatives follow from the outputs, so the inputs need not be kept.
+// backward converts delta in place from the gradient with respect to the outputs out to the gradient with respect to
+// the inputs. Every derivative can be computed from the outputs, so the inputs need not be kept.
 func (a activation) backward(delta, out []float32) {
 	switch a {
 	case relu:

@@ -7,19 +7,20 @@ import (
 	"unicode/utf8"
 )
 
-// Amount returns the number in an amount of money with the sign of a currency, such as $1,000.50, 12,50 € or ($5), as package strconv reads it.
-// It returns "" for what is none, and for what could be two: €1.234 is 1.234 to some and 1234 to others. Of 12.5 % it returns 12.5.
+// Amount extracts the number from a currency amount such as $1,000.50, 12,50 € or ($5), or from a percentage (12.5 %
+// yields 12.5), in a form that package strconv parses. It returns "" if text is neither, or is ambiguous: €1.234 can
+// mean 1.234 or 1234.
 func Amount(text string) string {
 	text = strings.TrimSpace(text)
 	if share, ok := strings.CutSuffix(text, "%"); ok {
 		share = strings.TrimSpace(share)
-		if digits := strings.Replace(strings.TrimPrefix(share, "-"), ".", "", 1); onlyDigits(digits) != "" { // A point and a minus at most.
+		if digits := strings.Replace(strings.TrimPrefix(share, "-"), ".", "", 1); onlyDigits(digits) != "" { // At most one point and one minus sign.
 			return share
 		}
 		return ""
 	}
 	minus := ""
-	if inner, ok := strings.CutPrefix(text, "("); ok && strings.HasSuffix(inner, ")") { // as accountants do
+	if inner, ok := strings.CutPrefix(text, "("); ok && strings.HasSuffix(inner, ")") { // accounting notation for a negative amount
 		minus, text = "-", strings.TrimSpace(inner[:len(inner)-1])
 	}
 	var currency rune
@@ -43,8 +44,8 @@ func Amount(text string) string {
 	return ""
 }
 
-// withoutThousands returns a number with a point for its fraction and without separators of thousands, or "" if it is none, or none that
-// can be read in one way only. isOpen says that people write 1,234 for two numbers in this currency.
+// withoutThousands returns a number with a decimal point and no thousands separators, or "" if text is not a number or
+// is ambiguous. commaAmbiguous reports that 1,234 has two readings in this currency.
 func withoutThousands(text string, isOpen bool) string {
 	at := strings.LastIndexAny(text, ".,")
 	if at < 0 {
@@ -71,7 +72,8 @@ func withoutThousands(text string, isOpen bool) string {
 	return whole + "." + fraction
 }
 
-// join removes separators of thousands, or returns "" if groups have another length. In India only the last one has three digits.
+// joinDigitGroups removes thousands separators, or returns "" if a group has the wrong length. It accepts Indian
+// grouping, in which only the last group has three digits.
 func join(text, separator string) string {
 	groups := strings.Split(text, separator)
 	for i, group := range groups[1:] {
@@ -93,13 +95,13 @@ func onlyDigits(text string) string {
 	return text
 }
 
-// IsDigits reports whether a text has digits and nothing else.
+// IsDigits reports whether text is non-empty and contains only ASCII digits.
 func IsDigits(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
 
-// commaNumber finds numbers as people write them in some countries: 1.234,5 or 1,234.5 or 12,5 %.
+// commaNumber matches localized numbers that contain a comma, such as 1.234,5 or 1,234.5 or 12,5 %.
 var commaNumber = regexp.MustCompile(`^[-+]?[0-9][0-9.]*,[0-9.,]*(\s*%)?$`)
 
-// NumberAdvice says how to write what is a number for people, but could be two, such as 1,234. It is empty for other texts.
+// NumberAdvice returns a hint on how to rewrite a localized number such as 1,234. It returns "" for any other string.
 func NumberAdvice(text string) string {
 	if !commaNumber.MatchString(text) {
 		return ""

@@ -5,19 +5,19 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// bags is the memory for a batch whose categories may be lists.
+// bags holds the buffers for a batch with list-valued categories.
 type bags struct {
 	places []uint32
 	rows   []float32
 }
 
-// bag returns the places of category i, counted through all records.
+// bag returns the table indices of the i-th category, counted across all records.
 func (b *Batch) bag(i int) []uint32 {
 	return b.Categories[b.Bags[i]-b.Bags[0] : b.Bags[i+1]-b.Bags[0]]
 }
 
-// gather returns a batch without lists: every category has one row, the mean of those that its list names. So a long list weighs
-// no more than a short one, and an empty one has a row of zeros, which says nothing.
+// gather mean-pools the lists of a batch, so that every category has exactly one row. A long list thus weighs no more
+// than a short one, and an empty list yields a row of zeros.
 func (m *Model) gather(ws *Workspace, b Batch) Batch {
 	if b.Bags == nil {
 		return b
@@ -45,7 +45,8 @@ func (m *Model) gather(ws *Workspace, b Batch) Batch {
 	return b
 }
 
-// scatter turns ws.table, the gradient with respect to the rows that gather made of b, into the one with respect to its table.
+// scatter is the backward pass of gather. It converts ws.table from the gradient with respect to the pooled rows to the
+// gradient with respect to b.Table.
 func (m *Model) scatter(ws *Workspace, b Batch) {
 	means := ws.table
 	table := resize(&ws.bags.rows, len(b.Table))

@@ -9,24 +9,24 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// batchNorm gives each input mean 0 and deviation 1 over the records of a batch, then a scale and an offset that are learned. Of
-// images it takes each channel over all places. A model that answers has no batch: it takes the running averages of mean and
-// variance that training left. Source: Ioffe & Szegedy 2015.
+// batchNorm normalizes each input to mean 0 and variance 1 over a batch, then applies a learned scale and offset. For
+// images, it normalizes each channel over all pixels. Inference uses the running averages of mean and variance instead.
+// Source: Ioffe & Szegedy 2015.
 //
-// The batch is that of a replica, which waits for no other. The running averages are parameters at the end of the flat vector. What
-// stands for their gradient is the distance to the values of the batch, times its records: so they add up over replicas like
-// gradients, and whoever updates parameters moves them by a rule of their own, see Model.NumAverages.
+// Statistics are per replica; they are not synchronized. The running averages are stored at the end of the flat vector.
+// Their pseudo-gradient is their distance to the batch statistics times the number of records, so it sums over replicas
+// like a gradient. The servers update them by a separate rule; see Model.NumAverages.
 type batchNorm struct {
 	inputs, channels int
 	unbiased         bool // see edition.UnbiasedVariance
-	bias, weight     int  // indices into Model.tensors, like the next ones
+	bias, weight     int  // indices into Model.tensors, as are mean and variance
 	mean, variance   int
 }
 
 func (l *batchNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 
-// forward keeps the normal values in p.scratch[0]. In p.scratch[1] are, for each channel, mean and variance of the batch, and the
-// inverse of the deviation.
+// forward keeps the normalized values in p.scratch[0], and each channel's mean, variance and inverse standard deviation
+// in p.scratch[1].
 func (l *batchNorm) forward(p *pass) []float32 {
 	c := l.channels
 	normals, out, scratch := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in)), resize(&p.scratch[1], 3*c)
@@ -40,7 +40,7 @@ func (l *batchNorm) forward(p *pass) []float32 {
 	for i, v := range variance {
 		inverse[i] = float32(1 / math.Sqrt(float64(v)+normEpsilon))
 	}
-	// Slices of length c, here and below, spare a check of every index.
+	// Reslicing to length c, here and below, eliminates bounds checks.
 	bias, weight := p.model.slice(p.params, l.bias)[:c], p.model.slice(p.params, l.weight)[:c]
 	for first := 0; first < len(p.in); first += c {
 		x, normal, y := p.in[first:][:c], normals[first:][:c], out[first:][:c]
@@ -52,7 +52,7 @@ func (l *batchNorm) forward(p *pass) []float32 {
 	return out
 }
 
-// measure sets mean and variance of each channel.
+// computeMoments computes the mean and variance of each channel.
 func (l *batchNorm) measure(in, mean, variance []float32) {
 	c := l.channels
 	clear(mean)
@@ -70,7 +70,7 @@ func (l *batchNorm) measure(in, mean, variance []float32) {
 	kernel.Scale(float32(c)/float32(len(in)), variance)
 }
 
-// backward follows from the derivatives of mean and deviation, as that of layerNorm does.
+// backward differentiates through the mean and standard deviation, like layerNorm.backward.
 func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 	c := l.channels
 	mean, variance, inverse := p.scratch[1][:c], p.scratch[1][c:][:c], p.scratch[1][2*c:][:c]
@@ -79,7 +79,7 @@ func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 		kernel.Scale(float32(n)/float32(n-1), variance)
 	}
 	l.distances(p, grad, l.variance, variance)
-	// From here on these hold sums over the batch: of the gradient, and of its products with the normal values.
+	// Reuse the buffers for sums over the batch: of the gradient, and of its products with the normalized values.
 	sums, slopes := mean, variance
 	clear(sums)
 	clear(slopes)
@@ -106,7 +106,7 @@ func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 	}
 }
 
-// distances adds what stands for the gradient of running averages.
+// addAverageGradient adds the pseudo-gradient of a tensor of running averages to grad.
 func (l *batchNorm) distances(p *pass, grad []float32, averages int, measured []float32) {
 	to := p.model.slice(grad, averages)
 	for i, average := range p.model.slice(p.params, averages) {
@@ -114,7 +114,7 @@ func (l *batchNorm) distances(p *pass, grad []float32, averages int, measured []
 	}
 }
 
-// addBatchNorm appends such a layer. Its running averages follow when all layers are there.
+// addBatchNorm appends a batch normalization layer. addAverages adds its running averages later.
 func (m *Model) addBatchNorm(name string, inputs int, shape image) error {
 	l := &batchNorm{inputs: inputs, channels: inputs, unbiased: m.edition.Has(edition.UnbiasedVariance)}
 	if shape != (image{}) {
@@ -127,7 +127,7 @@ func (m *Model) addBatchNorm(name string, inputs int, shape image) error {
 	return err
 }
 
-// addAverages appends the running averages of all layers. Their names put them at the end of the flat vector.
+// addAverages appends the running averages of all layers. Their names sort to the end of the flat vector.
 func (m *Model) addAverages() error {
 	for _, layer := range m.layers {
 		l, ok := layer.(*batchNorm)
@@ -139,7 +139,7 @@ func (m *Model) addAverages() error {
 		m.tensors = append(m.tensors,
 			Tensor{Name: name + "/mean", Shape: []int{l.channels}, Size: l.channels},
 			Tensor{Name: name + "/variance", Shape: []int{l.channels}, Size: l.channels})
-		m.weights = append(m.weights, weight{tensor: l.variance}) // A variance begins with 1.
+		m.weights = append(m.weights, weight{tensor: l.variance}) // The variance is initialized to 1.
 		m.averages += 2 * l.channels
 	}
 	if m.size += m.averages; m.size > maxParameters {
@@ -148,6 +148,7 @@ func (m *Model) addAverages() error {
 	return nil
 }
 
-// NumAverages is the number of parameters at the end of the flat vector that are running averages, 0 for most models. No optimizer
-// knows them: Gradient gives their distance to the newest values, summed over the records.
+// NumAverages returns the number of running averages at the end of the flat vector, which is 0 for most models.
+// Optimizers do not update them: for these values, Gradient returns the distance to the batch statistics, summed over
+// the records.
 func (m *Model) NumAverages() int { return m.averages }

@@ -12,33 +12,34 @@ import (
 	"github.com/weir-ml/weir/model/safetensors"
 )
 
-// A bundle is two files in a folder of their own. Any tool that reads safetensors can load the weights.
+// A bundle is a directory with the following files. Any tool that reads safetensors can load the weights.
 const (
-	// DescriptionFile has the bundle without its parameters, as JSON.
+	// DescriptionFile holds the bundle without its parameters, as JSON.
 	DescriptionFile = "model.json"
-	// WeightsFile has the tensors in the order of the flat vector, then keys and rows of the table if there is one.
+	// WeightsFile holds the tensors in the order of the flat vector, then the keys and rows of the embedding table, if
+	// any.
 	WeightsFile = "weights.safetensors"
-	// NetworkFile is there for a model of a program that Weir can compute: the function of the program as an ONNX graph, whose inputs are also
-	// the tensors of WeightsFile.
+	// NetworkFile holds the ONNX graph of a program's model, if Weir can execute it. The tensors of WeightsFile are
+	// inputs of the graph.
 	NetworkFile = "network.onnx"
-	// CodeFile is there in its place if Weir cannot compute the model: a tar archive with the code of the program.
+	// CodeFile is a tar archive of the program's code. It replaces NetworkFile if Weir cannot execute the model.
 	CodeFile = "code.tar"
 
-	// No reader needs to take more than this for either file.
+	// Size limits that readers apply to these files.
 	MaxDescriptionBytes = 64 << 20
 	MaxWeightsBytes     = 12*maxParameters + 1<<20
 	MaxNetworkBytes     = 1 << 30
 	MaxCodeBytes        = 1 << 30
 )
 
-// The numbers of the layout of the files. Both are alike; but programs that know the first one alone would not ask for the
-// edition, and answer as if it were the first. Nor do they know that a program may compute the model.
+// Bundle format versions. The layout is the same in both. Version 2 exists so that old readers reject bundles that they
+// would misinterpret, because they ignore the edition and do not support programs.
 const (
 	formatFirst    = 1
 	formatEditions = 2
 )
 
-// format returns the lowest number that tells readers enough.
+// format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
 	if b.Schema.Edition > edition.First || b.Spec.Program != nil {
 		return formatEditions
@@ -46,36 +47,37 @@ func (b *Bundle) format() int {
 	return formatFirst
 }
 
-// Bundle is a trained model with all that is needed to compute with it.
+// Bundle is a trained model with everything needed for inference.
 type Bundle struct {
 	// Format is filled in by Marshal.
 	Format int    `json:"format"`
 	Name   string `json:"name"`
 	// Digest is the model digest of Parameters.
 	Digest string `json:"digest"`
-	// Checkpoint is the key of the manifest that the parameters came from, and TrainingVersion their version there.
+	// Checkpoint is the key of the manifest that the parameters came from, and TrainingVersion is their version in it.
 	Checkpoint string `json:"checkpoint,omitempty"`
-	// Training is "<run>/<step>" where the description is that of all checkpoints of a training. Then it has no digest.
+	// Training is "<run>/<step>" if the description applies to all checkpoints of a training job. Digest is then empty.
 	Training        string `json:"training,omitempty"`
 	TrainingVersion uint64 `json:"training_version,omitempty"`
 	Spec            Spec   `json:"spec"`
 	Schema          Schema `json:"schema"`
-	// Parallel says in which order the checkpoint has its parameters.
+	// Parallel determines the order of the parameters in the checkpoint.
 	Parallel Parallel `json:"parallel,omitzero"`
-	// History says what it has learned from, for trainings that go on from it.
+	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
 	// Parameters is the flat vector.
 	Parameters []float32 `json:"-"`
-	// Rows is the table of a model with categories, else nil.
+	// Rows is the embedding table, or nil for a model without categories.
 	Rows *Rows `json:"-"`
-	// Graph and Code are the contents of NetworkFile and CodeFile. A model with layers of ours has neither, a program one of them.
+	// Graph and Code are the contents of NetworkFile and CodeFile. A built-in model has neither; a program has one of
+	// them.
 	Graph []byte `json:"-"`
 	Code  []byte `json:"-"`
-	// Network computes the model of a program with these parameters.
+	// Network executes a program's model with these parameters.
 	Network Network `json:"-"`
 }
 
-// Marshal returns the contents of the bundle's two files.
+// Marshal returns the contents of DescriptionFile and WeightsFile.
 func (b Bundle) Marshal() (description, weights []byte, err error) {
 	m, err := New(b.Spec, b.Schema)
 	if err != nil {
@@ -116,8 +118,8 @@ func (b Bundle) Describe() ([]byte, error) {
 	return description, nil
 }
 
-// UnmarshalBundle reads what Marshal wrote and returns the model with it. The parameters have the digest that the bundle
-// names. Tensors may be in any order, as other tools write them. weights belongs to the bundle from then on.
+// UnmarshalBundle parses the output of Marshal, verifies the digest, and returns the bundle and its model. Tensors may
+// be in any order, since other tools reorder them. The bundle takes ownership of weights.
 func UnmarshalBundle(description, weights []byte) (*Bundle, *Model, error) {
 	b, m, err := UnmarshalDescription(description)
 	if err != nil {
@@ -126,7 +128,7 @@ func UnmarshalBundle(description, weights []byte) (*Bundle, *Model, error) {
 	return b, m, b.TakeWeights(m, weights)
 }
 
-// UnmarshalDescription returns a bundle without its weights.
+// UnmarshalDescription parses a DescriptionFile into a bundle without weights.
 func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	b := new(Bundle)
 	if err := json.Unmarshal(description, b); err != nil {
@@ -139,7 +141,7 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	return b, m, err
 }
 
-// TakeWeights gives a bundle the weights of its model, which it keeps.
+// TakeWeights loads a WeightsFile into the bundle and verifies its digest. The bundle takes ownership of weights.
 func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	tensors, _, err := safetensors.Decode(weights)
 	if err != nil {
@@ -157,7 +159,7 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	return nil
 }
 
-// MemoryBytes returns what a bundle takes in memory whose weights have a file of this size.
+// MemoryBytes estimates the memory of a loaded bundle from the size of its WeightsFile.
 func (m *Model) MemoryBytes(weightsFile int64) int64 {
 	if m.Tables() == nil {
 		return weightsFile
@@ -166,7 +168,7 @@ func (m *Model) MemoryBytes(weightsFile int64) int64 {
 	return weightsFile + 8*rows + sparse.IndexBytes(int(rows)) // Keys are copied.
 }
 
-// assemble returns the flat vector that consists of the tensors.
+// assemble checks the tensors against the model and returns them as a flat vector.
 func (m *Model) assemble(tensors []safetensors.Tensor) ([]float32, error) {
 	if len(tensors) != len(m.tensors) {
 		return nil, fmt.Errorf("tensor count mismatch: expected %d, got %d", len(m.tensors), len(tensors))
@@ -196,7 +198,8 @@ func (m *Model) assemble(tensors []safetensors.Tensor) ([]float32, error) {
 	return flat, nil
 }
 
-// inPlace returns the flat vector where it lies in a file, which is how Marshal writes it. It returns nil if the tensors lie otherwise.
+// inPlace returns the flat vector without copying if the tensors are aligned, contiguous and in order, as Marshal
+// writes them. Otherwise it returns nil.
 func (m *Model) inPlace(tensors []safetensors.Tensor) []float32 {
 	if len(tensors) == 0 || cap(tensors[0].Data) < 4*m.size || !raw.AreAligned(tensors[0].Data, 4) {
 		return nil

@@ -8,25 +8,26 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Category is a feature whose values have no order, such as a city: a record has one row of the model's table for each of its
-// categories. It is written as a term, which is the name of a column or a function of one, or as a cross of terms:
+// Category is a categorical feature, such as a city. A record uses one row of the model's embedding table for each
+// category. A category is written as a term, which is a column or a function of one, or as a feature cross of terms:
 //
 //	origin
 //	weekday(date)
 //	origin * hour(date)
 //	each(genres)
 //
-// See Term for the functions. The key of a row follows from the category's text and the record alone, here and nowhere else, so that
-// training, evaluation and serving find the same row. Different values have different keys, up to the odds of 64 bits.
+// See Term for the functions. A row's key depends only on the category's definition and the record, and only this
+// package computes it, so training, evaluation and serving find the same row. Distinct values have distinct keys,
+// barring 64-bit hash collisions.
 type Category struct {
 	Terms []Term
-	salt  uint64 // keeps equal values of different categories apart
+	salt  uint64 // separates equal values of different categories
 }
 
-// maxTerms bounds a cross.
+// maxTerms is the maximum number of terms in a feature cross.
 const maxTerms = 8
 
-// ParseCategory reads the text of a category.
+// ParseCategory parses the definition of a category.
 func ParseCategory(text string) (Category, error) {
 	var c Category
 	parts := splitText(text, '*')
@@ -47,10 +48,10 @@ func ParseCategory(text string) (Category, error) {
 	return c, nil
 }
 
-// IsList reports whether a record may have several values of the category, or none.
+// IsList reports whether a record can have any number of values for the category.
 func (c Category) IsList() bool { return slices.ContainsFunc(c.Terms, Term.IsList) }
 
-// String returns the category as it is written, without needless spaces.
+// String returns the canonical definition of the category.
 func (c Category) String() string {
 	texts := make([]string, len(c.Terms))
 	for i, t := range c.Terms {
@@ -59,7 +60,7 @@ func (c Category) String() string {
 	return strings.Join(texts, " * ")
 }
 
-// spread maps 64 bits one to one so that each depends on all: the finalizer of MurmurHash3 (Austin Appleby, public domain).
+// mix64 is a bijective 64-bit mixer: the finalizer of MurmurHash3 (Austin Appleby, public domain).
 func spread(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd

@@ -6,39 +6,40 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// denseColumns is what a shard has of a dense layer whose units are divided. It takes and gives the values of the whole layer.
+// denseColumns is one shard of a dense layer whose units are split across shards (tensor parallelism). Its inputs and
+// outputs are those of the whole layer.
 //
-// Forward, every shard computes its own units from all inputs. Backward, the gradient with respect to the inputs is a sum over all
-// units: the first shard begins it, and each one adds its units to what the one before has. So the sum has the order and the bits
-// of an undivided layer; partial sums of all shards, added up afterwards, would have others. Shards that wait for the one before
-// make the gradient of their parameters meanwhile, and the records go on in blocks, so that few wait at all.
+// In the forward pass, every shard computes its units from all inputs. In the backward pass, the input gradient is a
+// sum over all units: the first shard starts it, and each shard adds its units to its predecessor's result. The sum
+// thus has the same order and bits as in an unsharded layer, which adding partial sums would not (G1). To reduce idle
+// time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
 type denseColumns struct {
-	dense          // of the own units
+	dense          // this shard's units
 	units   int    // of the whole layer
 	owners  []part // shards that have units, in ascending order
-	turn    int    // place of this shard among them, or -1
-	outputs int    // phase in which they are exchanged
-	below   int    // first phase of the gradient with respect to the inputs; it has one for each block of records
+	turn    int    // index of this shard in owners, or -1
+	outputs int    // exchange phase of the outputs
+	below   int    // first exchange phase of the input gradient, which has one per block of records
 }
 
-// part is what a shard has of a layer.
+// unitRange is the range of a layer's units that one shard owns.
 type part struct {
 	shard int
 	units span
 }
 
-// dividedShare is the inverse of the share that a layer must have in all parameters to be worth dividing.
+// A layer is split only if it has at least 1/minSplitShare of all parameters.
 const dividedShare = 64
 
-// splitLayers gives every shard an equal part of each layer's units. Layers with few parameters are left to the first shard: the others
-// wait for it no longer than for a message.
+// splitLayers gives every shard an equal part of each dense layer's units. Small layers stay on the first shard, since
+// computing them takes no longer than a message.
 func (d *Division) splitLayers(shards int) {
 	m := d.whole
 	owners := make([][]part, len(m.layers))
 	for i, l := range m.layers {
 		whole, ok := l.(*dense)
 		switch {
-		case !ok: // It has no parameters.
+		case !ok: // The layer has no parameters.
 		case dividedShare*m.tensors[whole.weight].Size < m.size:
 			owners[i] = []part{{0, span{0, whole.units}}}
 		default:
@@ -75,7 +76,7 @@ func (d *Division) splitLayers(shards int) {
 
 func (l *denseColumns) width() (inputs, outputs int) { return l.inputs, l.units }
 
-// forward keeps the outputs of the own units, which lie in p.outputs, for backward.
+// forward keeps the outputs of this shard's units in p.outputs for backward.
 func (l *denseColumns) forward(p *pass) []float32 {
 	out := resize(&p.scratch[0], p.rows*l.units)
 	if l.turn >= 0 {
@@ -126,9 +127,9 @@ func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
 	}
 }
 
-// addBelow adds the own units to the gradient with respect to the inputs, for block k of the records.
+// addBelow adds this shard's units to the input gradient of block k of the records.
 func (l *denseColumns) addBelow(p *pass, delta, below []float32, k int) {
-	multiply := kernel.Product // which begins the sum
+	multiply := kernel.Product // The first shard starts the sum.
 	if l.turn > 0 {
 		p.link.take(l.owners[l.turn-1].shard, l.below+k, below)
 		multiply = kernel.Gemm

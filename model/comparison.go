@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Metrics by which two models can be compared; Evaluation.Metrics says what they are.
+// Metrics by which two models can be compared. Evaluation.Metrics defines them.
 const (
 	Accuracy = "accuracy"
 	LogLoss  = "log_loss"
@@ -20,7 +20,8 @@ const (
 	RMSE     = "rmse"
 )
 
-// comparable returns the metrics by which the model can be compared. The first one is nearest to what it has learned to do well.
+// comparisonMetrics returns the metrics by which the model can be compared. The first is closest to its training
+// objective.
 func (m *Model) comparable() []string {
 	switch {
 	case m.target != nil:
@@ -37,23 +38,24 @@ func (m *Model) comparable() []string {
 	return []string{LogLoss, Accuracy}
 }
 
-// MainMetric is the one that a model is compared by unless somebody wishes another one. It sees more than the others: the AUC says nothing of
-// probabilities that are all too high, and the accuracy nothing of how sure a model is.
+// MainMetric returns the default metric for comparing and selecting models. It is the most informative one: AUC ignores
+// miscalibration, and accuracy ignores confidence.
 func (m *Model) MainMetric() string { return m.comparable()[0] }
 
-// LowerIsBetter reports whether a metric counts mistakes.
+// LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool { return metric == LogLoss || metric == RMSE }
 
-// outcomes has what an evaluation must know of single records to compare two models.
+// outcomes holds the per-record results that a paired comparison needs.
 type outcomes struct {
 	metric string
 	labels []int32
-	values []float64 // whether the record was right, its loss or its squared error, as the metric has it
-	scores []float32 // those of Evaluation.scores, in the order of the records
+	values []float64 // correctness, log loss or squared error, depending on the metric
+	scores []float32 // like Evaluation.scores, but in record order
 	groups []uint32
 }
 
-// CompareBy keeps what Compare needs for a metric. Call it before Add. It fails if the model has no such metric.
+// CompareBy makes the evaluation retain what Compare needs for a metric. Call it before Add. It fails if the metric
+// does not apply to the model.
 func (e *Evaluation) CompareBy(metric string) error {
 	if has := e.model.comparable(); !slices.Contains(has, metric) {
 		return fmt.Errorf("metric %s does not apply to this type of model (available: %s)", metric, strings.Join(has, ", "))
@@ -62,7 +64,7 @@ func (e *Evaluation) CompareBy(metric string) error {
 	return nil
 }
 
-// addOutcomes takes the records of a batch. outputs are those of the last layer.
+// addOutcomes records the results of a batch, given the outputs of the last layer.
 func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 	o, width := e.outcomes, len(outputs)/b.Rows
 	o.labels = append(o.labels, b.Labels...)
@@ -103,32 +105,32 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 	}
 }
 
-// Comparison says by how much a model is better than another one on the same records, in the units of the metric. It is negative for
-// one that is worse.
+// Comparison is the amount by which one model is better than another on the same records, in the units of the metric.
+// It is negative if the model is worse.
 type Comparison struct {
 	Difference float64
-	// Low and High enclose the difference on all records of this kind, with the confidence that was asked for.
+	// Low and High are the confidence interval of the difference.
 	Low, High float64
 }
 
-// minCompared is the number of records, or of groups, from which on an interval means something.
+// minCompared is the minimum number of records, or of groups, for a meaningful interval.
 const minCompared = 10
 
-// Compare compares the model of an evaluation with that of another one, which has seen the same records in the same order. Both have been
-// told CompareBy the same metric. The interval is one for pairs: what is difficult for both models does not count.
+// Compare compares e's model with other's. Both evaluations must have called CompareBy with the same metric, and have
+// added the same records in the same order. The confidence interval is paired, so records that are hard for both models
+// do not widen it:
 //
-//	accuracy      Agresti & Min 2005: half a record more in each cell, so that it holds where the models seldom differ
-//	log_loss      Student's t of the differences of the losses
-//	rmse          the same of the squared errors, each by its share in its model's root (delta method)
-//	auc           DeLong et al. 1988, with Welch's degrees of freedom; of several classes for the mean over them
-//	group_auc     Student's t of the groups, by their numbers of records
+//	accuracy   Agresti & Min 2005: adds half a record to each cell, for models that rarely disagree
+//	log_loss   Student's t on the differences of the losses
+//	rmse       Student's t on the squared errors, scaled by the delta method
+//	auc        DeLong et al. 1988, with Welch's degrees of freedom; for the mean over classes if multiclass
+//	group_auc  Student's t on the groups, weighted by their sizes
 //
-// An interval of 95 % has the true difference in 91 % to 100 % of all cases, least often where few records have most of the loss: see
-// TestIntervalsHold.
+// The measured coverage of a 95% interval is 91% to 100%. It is lowest when a few records cause most of the loss.
 func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison, error) {
 	metric := e.outcomes.metric
 	score, scored := e.Metrics()[metric]
-	against, both := other.Metrics()[metric] // They also sort the scores.
+	against, both := other.Metrics()[metric] // Metrics also sorts the scores.
 	if !scored || !both {
 		return Comparison{}, fmt.Errorf("%s is undefined on these records; choose another metric, or use records that cover all classes", metric)
 	}
@@ -158,7 +160,7 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	return c, nil
 }
 
-// compareChoices returns the middle of the interval for the difference of two accuracies, and its deviation.
+// compareAccuracy returns the center of the interval for the difference of two accuracies, and its standard error.
 func (o *outcomes) compareChoices(other *outcomes) (center, deviation float64) {
 	gained, lost := 0.5, 0.5
 	for i, right := range o.values {
@@ -174,7 +176,8 @@ func (o *outcomes) compareChoices(other *outcomes) (center, deviation float64) {
 	return center, math.Sqrt((gained+lost)/n-float64(center*center)) / math.Sqrt(n)
 }
 
-// samples returns values whose means, added up, vary as the difference of the metrics does: one sample, or one for each class.
+// samples returns samples whose summed means have the same variance as the difference of the metrics. There is one
+// sample, or one per class for AUC.
 func (e *Evaluation) samples(other *Evaluation, score, against float64) ([][]float64, error) {
 	a, b := e.outcomes, other.outcomes
 	switch a.metric {
@@ -199,8 +202,9 @@ func (e *Evaluation) samples(other *Evaluation, score, against float64) ([][]flo
 	return [][]float64{sample}, nil
 }
 
-// placements returns for each record its part in the AUC: the share of the records on the other side of its class that are in order with
-// it, equal ones counting half. Of several classes it is the part in the mean over all. It relies on the scores that Metrics has sorted.
+// placements returns DeLong's placement value of each record: the fraction of records of the opposite class that are
+// ranked correctly against it, with ties counting half. For several classes, it is the record's contribution to the
+// mean AUC. Metrics must have sorted the scores.
 func (e *Evaluation) placements() []float64 {
 	o, classes := e.outcomes, len(e.scores)
 	parts := make([]float64, len(o.labels))
@@ -216,7 +220,7 @@ func (e *Evaluation) placements() []float64 {
 				continue
 			}
 			part := 1 - shareBelow(own, score)
-			if classes > 1 { // Others of other classes share the mean.
+			if classes > 1 { // A negative of class c shares its weight with the records of all other classes.
 				part = part / float64(classes) * float64(len(e.scores[label][1])) / float64(len(others))
 			}
 			parts[i] += part
@@ -225,7 +229,7 @@ func (e *Evaluation) placements() []float64 {
 	return parts
 }
 
-// shareBelow returns the share of ascending scores that are less than one; equal ones count half.
+// fractionBelow returns the fraction of the sorted scores that are below score, with ties counting half.
 func shareBelow(scores []float32, score float32) float64 {
 	less, _ := slices.BinarySearch(scores, score)
 	notAbove := less
@@ -240,8 +244,8 @@ func shareBelow(scores []float32, score float32) float64 {
 	return float64(less+notAbove) / 2 / float64(len(scores))
 }
 
-// groupSamples returns a value for each group with both classes: by how much its AUC differs from the mean, by its number of records. The
-// groups are those of the first model.
+// groupSamples returns one value per group that has both classes: the deviation of its AUC difference from the mean,
+// weighted by its size. The groups are those of e's model.
 func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	a, b := e.outcomes, other.outcomes
 	order := make([]int, len(a.groups))
@@ -277,7 +281,8 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	return [][]float64{differences}, nil
 }
 
-// spreadOf returns the deviation of the sum of the means of some samples, and the degrees of freedom with which it is known.
+// standardError returns the standard error of the sum of the samples' means, and its Welch–Satterthwaite degrees of
+// freedom.
 func spreadOf(samples [][]float64) (deviation, freedom float64, err error) {
 	variance, uncertainty := 0.0, 0.0
 	for _, sample := range samples {
@@ -303,9 +308,9 @@ func spreadOf(samples [][]float64) (deviation, freedom float64, err error) {
 	return math.Sqrt(variance), float64(variance*variance) / uncertainty, nil
 }
 
-// studentQuantile returns the number below which the magnitude of Student's t is with a confidence in (0, 1). It uses nothing but
-// arithmetic, so that it is the same on every machine.
-// Source: Abramowitz & Stegun 1964, 26.7.5, an expansion around the normal distribution.
+// studentQuantile returns the two-sided critical value of Student's t for a confidence in (0, 1). It uses only basic
+// arithmetic, so the result is the same on every machine. Source: Abramowitz & Stegun 1964, 26.7.5, an expansion around
+// the normal distribution.
 func studentQuantile(confidence, freedom float64) float64 {
 	low, high := 0.0, 6.0
 	for range 60 {
@@ -317,7 +322,7 @@ func studentQuantile(confidence, freedom float64) float64 {
 	}
 	z, f := low, max(freedom, 1)
 	square := float64(z * z)
-	polynomial := func(coefficients ...float64) float64 { // of z, with odd powers alone, the highest first
+	polynomial := func(coefficients ...float64) float64 { // odd powers of z, highest first
 		sum := 0.0
 		for _, c := range coefficients {
 			sum = float64(sum*square) + c
@@ -327,9 +332,9 @@ func studentQuantile(confidence, freedom float64) float64 {
 	return z + polynomial(1, 1)/4/f + polynomial(5, 16, 3)/96/f/f + polynomial(3, 19, 17, -15)/384/f/f/f
 }
 
-// normalWithin returns the probability that a normal deviate has a magnitude below x, for x up to 6, by the series of the error function.
+// normalWithin returns P(|Z| < x) for a standard normal Z and x up to 6, by the Taylor series of the error function.
 func normalWithin(x float64) float64 {
-	const density = 0.7978845608028654 // twice that at 0
+	const density = 0.7978845608028654 // twice the normal density at 0
 	sum, term, half := 0.0, x, float64(x*x)/2
 	for k := 1; k <= 120; k++ {
 		sum += term / float64(2*k-1)

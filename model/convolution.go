@@ -6,10 +6,11 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// image is the shape of records whose values have places: row by row, and in each place one value of every channel.
+// image is the shape of an image record, stored in height-width-channel order. The zero value means that the data is
+// not an image.
 type image struct{ height, width, channels int }
 
-// shapeOf returns the shape that a spec declares, which is checked, or none.
+// shapeOf converts a validated Spec.Image.
 func shapeOf(sizes []int) image {
 	switch len(sizes) {
 	case 2:
@@ -20,7 +21,7 @@ func shapeOf(sizes []int) image {
 	return image{}
 }
 
-// shape returns that of the images that leave a valid layer. Where values have no places there is none.
+// shape returns the output shape of a valid layer, or the zero image if its output is not an image.
 func (l Layer) shape(in image) (out image, err error) {
 	switch {
 	case l.Type == typeDense || l.Type == typeCross:
@@ -45,7 +46,7 @@ func (s image) size() int { return s.height * s.width * s.channels }
 
 func (s image) String() string { return fmt.Sprintf("%d×%d×%d", s.height, s.width, s.channels) }
 
-// record returns the values of record r, and place those of all channels in one place of a record.
+// record returns the values of record r, and pixel returns all channels at one position of a record.
 func (s image) record(values []float32, r int) []float32 { return values[r*s.size() : (r+1)*s.size()] }
 
 func (s image) place(record []float32, y, x int) []float32 {
@@ -53,8 +54,8 @@ func (s image) place(record []float32, y, x int) []float32 {
 	return record[first : first+s.channels]
 }
 
-// convolution computes activation(patch·weight + bias) for every square patch that lies within its images. weight has one row for
-// each value of a patch, in the order of images, and one column for each unit, which becomes a channel.
+// convolution computes activation(patch·weight + bias) for every square patch that fits within the image (stride 1, no
+// padding). weight has one row per value of a patch, in image order, and one column per output channel.
 type convolution struct {
 	in, out      image
 	side         int // of a patch
@@ -64,11 +65,11 @@ type convolution struct {
 
 func (l *convolution) width() (inputs, outputs int) { return l.in.size(), l.out.size() }
 
-// places is the number of patches of an image, and depth that of values in each.
+// numPatches returns the number of patches per image, and depth the number of values per patch.
 func (l *convolution) places() int { return l.out.height * l.out.width }
 func (l *convolution) depth() int  { return l.side * l.side * l.in.channels }
 
-// forward multiplies the patches of one image after the other, which fit into the cache.
+// forward processes one image at a time, so that its patches fit in the CPU cache.
 func (l *convolution) forward(p *pass) []float32 {
 	places, depth, units := l.places(), l.depth(), l.out.channels
 	weight, patches := p.model.slice(p.params, l.weight), resize(&p.scratch[0], places*depth)
@@ -100,7 +101,7 @@ func (l *convolution) backward(p *pass, grad, delta, below []float32) {
 	}
 }
 
-// gather copies the patches of an image, one after the other.
+// gather copies the patches of an image into consecutive rows (im2col).
 func (l *convolution) gather(patches, from []float32) {
 	row, stride := l.side*l.in.channels, l.in.width*l.in.channels
 	for y := range l.out.height {
@@ -114,7 +115,7 @@ func (l *convolution) gather(patches, from []float32) {
 	}
 }
 
-// scatter adds every value of the patches to that of the image which it was copied from.
+// scatter is the backward pass of gather: it adds every patch value to the image value that it was copied from.
 func (l *convolution) scatter(to, patches []float32) {
 	row, stride := l.side*l.in.channels, l.in.width*l.in.channels
 	for y := range l.out.height {

@@ -2,19 +2,18 @@ package model
 
 import "github.com/weir-ml/weir/internal/kernel"
 
-// cross is a stack of layers that multiply their inputs by the first ones: out = first ⊙ (in·weight + bias) + in, where first is
-// what went into the stack. So n of them know products of up to n+1 inputs, and inputs and outputs are as many.
-// Source: Wang et al. 2021, "DCN V2".
+// cross is a stack of cross layers: out = first ⊙ (in·weight + bias) + in, where first is the input of the stack. n
+// layers model products of up to n+1 inputs, and the width stays the same. Source: Wang et al. 2021, "DCN V2".
 type cross struct {
 	inputs int
 	layers []crossLayer
 }
 
-// crossLayer has its tensors one after the other: the bias, then the weight. That is a square matrix, or with a rank the product of
-// two narrow ones: of the third tensor, which has so many columns, and of the second, which has so many rows.
+// crossLayer locates the consecutive tensors of one cross layer: the bias, then the weight. If rank is 0, the weight is
+// square. Otherwise it is the low-rank product of a third tensor (inputs × rank) and the second (rank × inputs).
 type crossLayer struct{ bias, rank int }
 
-// addCross appends a layer of the type cross, to the stack before if there is one.
+// addCross appends a cross layer, extending the preceding stack if there is one.
 func (m *Model) addCross(name string, inputs, rank int) error {
 	rows := inputs
 	if rank > 0 {
@@ -68,20 +67,21 @@ func (l *cross) forward(p *pass) []float32 {
 	return in
 }
 
-// narrow returns what the weight of a layer multiplies, and how many values of each record that is: the inputs, or so many sums of
-// them as the rank says.
+// project returns the matrix that a layer's weight multiplies, and its width: the inputs themselves, or their low-rank
+// projection.
 func (l *cross) narrow(p *pass, layer crossLayer, in []float32) (x []float32, width int) {
 	if layer.rank == 0 {
 		return in, l.inputs
 	}
-	x = resize(&p.scratch[1], 2*p.rows*layer.rank)[:p.rows*layer.rank] // and room for their gradient
+	x = resize(&p.scratch[1], 2*p.rows*layer.rank)[:p.rows*layer.rank] // The second half is for the gradient.
 	kernel.Product(false, false, p.rows, layer.rank, l.inputs, in, l.inputs, p.model.slice(p.params, layer.bias+2), layer.rank, x, layer.rank)
 	return x, layer.rank
 }
 
 func (l *cross) backward(p *pass, grad, delta, below []float32) {
 	size := len(delta)
-	// The gradient with respect to the first inputs, as far as products have it. The last outputs are needed no more.
+	// first accumulates the gradient that reaches the stack's input through the products. It reuses the last outputs,
+	// which are no longer needed.
 	first := p.outputs[len(p.outputs)-size:]
 	clear(first)
 	for i := len(l.layers) - 1; i >= 0; i-- {
@@ -100,8 +100,8 @@ func (l *cross) backward(p *pass, grad, delta, below []float32) {
 	}
 }
 
-// multiplied adds to grad what a layer's parameters have of the gradient with respect to its factor, and to delta what its inputs
-// have.
+// backwardFactor propagates the gradient with respect to a layer's factor. It adds the parameter gradient to grad, and
+// the input gradient to delta.
 func (l *cross) multiplied(p *pass, layer crossLayer, grad, in, factor, delta []float32) {
 	n, weight := l.inputs, p.model.slice(p.params, layer.bias+1)
 	x, width := l.narrow(p, layer, in)

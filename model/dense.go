@@ -15,7 +15,7 @@ func (l *dense) sets() int { return l.weight }
 
 func (l *dense) forward(p *pass) []float32 {
 	out := resize(&p.outputs, p.rows*l.units)
-	// A model may have categories alone: then there are no inputs, and this sets out to 0.
+	// A model with only categories has no inputs; this then sets out to 0.
 	kernel.Product(false, false, p.rows, l.units, l.inputs, p.in, l.inputs, p.model.slice(p.params, l.weight), l.units, out, l.units)
 	kernel.AddRow(out, p.rows, l.units, p.model.slice(p.params, l.bias))
 	l.activation.forward(out)
@@ -30,7 +30,7 @@ func (l *dense) backward(p *pass, grad, delta, below []float32) {
 	}
 }
 
-// gradient adds the gradient with respect to the parameters to grad. delta is the one with respect to what the activation sees.
+// gradient adds the parameter gradient to grad. delta is the gradient with respect to the pre-activations.
 func (l *dense) gradient(p *pass, grad, delta []float32) {
 	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows, l.units)
 	multiply := kernel.Gemm

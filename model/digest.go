@@ -10,16 +10,16 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// Digest identifies a trained model by its content: the hexadecimal SHA-256 over all tensors in the order of their
-// names. Each one contributes, with all integers little-endian:
+// Digest returns the content hash of a trained model: the hexadecimal SHA-256 of all tensors in name order (G7). Each
+// tensor contributes the following, with little-endian integers:
 //
 //	uint32  length of the name, then the name
 //	uint32  length of the type, then the type ("float32")
 //	uint32  number of dimensions, then each as uint64
 //	values, 4 bytes each
 //
-// The sparse table follows, if there is one: name and type alike, then the number of values in a row as uint64, and the digest
-// of its set of rows (sparse.Digest), whose order does not count.
+// The embedding table follows, if there is one: its name and type as above, the row dimension as uint64, and the
+// order-independent digest of its rows (sparse.Digest).
 func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 	m.checkLength("params", len(params), m.size)
 	h := sha256.New()
@@ -38,7 +38,7 @@ func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// appendHead appends what a digest has of a tensor before its values.
+// appendHead appends the part of a tensor's digest input that precedes its values.
 func (t *Tensor) appendHead(b []byte) []byte {
 	b = appendString(b, t.Name)
 	b = appendString(b, "float32")

@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// Division is a model that is divided among the shards of a model group. Each shard owns some columns of every tensor, a column
-// being the parameters of one unit: a part of them (SplitLayers), or all or none (SplitPipeline).
+// Division is a model sharded across a model group. Each shard owns some columns of every tensor, where a column holds
+// the parameters of one unit: a range of them (SplitLayers), or all or none (SplitPipeline).
 //
-// The parameters of a divided model are one flat vector too: shard by shard, and in each the tensors in the order of their names. So a
-// shard's parameters are next to each other. Digest and Join lead back to the model as a whole.
+// The parameters of a sharded model are also one flat vector, ordered by shard and then by tensor name, so each shard's
+// parameters are contiguous. Digest and Join map back to the unsharded model.
 //
-// Together the shards make the gradient that Model.Gradient makes, to the last bit: they share columns, records and layers, but
-// every sum remains one chain in its usual order, which one shard begins and the next goes on with.
+// Together, the shards compute bit for bit the gradient of Model.Gradient. They divide columns, records and layers, but
+// every sum remains one chain in its usual order, which each shard continues from its predecessor (G1).
 type Division struct {
 	whole        *Model
 	microBatches int
-	shards       []*Model // what each one computes with
+	shards       []*Model // the part of the model that each shard computes
 	columns      [][]span // by shard and tensor
-	firsts       []int    // of each shard's parameters, then their number
+	firsts       []int    // offset of each shard's parameters, then the total
 }
 
 // span is a range of columns.
@@ -27,7 +27,7 @@ type span struct{ first, end int }
 
 func (s span) width() int { return s.end - s.first }
 
-// Divide divides the model. Without Parallel.Active it has one shard, with everything as it is in the model.
+// Divide shards the model. Unless p.Active, the result has one shard with the model's own layout.
 func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 	if err := p.Validate(spec); err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (d *Division) all(first, end int) []span {
 	return columns
 }
 
-// columns is the last side of a tensor; a single value has one.
+// columns returns the last dimension of a tensor, or 1 for a scalar.
 func (t *Tensor) columns() int {
 	if len(t.Shape) == 0 {
 		return 1
@@ -63,7 +63,7 @@ func (t *Tensor) columns() int {
 	return t.Shape[len(t.Shape)-1]
 }
 
-// add appends a shard that computes with these columns of the model's tensors.
+// add appends a shard that owns the given columns of the model's tensors.
 func (d *Division) add(shard Model, columns []span) {
 	shard.tensors = slices.Clone(d.whole.tensors)
 	shard.size = 0
@@ -76,24 +76,24 @@ func (d *Division) add(shard Model, columns []span) {
 		t.Offset = shard.size
 		shard.size += t.Size
 	}
-	if d.whole.isProgram() { // It is never divided.
+	if d.whole.isProgram() { // A program is never sharded.
 		shard.size += d.whole.reserved()
 	}
 	d.shards, d.columns = append(d.shards, &shard), append(d.columns, columns)
 	d.firsts = append(d.firsts, d.firsts[len(d.firsts)-1]+shard.size)
 }
 
-// NumShards is M.
+// NumShards returns the number of shards.
 func (d *Division) NumShards() int { return len(d.shards) }
 
-// Range returns the place of a shard's parameters in the flat vector of the division: [first, end).
+// Range returns the range [first, end) of a shard's parameters in the sharded vector.
 func (d *Division) Range(shard int) (first, end int) { return d.firsts[shard], d.firsts[shard+1] }
 
-// Ends returns where the parameters of each shard end. The caller must not change it.
+// Ends returns the end offset of each shard's parameters. The caller must not modify it.
 func (d *Division) Ends() []int { return d.firsts[1:] }
 
-// runs calls visit for all values of the divided vector in [first, end), in runs that are next to each other in the model's vector
-// as well: n values from place on, which are there from whole on.
+// forEachRun splits the range [first, end) of the sharded vector into runs that are also contiguous in the unsharded
+// vector. It calls visit with each run's offset in both vectors and its length.
 func (d *Division) runs(first, end int, visit func(place, whole, n int)) {
 	for s, shard := range d.shards {
 		for i := range shard.tensors {
@@ -113,14 +113,14 @@ func (d *Division) runs(first, end int, visit func(place, whole, n int)) {
 	}
 }
 
-// Initialize writes the values that a part of the divided vector has at version 0, see Model.Initialize.
+// Initialize writes the initial values of the sharded vector from offset first; see Model.Initialize.
 func (d *Division) Initialize(dst []float32, first int, seed uint64) {
 	d.runs(first, first+len(dst), func(place, whole, n int) {
 		d.whole.Initialize(dst[place-first:][:n], whole, seed)
 	})
 }
 
-// Join returns the parameters of a divided model in the order of the model. They may be in the memory of params.
+// Join reorders sharded parameters into the unsharded layout. The result may alias params.
 func (d *Division) Join(params []float32) []float32 {
 	d.whole.checkLength("params", len(params), d.whole.size)
 	if len(d.shards) == 1 {
@@ -131,10 +131,11 @@ func (d *Division) Join(params []float32) []float32 {
 	return joined
 }
 
-// digestBlock is the number of values that Digest asks for at once, unless a single row has more.
+// digestBlock is the number of values that Digest reads at a time, unless a single row has more.
 const digestBlock = 1 << 18
 
-// Digest returns that of the model, without ever having it whole: read gives the values of the divided vector from a place on.
+// Digest computes the model digest without holding the whole model. read must fill dst from offset first of the sharded
+// vector.
 func (d *Division) Digest(read func(dst []float32, first int) error) (string, error) {
 	h := sha256.New()
 	var buffer [4096]byte
@@ -169,7 +170,7 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// insert copies a matrix of these columns to its place in one with all of them.
+// insert copies a matrix that has only these columns into a matrix that has all columns.
 func (s span) insert(dst, src []float32, rows, columns int) {
 	for r := range rows {
 		copy(dst[r*columns+s.first:], src[r*s.width():(r+1)*s.width()])
@@ -183,17 +184,18 @@ func (s span) extract(dst, src []float32, rows, columns int) {
 	}
 }
 
-// Exchange carries values between the shards of a group while they work on one batch. What is sent is named by the shard that
-// posts it and a phase, and nothing is posted twice under one name.
+// Exchange carries values between the shards of a model group during one batch. A message is identified by its sender
+// and phase, and is posted at most once.
 type Exchange interface {
-	// Post gives values to the other shards. They may be changed when it returns.
+	// Post publishes values to the other shards. The caller may reuse values after it returns.
 	Post(phase int, values []float32) error
-	// Take waits for what a shard posts in a phase and writes it to dst, which is as long.
+	// Take waits for a shard's message of a phase and copies it to dst, which must have the same length.
 	Take(shard, phase int, dst []float32) error
 }
 
-// Gradient is Model.Gradient for one shard: params and grad have its parameters only, and the loss is that of the whole batch. All
-// shards of the group have to call it with the same batch, each with its own side of the exchange. An error is that of the exchange.
+// Gradient is Model.Gradient for one shard. params and grad hold only the shard's parameters, and the loss covers the
+// whole batch. All shards of the group must call it with the same batch, each with its own Exchange. Only the exchange
+// can fail.
 func (d *Division) Gradient(ws *Workspace, shard int, x Exchange, params []float32, b Batch, grad []float32) (loss float64, err error) {
 	m := d.shards[shard]
 	ws.link = link{exchange: x}
@@ -205,16 +207,16 @@ func (d *Division) Gradient(ws *Workspace, shard int, x Exchange, params []float
 	return loss, ws.link.err
 }
 
-// InOnePiece returns the division with batches that go through a pipeline whole. Then losses have the bits of Model.Gradient as well,
-// which adds them up record by record.
+// InOnePiece returns a copy of the division that does not use micro-batches. Its loss is then also bit-for-bit
+// identical to that of Model.Gradient, which sums in record order.
 func (d *Division) InOnePiece() *Division {
 	whole := *d
 	whole.microBatches = 1
 	return &whole
 }
 
-// link is a shard's side of an exchange during one batch. After an error it does nothing any more: what the shard still computes is
-// of no use, but soon over.
+// shardLink is a shard's end of an Exchange during one batch. Errors are sticky: after the first, it does nothing, and
+// the shard finishes its pass with a useless result.
 type link struct {
 	exchange Exchange
 	err      error

@@ -2,10 +2,10 @@ package model
 
 import "github.com/weir-ml/weir/internal/kernel/random"
 
-// dropout sets a share of its inputs to 0 while a model is trained, others in every training step, and scales the rest so that
-// their mean stays. Elsewhere it changes nothing. Source: Srivastava et al. 2014, with the scaling moved to the training.
+// dropout zeroes a random fraction of its inputs during training, and scales the rest to preserve their mean (inverted
+// dropout). It is the identity during inference. Source: Srivastava et al. 2014.
 //
-// Which ones are dropped follows from Batch.Draws and their place, so whoever computes the gradient of a replica again has the
+// The mask depends only on Batch.Draws and the position of each value, so recomputing a replica's gradient yields the
 // same bits.
 type dropout struct {
 	inputs int
@@ -20,7 +20,7 @@ func (l *dropout) forward(p *pass) []float32 {
 	}
 	factors, out := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in))
 	random.Uniform(factors, p.draws, p.first)
-	limit, kept := float32(2*l.rate)-1, 1/(1-l.rate) // Draws lie in [-1, 1).
+	limit, kept := float32(2*l.rate)-1, 1/(1-l.rate) // Draws are in [-1, 1).
 	for i, draw := range factors {
 		factors[i] = 0
 		if draw >= limit {

@@ -9,23 +9,24 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Embedding is a part of a program's model that sees a category: instead of parameters it has rows of the model's table. Weir looks them up
-// before the program computes, and adds their gradients afterwards, so the program knows nothing of tables and keys.
+// Embedding is an embedding layer of a program's model, whose parameters are rows of the model's table. Weir looks up
+// the rows before the program runs and accumulates their gradients afterward, so the program never handles tables or
+// keys.
 type Embedding struct {
-	// Name is that of the program's part, such as items.
+	// Name is the program's name for the layer, such as items.
 	Name string `json:"name"`
-	// Category is one of the data, as the operator split has it, or the column that only one category reads.
+	// Category is a category as written in the split step, or a column that exactly one category reads.
 	Category string `json:"category"`
-	// Dimension is the number of values that the program sees of each row.
+	// Dimension is the number of values that the program receives per row.
 	Dimension int `json:"dimension"`
-	// Length is how many values of a list count: the last ones. 0 stands for a category that has a single value.
+	// Length is the maximum list length; longer lists keep their last values. It is 0 for a single-valued category.
 	Length int `json:"length,omitempty"`
 }
 
-// Rows is how many rows of the table the program sees of a record.
+// Rows returns the number of table rows that the program receives per record.
 func (e Embedding) Rows() int { return max(e.Length, 1) }
 
-// Shape is that of what the program sees of some records.
+// Shape returns the shape of the embedding's output for the given number of records.
 func (e Embedding) Shape(records int) []int {
 	if e.Length == 0 {
 		return []int{records, e.Dimension}
@@ -33,7 +34,7 @@ func (e Embedding) Shape(records int) []int {
 	return []int{records, e.Length, e.Dimension}
 }
 
-// maxEmbeddedValues bounds what all embeddings make of a record.
+// maxEmbeddedValues limits the total size of all embeddings of one record.
 const maxEmbeddedValues = 1 << 24
 
 func (e Embedding) validate() error {
@@ -48,19 +49,19 @@ func (e Embedding) validate() error {
 	return nil
 }
 
-// embedded is an embedding whose category is known.
+// boundEmbedding is an embedding whose category is resolved.
 type embedded struct {
 	Embedding
-	category int // its place in Schema.Categories
+	category int // index in Schema.Categories
 }
 
-// addEmbeddings finds the categories of embeddings.
+// addEmbeddings validates the embeddings and resolves their categories.
 func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 	categories, err := schema.ParseCategories(schema.Categories)
 	if err != nil {
 		return err
 	}
-	m.embeddings = make([]embedded, 0, len(embeddings)) // not nil: the table has nothing but embeddings
+	m.embeddings = make([]embedded, 0, len(embeddings)) // Non-nil means that the table holds only embeddings.
 	values := 0
 	for i, e := range embeddings {
 		if err := e.validate(); err != nil {
@@ -82,7 +83,7 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 	return nil
 }
 
-// find returns the place of the category that an embedding names.
+// find returns the index of the embedding's category.
 func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 	wanted, err := ParseCategory(e.Category)
 	if err != nil {
@@ -127,11 +128,12 @@ func missingCategory(e Embedding, categories []Category, reading int) error {
 	return fmt.Errorf("the data has no category %q; add %s to 'categories' in the split step%s", e.Category, text, known)
 }
 
-// Reading returns the schema without the categories that no embedding looks at, so that no process has to carry their rows.
+// Reading returns the schema without the categories that no embedding uses, so that their rows are never stored or
+// transferred.
 func (s Schema) Reading(embeddings []Embedding) Schema {
 	categories, err := s.ParseCategories(s.Categories)
 	if err != nil {
-		return s // New will say what is wrong.
+		return s // New reports the error.
 	}
 	used := make([]bool, len(categories))
 	for _, e := range embeddings {
@@ -149,7 +151,7 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 	return s
 }
 
-// Embeddings returns the parts of a program's model that see categories. The caller must not change them.
+// Embeddings returns the embeddings of a program's model.
 func (m *Model) Embeddings() []Embedding {
 	all := make([]Embedding, len(m.embeddings))
 	for i, e := range m.embeddings {
@@ -158,10 +160,10 @@ func (m *Model) Embeddings() []Embedding {
 	return all
 }
 
-// EmbeddedCategory returns the place of the category that embedding i sees, in Schema.Categories.
+// EmbeddedCategory returns the index in Schema.Categories of the category of embedding i.
 func (m *Model) EmbeddedCategory(i int) int { return m.embeddings[i].category }
 
-// places returns those in the table of the values of a record that an embedding sees: the last ones of a list, in its order.
+// rowIndices returns the table indices that an embedding uses for a record: the last values of a list, in order.
 func (m *Model) places(e *embedded, b *Batch, record int) []uint32 {
 	i := record*m.categories + e.category
 	if b.Bags == nil {
@@ -171,8 +173,8 @@ func (m *Model) places(e *embedded, b *Batch, record int) []uint32 {
 	return all[max(len(all)-e.Rows(), 0):]
 }
 
-// Shorten returns b without those values of lists that no embedding sees, in the slices of memory. So a training neither fetches nor counts
-// their rows.
+// Shorten returns b without the list values that no embedding uses, so that training neither pulls nor counts their
+// rows. The result uses the slices of memory.
 func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 	if m.embeddings == nil || b.Bags == nil {
 		return b
@@ -192,9 +194,9 @@ func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 	return b
 }
 
-// Embed writes what embedding i sees of the records of b to values, which has Rows × Embedding.Rows × Dimension of them. The last value of
-// a list comes last, and shorter lists have zeros in front. mask has a number for each row that the embedding sees: 1 where there is one, and
-// 0 else. An embedding without Length has none, since it sees a row of every record.
+// Embed writes the output of embedding i for the records of b to values, which has Rows × Embedding.Rows × Dimension
+// elements. Short lists are left-padded with zeros. mask gets 1 for each real row and 0 for padding; it is unused for
+// an embedding without Length.
 func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	e := &m.embeddings[i]
 	length, d, width := e.Rows(), e.Dimension, m.dimension()
@@ -219,7 +221,7 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	}
 }
 
-// embed returns what all embeddings see of the records of b, in memory of ws.
+// embed returns the outputs of all embeddings for the records of b, in buffers of ws.
 func (m *Model) embed(ws *Workspace, b Batch) []Embedded {
 	for len(ws.embedded) < len(m.embeddings) {
 		ws.embedded = append(ws.embedded, Embedded{})
@@ -235,10 +237,10 @@ func (m *Model) embed(ws *Workspace, b Batch) []Embedded {
 	return ws.embedded[:len(m.embeddings)]
 }
 
-// BeginEmbedGradient makes ws.TableGradient zero for the table of b.
+// BeginEmbedGradient sizes ws.TableGradient for the table of b and zeroes it.
 func (m *Model) BeginEmbedGradient(ws *Workspace, b Batch) { clear(resize(&ws.table, len(b.Table))) }
 
-// EmbedGradient adds to ws.TableGradient what the gradient with respect to the values of embedding i says of the rows, record by record.
+// EmbedGradient adds the gradient with respect to the output of embedding i to ws.TableGradient, in record order.
 func (m *Model) EmbedGradient(ws *Workspace, i int, b Batch, gradient []float32) {
 	e := &m.embeddings[i]
 	length, d, width := e.Rows(), e.Dimension, m.dimension()

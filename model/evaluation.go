@@ -8,41 +8,42 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// maxRatedClasses is the number of classes up to which a model has an AUC: it takes a number for each record and class.
+// maxAUCClasses is the largest number of classes for which AUC is computed, since it needs one value per record and
+// class.
 const maxRatedClasses = 20
 
-// Evaluation adds up how well a model does on records that it has not seen. One goroutine uses it at a time.
+// Evaluation accumulates a model's metrics over batches of records. It is not safe for concurrent use.
 type Evaluation struct {
 	model     *Model
 	workspace *Workspace
 	records   int
 	loss      float64
 	correct   int
-	// scores tell a class from the others: by how much the second class is preferred to the first, or of more classes the
-	// probability of each. They are kept for the records of other classes, and for those of the class.
+	// scores holds, per class, the scores of its negative and its positive records. With two classes there is one
+	// entry, whose scores are logit margins; otherwise the scores are probabilities.
 	scores [][2][]float32
-	ranked []ranked // for a model with groups
+	ranked []ranked // only for a model with groups
 
-	outcomes *outcomes // of single records; nil unless somebody has called CompareBy
+	outcomes *outcomes // nil unless CompareBy was called
 
 	isUnknown []bool // see Unknown
-	values    int    // of categories
-	unknown   int    // those for which the model has no row
+	values    int    // number of categorical values
+	unknown   int    // number of those without an embedding row
 
-	invalid int // see Invalid; counted from 1
+	invalid int // 1-based; see Invalid
 
 	worst     int // the record with the largest loss; see Dominant
 	worstLoss float64
 }
 
-// ranked is a record within a group.
+// groupedScore is the score of a record within its group.
 type ranked struct {
 	group uint32
 	class int32
 	score float32
 }
 
-// NewEvaluation returns one that has seen no records.
+// NewEvaluation returns an empty evaluation.
 func (m *Model) NewEvaluation() *Evaluation {
 	e := &Evaluation{model: m, workspace: NewWorkspace()}
 	switch {
@@ -54,14 +55,14 @@ func (m *Model) NewEvaluation() *Evaluation {
 	return e
 }
 
-// Use makes the evaluation compute by a network, see Workspace.Use.
+// Use makes the evaluation compute outputs with a network; see Workspace.Use.
 func (e *Evaluation) Use(n Network) { e.workspace.Use(n) }
 
-// Unknown says which rows of the table that all batches share stand for values that the model has never seen.
+// Unknown marks the rows of the batches' shared table whose values the model never saw in training.
 func (e *Evaluation) Unknown(rows []bool) { e.isUnknown = rows }
 
-// Add takes the records of b into account. The losses of a batch are added before they join the others, so the size of the
-// batches is part of the result. If the model has groups, all batches must have one table. Only a network can fail.
+// Add adds the records of b. Losses are summed per batch first, so the batch size affects rounding. If the model has
+// groups, all batches must share one table. Only a Network can fail.
 func (e *Evaluation) Add(params []float32, b Batch) error {
 	loss, outputs, err := e.model.Score(e.workspace, params, b)
 	if err != nil {
@@ -111,7 +112,7 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 // meaningless.
 func (e *Evaluation) Invalid() (record int, found bool) { return e.invalid - 1, e.invalid > 0 }
 
-// rate keeps the probabilities of several classes. They take the place of the outputs.
+// addProbabilities records the class probabilities of a multiclass batch. It overwrites outputs.
 func (e *Evaluation) rate(b Batch, outputs []float32) {
 	classes := len(e.scores)
 	kernel.Softmax(outputs, outputs, b.Rows, classes)
@@ -125,8 +126,8 @@ func (e *Evaluation) rate(b Batch, outputs []float32) {
 	}
 }
 
-// choose returns the most probable class, the first one of several. Of two classes it also returns by how much the second one
-// is preferred. A single output is that already, see countOutputs.
+// choose returns the most probable class, or the first of several. With two classes, it also returns the logit margin
+// of the second; a single output already is that margin.
 func choose(outputs []float32) (class int, margin float32) {
 	switch len(outputs) {
 	case 1:
@@ -142,25 +143,22 @@ func choose(outputs []float32) (class int, margin float32) {
 	return 0, margin
 }
 
-// Metrics returns the metrics by their names, and none before there are records. A model with classes has
+// Metrics returns the metrics by name, or nil if there are no records. A classifier has
 //
-//	accuracy           share of the records whose class is the most probable one; of equally probable ones the first counts
-//	log_loss           mean negative logarithm of the probability that the true class got
-//	auc                area under the ROC curve, if all classes occur; of 3 to 20 classes the mean of each against the others
-//	calibration        of two classes: mean probability of the second one, divided by its share of the records
-//	calibration_error  of two classes: see calibrate
+//	accuracy           fraction of records whose class is the most probable; the first class wins ties
+//	log_loss           mean negative log probability of the true class
+//	auc                area under the ROC curve, if all classes occur; mean one-vs-rest for 3 to 20 classes
+//	calibration        for two classes: mean probability of the second, divided by its frequency
+//	calibration_error  for two classes: expected calibration error
+//	group_auc          with groups: mean AUC of the groups that have both classes, weighted by size
 //
-// and with groups also
+// A ranking model has only auc and group_auc, because its outputs are not probabilities. A regression model has
 //
-//	group_auc          mean auc within the groups that have both classes, by their numbers of records
-//
-// One that was trained to rank has only auc and group_auc, since its outputs are no probabilities. One that predicts a number has
-//
-//	rmse               square root of the mean squared error, in the units of the label's column
+//	rmse               root mean squared error, in the units of the label
 //
 // Any model with categories also has
 //
-//	unknown_share      share of the categories' values that the model has never seen: it says nothing about them
+//	unknown_share      fraction of categorical values that were not seen in training
 func (e *Evaluation) Metrics() map[string]float64 {
 	if e.records == 0 {
 		return nil
@@ -190,7 +188,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	return metrics
 }
 
-// auc returns the mean over all classes, if each occurs.
+// auc returns the mean AUC over all classes. ok is false unless every class occurs.
 func (e *Evaluation) auc() (mean float64, ok bool) {
 	for _, class := range e.scores {
 		if len(class[0]) == 0 || len(class[1]) == 0 {
@@ -201,13 +199,13 @@ func (e *Evaluation) auc() (mean float64, ok bool) {
 	return mean, len(e.scores) > 0
 }
 
-// AUC returns the share of all pairs of a negative and a positive record in which the positive one has the higher score;
-// equal scores count half (Mann & Whitney 1947). It sorts both slices. Pairs are counted in integers, so the result is exact
-// and no order of equal scores can change it.
+// AUC returns the fraction of negative-positive pairs in which the positive record has the higher score, with ties
+// counting half (Mann & Whitney 1947). It sorts both slices. Pairs are counted in integers, so the result does not
+// depend on the order of equal scores.
 func AUC(negative, positive []float32) float64 {
 	slices.Sort(negative)
 	slices.Sort(positive)
-	var halves uint64 // of pairs
+	var halves uint64 // twice the number of correctly ordered pairs
 	below, notAbove := 0, 0
 	for _, score := range positive {
 		for below < len(negative) && negative[below] < score {
@@ -221,8 +219,8 @@ func AUC(negative, positive []float32) float64 {
 	return float64(halves) / 2 / float64(len(negative)) / float64(len(positive))
 }
 
-// groupAUC returns the mean AUC of all groups with both classes, weighted by their numbers of records (Zhou et al. 2018, as
-// GAUC). It sorts the records.
+// groupAUC returns the mean AUC of the groups that have both classes, weighted by size (GAUC, Zhou et al. 2018). It
+// sorts records.
 func groupAUC(records []ranked) (mean float64, ok bool) {
 	slices.SortFunc(records, func(a, b ranked) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.class, b.class), cmp.Compare(a.score, b.score))
@@ -242,13 +240,13 @@ func groupAUC(records []ranked) (mean float64, ok bool) {
 	return mean / float64(max(counted, 1)), counted > 0
 }
 
-// calibrationBins is the number of parts that calibrate makes of the records.
+// calibrationBins is the number of bins that calibrate uses.
 const calibrationBins = 20
 
-// calibrate compares the probabilities of the second class with how often it occurs. ratio is their mean divided by its share of
-// the records. The records in the order of their probabilities are also cut into 20 parts of one size, except that equal
-// ones stay together; failure is the mean distance between the two in a part, by its number of records: the expected calibration
-// error (Naeini et al. 2015) with bins that are useful where all probabilities are small. Both slices hold logits, ascending.
+// calibrate compares the predicted probability of the second class with its observed frequency. ratio is the mean
+// probability divided by the frequency. calibrationError is the expected calibration error (Naeini et al. 2015) over
+// equal-size bins, which remain useful when all probabilities are small; equal scores stay in one bin. Both slices hold
+// logits in ascending order.
 func calibrate(negative, positive []float32) (ratio, failure float64) {
 	logits := [2][]float32{negative, positive}
 	var probabilities [2][]float32

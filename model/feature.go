@@ -2,25 +2,24 @@ package model
 
 import "fmt"
 
-// FeaturesInput names the input of a served model that takes all numbers of a record. Each column that categories depend on is an input
-// of its own.
+// FeaturesInput names the input of a served model that takes all numeric values of a record as one tensor. Each column
+// that categories read is a separate input.
 const FeaturesInput = "features"
 
-// Feature is one number of the feature vector: (value - Offset) * Scale.
+// Feature is one element of the feature vector: (value - Offset) * Scale.
 type Feature struct {
 	Name   string  `json:"name"`
 	Offset float32 `json:"offset,omitempty"`
 	Scale  float32 `json:"scale"`
-	// Clip has the least and the greatest value that a model sees; others are replaced by the nearer one. It is nil
-	// unless the data was split with normalize: robust.
+	// Clip is the range to which values are clamped. It is nil unless the data was split with normalize: robust.
 	Clip *[2]float32 `json:"clip,omitempty"`
-	// Missing takes the place of a value that a record lacks. If it is nil, every record must have one.
+	// Missing is the value that is imputed for a missing one. If it is nil, the value is required.
 	Missing *float32 `json:"missing,omitempty"`
-	// Indicator makes the feature 1 if the value of the one before it is missing, and otherwise 0. It reads no column of its own.
+	// Indicator makes the feature 1 if the preceding feature's value is missing, and 0 otherwise. It reads no column.
 	Indicator bool `json:"indicator,omitempty"`
 }
 
-// Normalize returns what a model sees of a value that is there.
+// Normalize clips and standardizes a value that is not missing.
 func (f *Feature) Normalize(raw float32) float32 {
 	if f.Clip != nil {
 		raw = min(max(raw, f.Clip[0]), f.Clip[1])
@@ -28,7 +27,7 @@ func (f *Feature) Normalize(raw float32) float32 {
 	return (raw - f.Offset) * f.Scale
 }
 
-// Numeric returns the features that read a column, in the order in which Normalize takes their values.
+// Numeric returns the features that read a column, in the order in which Schema.Normalize expects their values.
 func (s Schema) Numeric() []Feature {
 	var numeric []Feature
 	for _, f := range s.Features {
@@ -39,9 +38,9 @@ func (s Schema) Numeric() []Feature {
 	return numeric
 }
 
-// Normalize writes the feature vectors of records to dst. raw has the values of the columns for each of them, and may have more behind
-// these; NaN is a value that is missing. dst may be raw if their records are of one length. The loader and the servers both call it,
-// so a record is the same vector in training and in a prediction.
+// Normalize writes the feature vectors of records to dst. Each record of raw starts with the values of the Numeric
+// columns, where NaN means missing, and may have more values after them. dst may alias raw if their records have the
+// same length. Data loading and serving both call it, which prevents training-serving skew.
 func (s Schema) Normalize(dst, raw []float32) {
 	width := len(s.Features)
 	if len(dst) == 0 {
@@ -67,7 +66,7 @@ func (s Schema) Normalize(dst, raw []float32) {
 	}
 }
 
-// fill does what Normalize does for a feature whose values may be missing, or that tells whether they are.
+// fill is Schema.Normalize for one feature that is imputed or is an indicator.
 func (f *Feature) fill(dst []float32, width int, raw []float32, stride, rows int) {
 	for row := range rows {
 		value := raw[row*stride]

@@ -6,38 +6,38 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Workspace is the memory of a computation: the outputs of every layer and their gradients for one batch. It grows to
-// the largest batch it has seen and is then reused, so a training step allocates nothing. One goroutine uses it at a time.
+// Workspace holds the buffers of a computation: every layer's outputs and gradients for one batch. It grows to the
+// largest batch and is then reused, so a training step does not allocate. It is not safe for concurrent use.
 type Workspace struct {
-	passes []pass // for each layer
+	passes []pass // one per layer
 	deltas [2][]float32
-	fresh  bool // the gradient has nothing yet of what a setter sets
+	fresh  bool // the gradient is not yet accumulated; see overwriter
 
 	// For a shard of a model group:
 	link    link
-	parts   []*Workspace // of a batch on their way through a pipeline
-	outputs []float32    // of such a part
+	parts   []*Workspace // for the micro-batches in flight in a pipeline
+	outputs []float32    // of one micro-batch
 
-	// For models without layers of ours:
+	// For a program's model:
 	network  Network
 	answers  []float32
-	embedded []Embedded // what a network sees of categories
+	embedded []Embedded // embedding outputs for the network
 
-	// For models with a table:
-	inputs []float32 // features and factors of every record, if there are layers for them; of a pipeline, what the stage before gave
-	sums   []float32 // of the factors of every record
+	// For a model with an embedding table:
+	inputs []float32 // features and factors for the first layer; in a pipeline, the previous stage's outputs
+	sums   []float32 // sum of each record's factors
 	table  []float32 // gradient of the batch's table
 	bags   bags
 	ranker ranker
 }
 
-// NewWorkspace returns an empty workspace. It fits any model.
+// NewWorkspace returns an empty workspace, which works with any model.
 func NewWorkspace() *Workspace { return &Workspace{} }
 
-// Gradient overwrites grad with the gradient of the loss with respect to params and returns the loss. Both are sums over
-// the records of b, not means: sums of several batches can be added, and whoever knows the true count divides.
-// An empty batch has loss 0 and gradient 0. params and grad have NumParameters values and must not overlap. The gradient of
-// the batch's table is in ws.TableGradient.
+// Gradient overwrites grad with the gradient of the loss with respect to params, and returns the loss. Both are sums
+// over the records of b, not means, so that batches can be added before dividing by the total count. An empty batch has
+// zero loss and gradient. params and grad have NumParameters values and must not overlap. ws.TableGradient returns the
+// gradient of the batch's table.
 func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float32) (loss float64) {
 	m.checkLength("grad", len(grad), m.size)
 	if b.Rows == 0 {
@@ -47,7 +47,7 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	}
 	gathered := m.gather(ws, b)
 	clear(resize(&ws.table, len(gathered.Table)))
-	delta := m.forward(ws, params, gathered, true) // becomes the gradient with respect to the outputs
+	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
 	loss = m.loss(ws, b, delta, delta)
 	m.clearSums(grad)
 	ws.fresh = true
@@ -63,8 +63,8 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	return loss
 }
 
-// Predict writes what the model says about every record of b to out, which has Rows × NumOutputs values: the probability of
-// every class, or the number in the units of the label's column. Only a network that ws uses can fail.
+// Predict writes the predictions for b to out, which has Rows × NumOutputs values: the class probabilities, or the
+// number in the units of the label. Only a Network can fail.
 func (m *Model) Predict(ws *Workspace, params []float32, b Batch, out []float32) error {
 	m.checkLength("out", len(out), b.Rows*m.NumOutputs())
 	if b.Rows == 0 {
@@ -87,8 +87,8 @@ func (m *Model) Predict(ws *Workspace, params []float32, b Batch, out []float32)
 	return nil
 }
 
-// Score returns the loss of the records of b, summed as by Gradient, and the outputs of the last layer, which are valid until
-// ws is used again. Only a network that ws uses can fail.
+// Score returns the summed loss of b, as Gradient does, and the outputs of the last layer, which are valid until ws is
+// used again. Only a Network can fail.
 func (m *Model) Score(ws *Workspace, params []float32, b Batch) (loss float64, outputs []float32, err error) {
 	if b.Rows == 0 {
 		return 0, nil, nil
@@ -128,7 +128,7 @@ func squaredErrors(outputs, targets, grad []float32) float64 {
 	return sum
 }
 
-// forward returns the outputs of all records in memory of ws.
+// forward returns the last layer's outputs for all records, in a buffer of ws.
 func (m *Model) forward(ws *Workspace, params []float32, b Batch, training bool) []float32 {
 	m.checkLength("params", len(params), m.size)
 	m.checkLength("features", len(b.Features), b.Rows*m.features)
@@ -149,14 +149,14 @@ func (m *Model) slice(flat []float32, tensor int) []float32 {
 	return flat[t.Offset : t.Offset+t.Size]
 }
 
-// checkLength panics if a caller passes a slice that does not fit the model: a bug, never a matter of data.
+// checkLength panics if a slice does not fit the model, which is always a bug in the caller rather than bad data.
 func (m *Model) checkLength(what string, got, want int) {
 	if got != want {
 		panic(fmt.Sprintf("model: %s has %d values, want %d", what, got, want))
 	}
 }
 
-// resize returns *buffer with n values, whatever they are, and makes a larger one only if it is too small.
+// resize sets the length of *buffer to n, reallocating only if necessary, and returns it. The contents are unspecified.
 func resize(buffer *[]float32, n int) []float32 {
 	if cap(*buffer) < n {
 		*buffer = make([]float32, n)
@@ -165,7 +165,7 @@ func resize(buffer *[]float32, n int) []float32 {
 	return *buffer
 }
 
-// argmax returns the index of the greatest value, the first one of several.
+// argmax returns the index of the first maximum of x.
 func argmax(x []float32) int {
 	best := 0
 	for i, v := range x {

@@ -11,24 +11,24 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A training can begin with what an earlier model has learned. Its data then looks as it did to that model: columns that both know keep
-// place, offset and scale, and classes their order. So the parameters fit as they are, and before the first training step both models
-// answer alike, whatever their layers.
+// A warm start initializes a training job from an earlier model. The new data is encoded as it was for that model:
+// shared columns keep their position, offset and scale, and classes keep their order. The parameters therefore carry
+// over unchanged, and both models make the same predictions before the first training step.
 
-// History is what a model has learned from, through all trainings that went on from each other.
+// History records what a model was trained on, across all warm starts.
 type History struct {
-	// Data has the digests of the files. "digest:n" stands for the first n records of a file. Before edition 3, a job
-	// with many files has one digest for all, see dataloader.Dataset.Contents.
+	// Data holds the digests of the files. "digest:n" stands for the first n records of a file. Before edition 3, a job
+	// with many files has one digest for all; see dataloader.Dataset.Contents.
 	Data []string `json:"data,omitempty"`
-	// Optimizer and RowOptimizer made the parameters of the last training, and Updates is how many versions they have made since their state
-	// was new.
+	// Optimizer and RowOptimizer are the optimizers of the last job. Updates is the number of versions since their
+	// state was reset.
 	Optimizer    string `json:"optimizer,omitempty"`
 	RowOptimizer string `json:"row_optimizer,omitempty"`
 	Updates      uint64 `json:"updates,omitempty"`
 
 	// The fields below exist since edition 3.
 
-	// Steps and Epochs count over all jobs, and never restart. The checkpoint has the last use of each row in Steps.
+	// Steps and Epochs count over all jobs, and never restart. Checkpoints record each row's last use in Steps.
 	Steps  uint64 `json:"steps,omitempty"`
 	Epochs uint64 `json:"epochs,omitempty"`
 	// Schedule identifies the learning rate schedules of the last job, unless they are constant. ScheduleSteps is how
@@ -39,14 +39,14 @@ type History struct {
 	RestartsSchedule bool `json:"restarts_schedule,omitempty"`
 }
 
-// Continue returns the schema for a training on data of schema s that goes on from a model of an earlier one, and what people should know
-// of the difference.
+// Continue returns the schema for a warm start, on data of schema s, from a model with the earlier schema. notes are
+// warnings about the differences.
 func (s Schema) Continue(earlier Schema) (next Schema, notes []string, err error) {
 	return s.join(earlier, false)
 }
 
-// ContinueProgram is Continue for a model that a program computes. Only the program knows which parameters read an
-// input, so every input of the earlier model must keep its position.
+// ContinueProgram is Continue for a program's model. Only the program knows which parameters read an input, so every
+// input of the earlier model must keep its position.
 func (s Schema) ContinueProgram(earlier Schema) (next Schema, notes []string, err error) {
 	return s.join(earlier, true)
 }
@@ -167,7 +167,8 @@ func (s Schema) upgrades(earlier Schema) bool {
 	return s.Edition == edition.Third && earlier.Edition == edition.Third-1
 }
 
-// joinVocabularies returns the texts that either has for a column. A column whose texts one of them does not know has none.
+// joinVocabularies returns the union of both vocabularies for each column. It omits a column whose vocabulary is
+// unknown in either schema or grows too large.
 func joinVocabularies(earlier, now Schema) map[string][]string {
 	all := make(map[string][]string)
 	for _, s := range []Schema{earlier, now} {
@@ -195,7 +196,7 @@ func joinVocabularies(earlier, now Schema) map[string][]string {
 	return all
 }
 
-// fits says why no training on data of schema s can go on from an earlier model.
+// checkCompatible returns an error if a job on data of schema s cannot warm start from the earlier model.
 func (s Schema) fits(earlier Schema) error {
 	thresholds := func(s Schema) string {
 		if s.Threshold == nil {
@@ -222,8 +223,8 @@ func (s Schema) fits(earlier Schema) error {
 	return nil
 }
 
-// joinFeatures returns the features that both have, as the earlier model sees them and in its order, then what only one of them has. An
-// indicator stays behind its column.
+// joinFeatures returns the shared features with the earlier model's order and normalization, then the added and the
+// removed ones. An indicator stays directly after its column.
 func joinFeatures(earlier, now []Feature) (known, news, gone []Feature) {
 	columns := func(features []Feature) (names []string, byName map[string][]Feature) {
 		byName = make(map[string][]Feature)
@@ -245,7 +246,7 @@ func joinFeatures(earlier, now []Feature) (known, news, gone []Feature) {
 		}
 		column := old[name]
 		if column[0].Missing == nil {
-			column[0].Missing = mine[0].Missing // Now some records lack it.
+			column[0].Missing = mine[0].Missing // The new data may have missing values.
 		}
 		if old, now := column[0].Clip, mine[0].Clip; old != nil && now != nil { // The range may have grown.
 			column[0].Clip = &[2]float32{min(old[0], now[0]), max(old[1], now[1])}
@@ -279,7 +280,7 @@ func featureNames(features []Feature) string {
 	return strings.Join(names, ", ")
 }
 
-// joinCategories does the same for categories, which are equal if they read the same values however they are written.
+// joinCategories is joinFeatures for categories, which it compares by canonical form.
 func joinCategories(earlier, now Schema) (known, news, gone []string, err error) {
 	before, err := earlier.ParseCategories(earlier.Categories)
 	if err != nil {
@@ -309,14 +310,16 @@ func joinCategories(earlier, now Schema) (known, news, gone []string, err error)
 	return known, news, gone, nil
 }
 
-// Heir gives a model the parameters of an earlier one.
+// Heir maps the parameters of an earlier model onto a new one, for a warm start.
 type Heir struct {
 	model, earlier *Model
-	// inputs and outputs say which one of the earlier model each one is, or -1. They are nil if all are what they were.
+	// inputs and outputs map each index of the new model to that of the earlier model, or to -1. They are nil for the
+	// identity mapping.
 	inputs, outputs []int
 }
 
-// Inherit returns how a model takes over the parameters of another one. schema is that of the model, which Schema.Continue has made.
+// Inherit returns the mapping from an earlier model with schema from to m. schema is m's schema, as returned by
+// Schema.Continue.
 func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, error) {
 	h := &Heir{model: m, earlier: earlier}
 	if m.isProgram() || earlier.isProgram() {
@@ -329,7 +332,7 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 	for _, f := range schema.Features {
 		h.inputs = append(h.inputs, indexOfFeature(from.Features, f))
 	}
-	if m.inputs > m.features { // Layers see the factors of categories behind the features.
+	if m.inputs > m.features { // The factors of the categories follow the features in the input.
 		for _, c := range schema.Categories {
 			place := slices.Index(from.Categories, c)
 			for factor := range m.factors {
@@ -343,7 +346,7 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 	}
 	for output := range m.outputs {
 		if output >= earlier.outputs {
-			output = -1 // New classes come behind the others.
+			output = -1 // New classes follow the existing ones.
 		}
 		h.outputs = append(h.outputs, output)
 	}
@@ -356,7 +359,7 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 	return h, h.check()
 }
 
-// isSame reports whether places name all of so many in their order.
+// isIdentity reports whether indices is 0, 1, ..., n-1.
 func isSame(places []int, n int) bool {
 	for i, place := range places {
 		if place != i {
@@ -366,7 +369,8 @@ func isSame(places []int, n int) bool {
 	return len(places) == n
 }
 
-// checkProgram compares models of which at least one has no layers: what their values mean, only a program knows.
+// checkProgram is check for models of which at least one is a program. Its parameters are opaque, so the layouts must
+// be equal.
 func (h *Heir) checkProgram() error {
 	if !h.model.isProgram() || !h.earlier.isProgram() {
 		return errors.New("one model is built in and the other is defined by custom code, so their parameters are incompatible; train a new model")
@@ -377,7 +381,7 @@ func (h *Heir) checkProgram() error {
 	return nil
 }
 
-// check compares the tensors of both models.
+// check returns an error if the tensors of the two models are incompatible.
 func (h *Heir) check() error {
 	if len(h.model.tensors) != len(h.earlier.tensors) {
 		return errors.New("the earlier model has different layers; set model.layers to match, or train a new model")
@@ -407,7 +411,8 @@ func (h *Heir) isOutput(tensor int) bool {
 	return tensor == last.weight || tensor == last.bias
 }
 
-// Parameters writes to dst what the model begins with. A new input has no weight, and a new class is as rare as the rarest one.
+// Parameters writes the model's initial parameters to dst. A new input gets zero weights, and a new class gets the bias
+// of the rarest existing class.
 func (h *Heir) Parameters(dst, earlier []float32) {
 	h.Slot(dst, earlier)
 	if h.outputs == nil {
@@ -423,7 +428,7 @@ func (h *Heir) Parameters(dst, earlier []float32) {
 	}
 }
 
-// Slot does the same for a value that an optimizer keeps for each parameter: it is 0 for new ones.
+// Slot maps one slot of per-parameter optimizer state to dst. New parameters get 0.
 func (h *Heir) Slot(dst, earlier []float32) {
 	h.model.checkLength("dst", len(dst), h.model.size)
 	h.earlier.checkLength("earlier", len(earlier), h.earlier.size)
@@ -450,7 +455,7 @@ func (h *Heir) Slot(dst, earlier []float32) {
 	}
 }
 
-// move copies a matrix whose rows and columns have other places; nil means that they are where they were.
+// remapMatrix copies a matrix through row and column mappings. A nil mapping is the identity, and index -1 yields 0.
 func move(dst, src []float32, width, oldWidth int, rows, columns []int) {
 	for r := range len(dst) / width {
 		row := r
@@ -471,7 +476,8 @@ func move(dst, src []float32, width, oldWidth int, rows, columns []int) {
 	}
 }
 
-// Row writes the row of a table to dst: weights for each output, then factors. Both may be those of a slot as well.
+// Row maps an embedding row to dst: one weight per output, then the factors. It also applies to a row's optimizer
+// state.
 func (h *Heir) Row(dst, earlier []float32) {
 	clear(dst)
 	if h.model.isProgram() {

@@ -2,8 +2,8 @@ package model
 
 import "slices"
 
-// AppendRows does what Append does, for a block of records at once: values[i] has what Values returned for column i, one record
-// after the other. A key waits for each of its terms in turn, but records do not wait for each other. There must be no lists.
+// AppendRows is Append for a block of records without lists. values[i] holds the results of Values for column i, record
+// after record. It hashes one term at a time across all records, which avoids the dependency chain within each key.
 func (k *Keys) AppendRows(dst []uint64, rows int, values [][]uint64) []uint64 {
 	width := len(k.categories)
 	dst = slices.Grow(dst, rows*width)
@@ -28,7 +28,7 @@ func (k *Keys) AppendRows(dst []uint64, rows int, values [][]uint64) []uint64 {
 	return dst[:len(dst)+len(keys)]
 }
 
-// find returns the column of a term's value, and which of the column's values it is.
+// find returns the column that holds a term's value, and the value's index in that column.
 func (k *Keys) find(term *uint64) (column, value int) {
 	for column := range k.columns {
 		for value := range k.columns[column].values {

@@ -8,44 +8,45 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Keys makes the keys of records from their fields. The loader and the servers both use it, so a record names the same rows in
-// training and in a prediction. One goroutine uses it at a time.
+// Keys computes the embedding keys of records from their fields. Data loading and serving both use it, so a record
+// selects the same rows in training and inference. It is not safe for concurrent use.
 //
-// A reader sets the columns of a record and then asks for its keys. A column that has not changed need not be set again, and
-// what a field gave can be kept and restored without reading the text.
+// The caller sets the columns of a record and then appends its keys. An unchanged column need not be set again, and the
+// values of a field can be cached with Values and Restore to avoid parsing it again.
 type Keys struct {
-	columns    []keyColumn // that categories depend on, in the order in which they come
+	columns    []keyColumn // the columns that categories read, in order of first use
 	categories []boundCategory
 	markers    Markers
 }
 
-// keyColumn has the terms that read a column, each once, and their values in the record in hand.
+// keyColumn holds the distinct terms that read a column, and their values for the current record.
 type keyColumn struct {
 	place  int
 	terms  []Term
-	values []uint64   // of a list, how many it has
-	lists  [][]uint64 // for each term, the values of a list; nil if no term is one
-	flat   []uint64   // memory for Values
-	field  string     // that the values belong to, if isSet
+	values []uint64   // one per term; for a list, its length
+	lists  [][]uint64 // the elements of each list term; nil if there is none
+	flat   []uint64   // buffer for Values
+	field  string     // the field that produced values, if isSet
 	isSet  bool
-	isName bool // One term alone reads the column, and takes the field for a name.
-	// isQuantity says that all values are numbers or times.
+	isName bool // fast path: the only term hashes the field as is
+	// isQuantity reports that all values are numbers or times.
 	isQuantity bool
-	// spellings counts the values with several ones, as the term speller sees them; nil if nobody asks.
+	// spellings counts values with several spellings, as normalized by the term speller. It is nil unless
+	// CountSpellings was called.
 	spellings *Spellings
 	speller   *Term
 }
 
-// boundCategory knows where the values of its terms are.
+// boundCategory points to the current values of a category's terms.
 type boundCategory struct {
 	salt  uint64
 	terms []*uint64
-	// A term that is a list reads element, which becomes one of its values after the other.
-	list    *[]uint64 // nil if no term is one
+	// A list term reads element, which Append sets to each value of list in turn.
+	list    *[]uint64 // nil if no term is a list
 	element *uint64
 }
 
-// ParseCategories reads the texts of a schema's categories, each of which must be another one.
+// ParseCategories parses category definitions, which must be distinct.
 func ParseCategories(texts []string) ([]Category, error) {
 	categories := make([]Category, len(texts))
 	for i, text := range texts {
@@ -60,14 +61,15 @@ func ParseCategories(texts []string) ([]Category, error) {
 	return categories, nil
 }
 
-// MaxListValues bounds the lists of a field, and so what a record takes in memory.
+// MaxListValues limits the length of a list field, and with it the memory of a record.
 const MaxListValues = 10_000
 
-// missingValue is the value of a term whose field is empty: what is not known is a category of its own, except in a list. Any
-// number will do that no term has.
+// missingValue is the value of a term for a missing field, which forms a category value of its own except in a list.
+// The constant is arbitrary.
 const missingValue = 0x9e3779b97f4a7c15
 
-// BindCategories returns the keys of records whose fields are where column says. See Schema.ParseCategories for the categories.
+// BindCategories returns the Keys for records in which column maps a name to a field index. The categories come from
+// Schema.ParseCategories.
 func BindCategories(categories []Category, column func(name string) (int, error)) (*Keys, error) {
 	k := &Keys{}
 	for _, c := range categories {
@@ -92,8 +94,8 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 	return k, nil
 }
 
-// UseMarkers says which texts stand for missing values. quantities are columns whose other values are all numbers or times, among them
-// those that a function needs to be so.
+// UseMarkers sets the missing-value markers. quantities lists the columns that hold only numbers or times; columns that
+// a numeric or time function reads are included implicitly.
 func (k *Keys) UseMarkers(markers Markers, quantities []string) {
 	k.markers = markers
 	for i := range k.columns {
@@ -103,12 +105,12 @@ func (k *Keys) UseMarkers(markers Markers, quantities []string) {
 	}
 }
 
-// find returns the place of a term in the column, or -1.
+// find returns the index of a term in the column, or -1.
 func (b *keyColumn) find(term *Term) int {
 	return slices.IndexFunc(b.terms, func(t Term) bool { return t.same(term) })
 }
 
-// add makes the column read one more term.
+// add adds a term that reads the column.
 func (b *keyColumn) add(term Term) {
 	b.terms = append(b.terms, term)
 	b.isName = len(b.terms) == 1 && !term.IsList() && (term.Function == "" || term.Function == exactFunction)
@@ -120,7 +122,7 @@ func (b *keyColumn) add(term Term) {
 	b.lists = append(b.lists, make([][]uint64, len(b.terms)-len(b.lists))...)
 }
 
-// bind finds the values of a category's terms, whose columns are complete.
+// bind locates the values of a category's terms. All terms must have been added to their columns.
 func (k *Keys) bind(c Category) boundCategory {
 	b := boundCategory{salt: c.salt}
 	for _, term := range c.Terms {
@@ -140,18 +142,18 @@ func (k *Keys) bind(c Category) boundCategory {
 	return b
 }
 
-// NumColumns is the number of columns that categories depend on.
+// NumColumns returns the number of columns that categories read.
 func (k *Keys) NumColumns() int { return len(k.columns) }
 
-// Place returns where column i of those is in a record.
+// Place returns the field index of column i in a record.
 func (k *Keys) Place(i int) int { return k.columns[i].place }
 
-// Uses reports whether a category depends on the column at a place.
+// Uses reports whether a category reads the field at the given index.
 func (k *Keys) Uses(place int) bool {
 	return slices.ContainsFunc(k.columns, func(b keyColumn) bool { return b.place == place })
 }
 
-// CountSpellings makes column i count the values that come in several spellings, if any category takes these for one.
+// CountSpellings makes column i count in s the values that occur in several spellings, if a category merges them.
 func (k *Keys) CountSpellings(i int, s *Spellings) {
 	b := &k.columns[i]
 	speller := slices.IndexFunc(b.terms, func(t Term) bool { return t.equalValues && (t.Function == "" || t.Function == hashFunction) })
@@ -160,13 +162,13 @@ func (k *Keys) CountSpellings(i int, s *Spellings) {
 	}
 }
 
-// Set takes the field of column i of the next record.
+// Set sets column i of the current record.
 func (k *Keys) Set(i int, field string) error {
 	b := &k.columns[i]
 	if b.isSet && field == b.field {
-		return nil // Data is often sorted by one column or another.
+		return nil // Data is often sorted by some column.
 	}
-	if b.isName && isPlain(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // as nearly all names are
+	if b.isName && isPlain(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
 		value := xxhash.Sum64String(field)
 		if b.spellings != nil {
 			b.spellings.add(value, field, field)
@@ -201,7 +203,7 @@ func (k *Keys) Set(i int, field string) error {
 	return nil
 }
 
-// countSpellings shows the values of a field to the counter of spellings.
+// countSpellings adds the values of a field to the column's Spellings.
 func (k *Keys) countSpellings(b *keyColumn, field string) {
 	t := b.speller
 	count := func(text string) {
@@ -219,7 +221,7 @@ func (k *Keys) countSpellings(b *keyColumn, field string) {
 	}
 }
 
-// setList reads the values of a list: what is between two separators, without spaces around it, unless that is missing.
+// setList parses the elements of list term j. It trims spaces and skips missing values.
 func (k *Keys) setList(b *keyColumn, j int, field string) error {
 	list := b.lists[j][:0]
 	for text := range b.terms[j].elements(field) {
@@ -239,7 +241,7 @@ func (k *Keys) setList(b *keyColumn, j int, field string) error {
 	return nil
 }
 
-// Values returns what the field of column i gave, valid until the column is set again.
+// Values returns the parsed values of column i, which are valid until the column is set again.
 func (k *Keys) Values(i int) []uint64 {
 	b := &k.columns[i]
 	if b.lists == nil {
@@ -252,7 +254,7 @@ func (k *Keys) Values(i int) []uint64 {
 	return b.flat
 }
 
-// Restore does what Set did when Values returned these values.
+// Restore sets column i from an earlier result of Values.
 func (k *Keys) Restore(i int, values []uint64) {
 	b := &k.columns[i]
 	b.isSet = false
@@ -270,12 +272,12 @@ func (k *Keys) Restore(i int, values []uint64) {
 	}
 }
 
-// HasLists reports whether a category is a list, so that a record may have more keys than categories, or fewer.
+// HasLists reports whether a category is a list, so that the number of keys varies between records.
 func (k *Keys) HasLists() bool {
 	return slices.ContainsFunc(k.categories, func(c boundCategory) bool { return c.list != nil })
 }
 
-// Append appends the keys of every category of the record in hand to dst: one each, or those of a list in its order.
+// Append appends the keys of the current record to dst: one per category, or one per element of a list, in order.
 func (k *Keys) Append(dst []uint64) []uint64 {
 	for i := range k.categories {
 		c := &k.categories[i]
@@ -299,7 +301,7 @@ func (c *boundCategory) key() uint64 {
 	return key
 }
 
-// AppendCounts appends to dst how many keys each category of the record in hand has, in the order of Append.
+// AppendCounts appends the number of keys of each category of the current record to dst, in the order of Append.
 func (k *Keys) AppendCounts(dst []uint32) []uint32 {
 	for i := range k.categories {
 		n := 1
@@ -311,8 +313,8 @@ func (k *Keys) AppendCounts(dst []uint32) []uint32 {
 	return dst
 }
 
-// Read sets all columns of a record and appends its keys to dst. An error comes with the place of the field that cannot be
-// read.
+// Read sets all columns from a record and appends its keys to dst. On error, it also returns the index of the invalid
+// field.
 func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, place int, err error) {
 	for i := range k.columns {
 		place = k.columns[i].place
@@ -323,7 +325,7 @@ func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, place int, er
 	return k.Append(dst), 0, nil
 }
 
-// Columns returns the columns that categories depend on, each once, in the order in which they come.
+// Columns returns the distinct columns that the categories read, in order of first use.
 func Columns(categories []Category) []string {
 	var columns []string
 	for _, c := range categories {

@@ -2,25 +2,27 @@ package model
 
 import "github.com/weir-ml/weir/internal/kernel/random"
 
-// layer is a step on the way from the features to the output. Implementations hold shapes and places of parameters, never
-// values, so that a Model can be used from several goroutines.
+// layer is one layer of a built-in model. Implementations hold only shapes and tensor indices, never values, so that a
+// Model is safe for concurrent use.
 type layer interface {
-	// width is the number of inputs and outputs of a record.
+	// width returns the number of inputs and outputs per record.
 	width() (inputs, outputs int)
-	// forward returns the outputs, Rows × outputs: memory of p, or p.in itself. It may keep in p what backward needs.
+	// forward returns the Rows × outputs results, in a buffer of p or in p.in itself. It may save state for backward in
+	// p.
 	forward(p *pass) []float32
-	// backward adds the gradient with respect to the layer's parameters to grad, and sets below, unless it is nil, to the one with
-	// respect to p.in. delta is the gradient with respect to the outputs, and may be changed.
+	// backward adds the parameter gradient to grad and, unless below is nil, sets below to the gradient with respect to
+	// p.in. delta is the gradient with respect to the outputs, and may be overwritten.
 	backward(p *pass, grad, delta, below []float32)
 }
 
-// setter is a layer that sets the gradient of a tensor when a pass is fresh, and does not add to it: the tensor need not be 0 then.
+// overwriter is a layer that overwrites the gradient of one tensor in a fresh pass instead of adding to it, so that the
+// tensor need not be zeroed first.
 type setter interface{ sets() (tensor int) }
 
-// clearSums sets the gradient to 0, but for what setters set.
+// clearSums zeroes the gradient, except for the tensors of overwriters.
 func (m *Model) clearSums(grad []float32) {
 	first := 0
-	for _, l := range m.layers { // whose tensors are in the order of the vector
+	for _, l := range m.layers { // Layers are in the order of the flat vector.
 		if l, ok := l.(setter); ok {
 			t := &m.tensors[l.sets()]
 			clear(grad[first:t.Offset])
@@ -30,7 +32,7 @@ func (m *Model) clearSums(grad []float32) {
 	clear(grad[first:])
 }
 
-// pass is a batch on its way through one layer, with the memory that it takes there. It lasts from forward to backward.
+// pass holds the state and buffers of one layer for one batch, from forward to backward.
 type pass struct {
 	model  *Model
 	params []float32
@@ -38,23 +40,24 @@ type pass struct {
 	in     []float32
 	out    []float32
 
-	// training is false where a model is scored or answers: then nothing is random.
+	// training is false during evaluation and inference, which use no randomness.
 	training bool
 	draws    random.Key
-	first    uint64 // number of this layer's first draw
+	first    uint64 // index of this layer's first random draw
 
 	link *link // to the other shards of a model group
 
-	fresh bool // see setter
+	fresh bool // see overwriter
 
-	outputs []float32    // memory of out
-	scratch [2][]float32 // whatever the layer has to keep
+	outputs []float32    // buffer for out
+	scratch [2][]float32 // layer-specific state for backward
 }
 
-// drawsOfLayer is more than the values that a layer has in a batch.
+// drawsOfLayer is the range of random draws reserved per layer. It exceeds the size of any batch.
 const drawsOfLayer = 1 << 44
 
-// through takes a batch through all layers and returns what the last one gives. ws.passes has what happened in each.
+// forwardLayers runs a batch through all layers and returns the last outputs. It records each layer's state in
+// ws.passes.
 func (m *Model) through(ws *Workspace, params, x []float32, b Batch, training bool) []float32 {
 	for len(ws.passes) < len(m.layers) {
 		ws.passes = append(ws.passes, pass{})
@@ -71,8 +74,9 @@ func (m *Model) through(ws *Workspace, params, x []float32, b Batch, training bo
 	return x
 }
 
-// back takes the gradient with respect to the last outputs back through all layers and adds those of the parameters to grad. If
-// the model has a table, it returns the gradient with respect to the inputs of the first layer.
+// backwardLayers backpropagates delta, the gradient of the last outputs, and adds the parameter gradients to grad. It
+// returns the gradient of the first layer's inputs if they include factors or come from another stage, and nil
+// otherwise.
 func (m *Model) back(ws *Workspace, grad, delta []float32) []float32 {
 	for i := len(m.layers) - 1; i >= 0; i-- {
 		p := &ws.passes[i]

@@ -9,12 +9,12 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Markers are the texts that stand for a missing value; an empty one always does. There is one list for files, requests and commands. The
-// zero value has none.
+// Markers are the strings that denote a missing value, in addition to the empty string. Files, requests and commands
+// use the same list. The zero value has no markers.
 type Markers struct {
-	usual bool // those of MarksMissing and MarksNumber
+	usual bool // use the default markers
 	more  bool // see edition.MoreMarkers
-	// given replace the usual ones, as PlainValue has them, and numbers are those of them that are numbers.
+	// custom replaces the default markers and is in PlainValue form. numbers holds its numeric entries.
 	given   []string
 	numbers []float32
 }
@@ -22,7 +22,7 @@ type Markers struct {
 // Markers returns the markers of the data that a schema describes.
 func (s Schema) Markers() Markers { return NewMarkers(s.Edition, s.MissingValues) }
 
-// NewMarkers returns the markers of an edition, or those that are given, unless they are nil.
+// NewMarkers returns the given markers, or the edition's defaults if given is nil.
 func NewMarkers(e edition.Edition, given []string) Markers {
 	if given == nil {
 		return Markers{usual: e.Has(edition.MissingMarkers), more: e.Has(edition.MoreMarkers)}
@@ -37,14 +37,14 @@ func NewMarkers(e edition.Edition, given []string) Markers {
 	return m
 }
 
-// AmbiguousMarker is the usual marker that is also a common code, as for Namibia and North America.
+// AmbiguousMarker is the default marker that is also a common code, as for Namibia and North America.
 const AmbiguousMarker = "NA"
 
-// Usual markers.
+// Default markers.
 var (
-	// missingTexts stand for a missing value anywhere.
+	// missingTexts denote a missing value in any column.
 	missingTexts = []string{"NA", "N/A", "#N/A", "<NA>", "NaN", "nan", "null", "NULL"}
-	// placeholders do so where all others are numbers or times. Elsewhere they may be values.
+	// placeholders denote a missing value only in a column of numbers or times.
 	placeholders = []string{"None", "?", "-", "."}
 
 	moreMissingTexts = append(slices.Clip(missingTexts), "n/a", "#NA", "#N/A N/A", "-NaN", "-nan", `\N`)
@@ -52,7 +52,7 @@ var (
 		"#DIV/0!", "#VALUE!", "#REF!", "#NAME?", "#NUM!", "#NULL!", "#SPILL!", "#CALC!") // the error values of Excel
 )
 
-// usualLists returns the markers for any column, and those for columns of numbers or times.
+// defaultLists returns the markers for any column, and the additional ones for columns of numbers or times.
 func (m *Markers) usualLists() (anywhere, inNumbers []string) {
 	if m.more {
 		return moreMissingTexts, morePlaceholders
@@ -60,7 +60,7 @@ func (m *Markers) usualLists() (anywhere, inNumbers []string) {
 	return missingTexts, placeholders
 }
 
-// beginsMarker has the first bytes of all usual markers. Few values begin so, and this is asked for every field.
+// beginsMarker is the set of first bytes of all default markers. It is a fast filter, since every field is checked.
 var beginsMarker = func() (first [256]bool) {
 	for _, marker := range slices.Concat(moreMissingTexts, morePlaceholders) {
 		first[marker[0]] = true
@@ -68,11 +68,11 @@ var beginsMarker = func() (first [256]bool) {
 	return first
 }()
 
-// Ordinary reports whether the first byte of a text tells that it stands for no missing value, neither to Missing nor to Placeholder.
+// Ordinary reports whether the first byte of text rules out both Missing and Placeholder.
 func (m *Markers) Ordinary(text string) bool { return m.usual && text != "" && !beginsMarker[text[0]] }
 
-// Missing reports whether a text without spaces around it stands for a missing value. inNumbers says that all other values of the column
-// are numbers or times.
+// Missing reports whether a trimmed string denotes a missing value. inNumbers reports that all other values of the
+// column are numbers or times.
 func (m *Markers) Missing(text string, inNumbers bool) bool {
 	switch {
 	case text == "":
@@ -86,16 +86,16 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 	return len(m.given) > 0 && slices.Contains(m.given, plainValue(text))
 }
 
-// HavePlaceholders reports whether some texts are missing values only among numbers and times.
+// HavePlaceholders reports whether some strings are missing values only in columns of numbers or times.
 func (m *Markers) HavePlaceholders() bool { return m.usual }
 
-// Placeholder reports whether a text is a missing value only among numbers and times.
+// Placeholder reports whether text is a missing value only in columns of numbers or times.
 func (m *Markers) Placeholder(text string) bool {
 	_, inNumbers := m.usualLists()
 	return m.usual && !m.Ordinary(text) && slices.Contains(inNumbers, text)
 }
 
-// InNumbers returns the texts that stand for a missing value in a column of numbers.
+// InNumbers returns the strings that denote a missing value in a numeric column.
 func (m *Markers) InNumbers() []string {
 	if m.usual {
 		return slices.Concat(m.usualLists())
@@ -109,12 +109,12 @@ func (m *Markers) HasNumbers() bool { return len(m.numbers) > 0 }
 // Numbers returns the markers that are numbers.
 func (m *Markers) Numbers() []float32 { return m.numbers }
 
-// MissingNumber reports whether a number stands for a missing value.
+// MissingNumber reports whether x denotes a missing value.
 func (m *Markers) MissingNumber(x float32) bool { return slices.Contains(m.numbers, x) }
 
-// IsQuantity reports whether a text is a number or a time.
+// IsQuantity reports whether text is a number or a time.
 func IsQuantity(text string) bool {
-	if text == "" || text[0] > '9' { // Words are neither, also if they are Infinity.
+	if text == "" || text[0] > '9' { // Reject words, including "Infinity".
 		return false
 	}
 	digits := 0

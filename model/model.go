@@ -1,14 +1,14 @@
 // Package model turns a declarative Spec into a function of parameters and records. Training, evaluation and serving
-// compute with this one package, so a model gives the same numbers everywhere.
+// all use this package, so a model produces the same numbers everywhere. Start with [New].
 //
-// All parameters of a model are one flat vector of float32: its tensors in the order of their names, each in row-major
-// order. Whoever stores, splits or sends parameters needs to know nothing else. Data with categories, such as cities, add a
-// sparse table (see Table), whose rows a batch brings with it. A Model itself holds no parameters and never changes; it may
-// be used from several goroutines at once, each with a Workspace of its own. A model that no process shall hold whole is divided
-// among several, see Division.
+// The parameters of a model are one flat float32 vector: its tensors in name order, each in row-major order. Code that
+// stores, partitions or sends parameters needs to know nothing else. Categorical features add a sparse embedding
+// [Table], whose rows arrive with each [Batch]. A [Model] holds no parameters and is immutable, so goroutines can share
+// it if each has its own [Workspace]. A [Loss] defines the training objective and the meaning of the outputs. A
+// [Division] shards a model that is too large for one process.
 //
-// Results have the same bits on every CPU: package kernel owns all products and transcendental functions that reach a
-// parameter, a loss or a probability, and the order of every sum is fixed. Start with New.
+// Results are bit-for-bit identical on every CPU: package kernel implements all matrix products and transcendental
+// functions that affect a parameter, a loss or a probability, and the order of every sum is fixed.
 package model
 
 import (
@@ -24,29 +24,29 @@ import (
 // maxParameters bounds the flat vector, so that every offset fits an int32 and no product of sizes overflows.
 const maxParameters = math.MaxInt32
 
-// Model is a Spec made concrete for a Schema: shapes are known and checked.
+// Model is a Spec instantiated for a Schema, with all shapes resolved and validated.
 type Model struct {
 	edition    edition.Edition
-	features   int // numbers of a record
-	inputs     int // of the first layer: the features, and the factors of all categories if there are layers for them
+	features   int // numeric features per record
+	inputs     int // of the first layer: the features, plus the factors of all categories if there are layers
 	classes    int
-	target     *Feature // nil if the label has classes
-	outputs    int      // of the last layer, see countOutputs
-	categories int      // of a record; 0 for a model without a table
+	target     *Feature // nil for classification
+	outputs    int      // of the last layer
+	categories int      // per record; 0 for a model without an embedding table
 	factors    int
-	pairs      bool    // whether the products of factors count
+	pairs      bool    // add pairwise products of factors (factorization machine)
 	ranks      bool    // whether the loss compares records
-	group      int     // the category within which records are compared, or -1
-	layers     []layer // between the inputs and the outputs, first to last
-	firstLayer int     // number of the first one in the whole model; only a stage of a pipeline has another than 0
-	stage      *stage  // of a pipeline; nil for all other models
+	group      int     // index of the category within which records are compared, or -1
+	layers     []layer // in forward order
+	firstLayer int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
+	stage      *stage  // nil unless the model is a pipeline stage
 	tensors    []Tensor
-	weights    []weight // those tensors that do not begin with 0
+	weights    []weight // for the tensors that do not start at 0
 	size       int
 	averages   int // see NumAverages
 
-	embeddings []embedded // of a program's model; nil for all others
-	rowWidth   int        // the widest of their dimensions
+	embeddings []embedded // nil unless the model is a program
+	rowWidth   int        // largest dimension of the embeddings
 }
 
 // Tensor is a named part of the flat vector of parameters.
@@ -57,19 +57,20 @@ type Tensor struct {
 	Offset, Size int
 }
 
-// weight says how a tensor begins: with these values, or uniform in ±limit, or with 1 everywhere if limit is 0.
+// initializer sets the initial values of a tensor: to values if that is non-nil, else uniformly in ±limit, or to 1 if
+// limit is 0.
 type weight struct {
 	tensor int // index into Model.tensors
 	limit  float32
 	values []float32
 }
 
-// New checks spec and lays out the tensors of a model for the features and classes of schema.
+// New validates spec and lays out the tensors of a model for the features and classes of schema.
 func New(spec Spec, schema Schema) (*Model, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
-	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A loop brings its own data, of which nothing is known.
+	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A custom loop loads its own data, so it has no schema.
 		if err := schema.validate(spec.Loss); err != nil {
 			return nil, err
 		}
@@ -98,7 +99,7 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		return nil, fmt.Errorf("model: image shape %v needs %d values, but each record has %d", shape, shape.size(), inputs)
 	}
 	for i, l := range spec.Layers {
-		// The number is padded so that the order of names is the order of layers.
+		// Zero padding makes the name order match the layer order.
 		var err error
 		if shape, err = m.addLayer(fmt.Sprintf("layer%0*d", digits, i), inputs, shape, l); err != nil {
 			return nil, err
@@ -118,8 +119,8 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	return m, nil
 }
 
-// addLayer appends the layer that a spec declares. It takes the shape of the images that go in, and returns that of those that come
-// out; there is none where values have no places.
+// addLayer appends a layer, given the shape of its input, and returns the shape of its output. The shape is zero for
+// data that is not an image.
 func (m *Model) addLayer(name string, inputs int, shape image, l Layer) (image, error) {
 	switch l.Type {
 	case typeDropout:
@@ -154,15 +155,15 @@ func (m *Model) addImageLayer(name string, in image, l Layer) (out image, err er
 	return out, err
 }
 
-// addDense appends a layer with its tensors.
+// addDense appends a dense layer and its tensors.
 func (m *Model) addDense(name string, inputs, units int, a activation) error {
 	bias, err := m.addTensors(name, units, []int{inputs, units}, a.limit(inputs, units))
 	m.layers = append(m.layers, &dense{inputs: inputs, units: units, activation: a, bias: bias, weight: bias + 1})
 	return err
 }
 
-// addTensors appends bias and weight of a layer and returns the index of the first; their offsets are not known yet. A bias begins
-// with 0, and limit is that of a weight.
+// addTensors appends a layer's bias and weight, and returns the index of the bias. The bias starts at 0, and limit
+// initializes the weight. layOut assigns the offsets later.
 func (m *Model) addTensors(name string, units int, shape []int, limit float32) (bias int, err error) {
 	bias = len(m.tensors)
 	m.tensors = append(m.tensors, Tensor{Name: name + "/bias", Shape: []int{units}, Size: units})
@@ -170,10 +171,10 @@ func (m *Model) addTensors(name string, units int, shape []int, limit float32) (
 	return bias, m.addWeight(name+"/weight", shape, limit)
 }
 
-// addWeight appends a tensor that does not begin with 0.
+// addWeight appends a tensor with an initializer.
 func (m *Model) addWeight(name string, shape []int, limit float32) error {
 	size := int64(1)
-	for _, n := range shape { // No factor is beyond 2^31, and the product stops at the first that is too large.
+	for _, n := range shape { // No overflow: each factor is at most 2^31, and the loop stops at the first excess.
 		if size *= int64(n); size > maxParameters-int64(m.size) {
 			return fmt.Errorf("model: %s with shape %v exceeds the limit of %d parameters in total", name, shape, maxParameters)
 		}
@@ -184,7 +185,7 @@ func (m *Model) addWeight(name string, shape []int, limit float32) error {
 	return nil
 }
 
-// layOut gives every tensor its place. New adds tensors in the order of their names, which is the order of the vector.
+// layOut assigns the tensors' offsets. New adds tensors in name order, which is the order of the flat vector.
 func (m *Model) layOut() {
 	if !sort.SliceIsSorted(m.tensors, func(i, j int) bool { return m.tensors[i].Name < m.tensors[j].Name }) {
 		panic(fmt.Sprintf("model: tensors are not sorted by name: %v", m.tensors))
@@ -196,13 +197,14 @@ func (m *Model) layOut() {
 	}
 }
 
-// Tensors returns the parts of the flat vector in its order. The caller must not change them.
+// Tensors returns the parts of the flat vector in order. The caller must not modify them.
 func (m *Model) Tensors() []Tensor { return m.tensors }
 
-// NumParameters is the length of the flat vector.
+// NumParameters returns the length of the flat vector.
 func (m *Model) NumParameters() int { return m.size }
 
-// NumActivations is the number of values that a record becomes on its way through all layers. What a program makes of it nobody knows.
+// NumActivations returns the total number of layer outputs per record. For a program, whose layers are unknown, it
+// counts only the final outputs.
 func (m *Model) NumActivations() int {
 	if m.isProgram() {
 		return m.outputs
@@ -215,10 +217,10 @@ func (m *Model) NumActivations() int {
 	return n
 }
 
-// NumFeatures is the number of values of a record.
+// NumFeatures returns the number of numeric features per record.
 func (m *Model) NumFeatures() int { return m.features }
 
-// NumClasses is the number of classes; 0 if the model predicts a number.
+// NumClasses returns the number of classes, or 0 for regression.
 func (m *Model) NumClasses() int { return m.classes }
 
 // countOutputs returns the number of outputs of the last layer. If there are categories, or records are ranked, two classes have
@@ -230,7 +232,7 @@ func (m *Model) countOutputs() int {
 	return m.NumOutputs()
 }
 
-// NumOutputs is the number of values that Predict gives for a record.
+// NumOutputs returns the number of values that Predict writes per record.
 func (m *Model) NumOutputs() int {
 	if m.target != nil {
 		return 1
@@ -238,8 +240,8 @@ func (m *Model) NumOutputs() int {
 	return m.classes
 }
 
-// Initialize writes the values that flat[first : first+len(dst)] has at version 0. Each value follows from the seed and
-// its own place alone, so servers initialise their slices without knowing of each other.
+// Initialize writes the initial values of flat[first : first+len(dst)] to dst. Each value depends only on the seed and
+// its offset, so servers initialize their partitions independently.
 func (m *Model) Initialize(dst []float32, first int, seed uint64) {
 	if first < 0 || first+len(dst) > m.size {
 		panic(fmt.Sprintf("model: cannot initialize the range [%d, %d) of %d parameters", first, first+len(dst), m.size))

@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// What people read of a field that is empty, and of one that a vocabulary does not have.
+// Display names for a missing value, and for a value outside a vocabulary.
 const (
 	missingName = "(missing)"
 	otherName   = "(other)"
 )
 
-// ValueName is a value of a category in a record.
+// ValueName names a value of a category.
 type ValueName struct {
-	// Text is what people read of it, such as "ORD * 21".
+	// Text is the display name, such as "ORD * 21".
 	Text string
-	// Value is the text that all its spellings share, see PlainValue.
+	// Value is the canonical form that all its spellings share; see PlainValue.
 	Value string
 }
 
-// AppendNames appends to dst the value of the category in a record, or each one of a list. fields are those of Columns for this category
-// alone.
+// AppendNames appends the category's value in a record to dst, or every value of a list. fields holds the columns that
+// Columns returns for this category alone.
 func (c Category) AppendNames(dst []ValueName, fields []string) ([]ValueName, error) {
 	columns := Columns([]Category{c})
 	names := []ValueName{{}}
@@ -47,7 +47,7 @@ func (c Category) AppendNames(dst []ValueName, fields []string) ([]ValueName, er
 	return append(dst, names...), nil
 }
 
-// names returns what people read of the values that a term makes of a field.
+// names returns the names of the term's values for a field.
 func (t *Term) names(field string) ([]ValueName, error) {
 	field = strings.TrimSpace(field)
 	if !t.IsList() {
@@ -71,7 +71,7 @@ func (t *Term) names(field string) ([]ValueName, error) {
 	return names, nil
 }
 
-// name returns what people read of a value that is there.
+// name returns the name of a value that is not missing.
 func (t *Term) name(field string) (ValueName, error) {
 	value, err := t.Text(field)
 	if err != nil {
@@ -85,7 +85,7 @@ func (t *Term) name(field string) (ValueName, error) {
 	return ValueName{text, text}, nil
 }
 
-// nameOf returns what people read of a value that a function has made of a field.
+// nameOf returns the display name of a result of the term's function.
 func (t *Term) nameOf(value uint64) string {
 	switch t.Function {
 	case "weekday":

@@ -2,38 +2,38 @@ package model
 
 import "errors"
 
-// Network computes what the last layer gives, in place of layers of ours: for models whose layers only a program knows. It belongs to
-// one set of parameters, and several goroutines may use it at once. Package onnx has the one that needs no program.
+// Network computes the last layer's outputs for a model that a program defines. It is bound to one set of parameters
+// and must be safe for concurrent use. Package onnx has an implementation that does not need the program.
 type Network interface {
-	// Outputs writes the outputs of every record to out, in the order of the records. Nothing in them is random. in is read only, and
-	// only during the call.
+	// Outputs writes the outputs of all records to out, in record order, without randomness. It must not modify or
+	// retain in.
 	Outputs(in Arrays, out []float32) error
 }
 
-// Arrays are the records of a batch as programs and their networks take them: nothing in them refers to a table.
+// Arrays is a batch in the form that programs and networks take, with all embeddings looked up.
 type Arrays struct {
 	Rows int
-	// Features has Rows × Model.NumFeatures values, offset and scale applied.
+	// Features has Rows × Model.NumFeatures normalized values.
 	Features []float32
-	// Embedded has one for each embedding that the program declares.
+	// Embedded has one entry per embedding that the program declares.
 	Embedded []Embedded
 }
 
-// Embedded are the rows of an embedding that the records of a batch name.
+// Embedded is the output of an embedding for a batch.
 type Embedded struct {
-	// Values has those that Embedding.Shape says; 0 where a list has fewer than Length.
+	// Values has the shape Embedding.Shape. Lists shorter than Length are padded with zeros.
 	Values []float32
-	// Mask has Rows × Length values: 1 where there is one, else 0. It is nil for an embedding without Length.
+	// Mask has Rows × Length values: 1 for a list element and 0 for padding. It is nil for an embedding without Length.
 	Mask []float32
 }
 
-// ErrNoNetwork is the answer of a model that has no layers and got no network.
+// ErrNoNetwork is returned when a program's model is evaluated without a Network.
 var ErrNoNetwork = errors.New("the model has no ONNX graph and runs only in its program")
 
-// Use makes a workspace compute by a network, which has the parameters. nil means the layers of the model.
+// Use makes the workspace compute outputs with a network, which holds the parameters. nil selects the model's layers.
 func (ws *Workspace) Use(n Network) { ws.network = n }
 
-// answers returns what the last layer gives for every record, in memory of ws. Nothing in it is random.
+// infer returns the last layer's outputs in inference mode, in a buffer of ws.
 func (m *Model) answers(ws *Workspace, params []float32, b Batch) ([]float32, error) {
 	if ws.network == nil && len(m.layers) == 0 {
 		return nil, ErrNoNetwork

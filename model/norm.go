@@ -6,12 +6,11 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// normEpsilon is added to a variance, so that equal inputs do not become infinite.
+// normEpsilon is added to a variance to avoid division by zero.
 const normEpsilon = 1e-5
 
-// layerNorm gives the inputs of every record mean 0 and deviation 1, then a scale and an offset for each that are learned:
-// out = normal·weight + bias. No record depends on others, so there is nothing to average over a batch.
-// Source: Ba, Kiros & Hinton 2016.
+// layerNorm normalizes the inputs of each record to mean 0 and variance 1, then applies a learned scale and offset: out
+// = normal·weight + bias. Records are independent, so it needs no running averages. Source: Ba, Kiros & Hinton 2016.
 type layerNorm struct {
 	inputs       int
 	bias, weight int // indices into Model.tensors
@@ -19,7 +18,7 @@ type layerNorm struct {
 
 func (l *layerNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 
-// forward keeps the normal values in p.scratch[0], and what they were divided by, inverted, in p.scratch[1].
+// forward keeps the normalized values in p.scratch[0], and the inverse standard deviations in p.scratch[1].
 func (l *layerNorm) forward(p *pass) []float32 {
 	n := l.inputs
 	normals, inverses, out := resize(&p.scratch[0], len(p.in)), resize(&p.scratch[1], p.rows), resize(&p.outputs, len(p.in))
@@ -40,8 +39,8 @@ func (l *layerNorm) forward(p *pass) []float32 {
 	return out
 }
 
-// backward follows from the derivatives of mean and deviation. With g, the gradient with respect to the normal values, below is
-// (g - mean(g) - normal·mean(g·normal)) / deviation.
+// backward differentiates through the mean and standard deviation. If g is the gradient with respect to the normalized
+// values, below is (g - mean(g) - normal·mean(g·normal)) / deviation.
 func (l *layerNorm) backward(p *pass, grad, delta, below []float32) {
 	n := l.inputs
 	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)

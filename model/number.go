@@ -9,15 +9,16 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A column of a category may hold numbers, in a file as in a request. What follows says which text each of them is, so that the same value
-// is the same category in all formats.
+// A categorical column may hold numbers, in files and in requests. These functions define their string form, so that a
+// value maps to the same category in every format.
 
-// DecimalText returns the text of a number as somebody wrote it. exact says that it keeps all its digits, see edition.EqualValues.
+// DecimalText returns the canonical string of a decimal literal. exact preserves all its digits; see
+// edition.EqualValues.
 func DecimalText(number string, exact bool) string {
 	switch {
 	case exact && !strings.ContainsAny(number, "eE"):
-		return PlainValue(strings.TrimPrefix(number, "+")) // LibSVM has +1.
-	case !strings.ContainsAny(number, "+.eE"): // Digits alone stay as they are, however many.
+		return PlainValue(strings.TrimPrefix(number, "+")) // LibSVM files use +1.
+	case !strings.ContainsAny(number, "+.eE"): // An integer is kept verbatim, whatever its length.
 		return number
 	}
 	x, err := strconv.ParseFloat(number, 64)
@@ -27,7 +28,7 @@ func DecimalText(number string, exact bool) string {
 	return strconv.FormatFloat(x, 'f', -1, 64)
 }
 
-// AppendFloat appends the text of a number of so many bits, which is its shortest one, and nothing for NaN.
+// AppendFloat appends the shortest decimal form of a float of the given bit size, or nothing for NaN.
 func AppendFloat(b []byte, x float64, bits int) []byte {
 	if math.IsNaN(x) {
 		return b
@@ -35,8 +36,8 @@ func AppendFloat(b []byte, x float64, bits int) []byte {
 	return strconv.AppendFloat(b, x, 'f', -1, bits)
 }
 
-// CheckDecimalName refuses the text of a number as the name of a category if it is a fraction, which have names only since equal values
-// have one.
+// CheckDecimalName returns an error if text is a fraction and the edition does not support fractions as categorical
+// values.
 func CheckDecimalName(e edition.Edition, text string) error {
 	if strings.Contains(text, ".") && !e.Has(edition.EqualValues) {
 		return errFraction(text)
@@ -44,15 +45,15 @@ func CheckDecimalName(e edition.Edition, text string) error {
 	return nil
 }
 
-// CheckFloatName does the same for a floating-point number of so many bits. It also refuses one if others may have become the same:
-// numbers of users and things are often stored so where some are missing.
+// CheckFloatName is CheckDecimalName for a float of the given bit size. It also rejects magnitudes at which distinct
+// integers may have collided, since ID columns with missing values are often stored as floats.
 func CheckFloatName(e edition.Edition, x float64, bits int) error {
 	maxExact := float64(1 << 53)
 	if bits == 32 {
 		maxExact = 1 << 24
 	}
 	switch {
-	case math.IsNaN(x): // It is missing.
+	case math.IsNaN(x): // a missing value
 		return nil
 	case x != math.Trunc(x) && !e.Has(edition.EqualValues):
 		return errFraction(strconv.FormatFloat(x, 'g', -1, bits))

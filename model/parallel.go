@@ -7,36 +7,36 @@ import (
 	"strings"
 )
 
-// The ways to divide a model, see Parallel.
+// The ways to shard a model; see Parallel.
 const (
 	SplitLayers   = "layers"
 	SplitPipeline = "pipeline"
 )
 
 const (
-	// MaxShards bounds the shards of a model group.
+	// MaxShards is the maximum number of shards in a model group.
 	MaxShards = 64
-	// MaxMicroBatches bounds the parts in which a batch goes through a pipeline.
+	// MaxMicroBatches is the maximum number of micro-batches per batch.
 	MaxMicroBatches = 1024
 )
 
-// Parallel says how the logical shards of a model group share the work on a replica, so that no process has to hold the whole
-// model. It changes no bit of the result. The zero value leaves a model whole.
+// Parallel configures model parallelism: how the shards of a model group divide the work of one replica, so that no
+// process holds the whole model. It does not affect the result. The zero value means no sharding.
 type Parallel struct {
-	// Shards is M, their number. 0 means 1.
+	// Shards is the number of shards. 0 means 1.
 	Shards int `json:"shards,omitempty"`
-	// Split is SplitLayers, where each shard has some units of every dense layer, or SplitPipeline, where it has some consecutive
-	// layers.
+	// Split is SplitLayers, in which each shard has some units of every dense layer, or SplitPipeline, in which each
+	// has a run of consecutive layers.
 	Split string `json:"split,omitempty"`
-	// MicroBatches is the number of parts in which a batch goes through a pipeline, so that its shards work at the same time. 0
+	// MicroBatches is the number of parts into which a pipeline splits a batch, so that its stages work concurrently. 0
 	// means 1.
 	MicroBatches int `json:"micro_batches,omitempty"`
 }
 
-// Active reports whether a model is divided at all.
+// Active reports whether the model has several shards.
 func (p Parallel) Active() bool { return p.Shards > 1 }
 
-// Validate says why a model cannot be divided in this way, as far as its spec tells.
+// Validate returns an error if a model with this spec cannot be sharded in this way. Model.Divide also checks the data.
 func (p Parallel) Validate(spec Spec) error {
 	if p.Shards < 0 || p.Shards > MaxShards || p.MicroBatches < 0 || p.MicroBatches > MaxMicroBatches {
 		return fmt.Errorf("model: invalid model_parallel settings (%d shards, %d micro-batches): at most %d shards and %d micro-batches are supported", p.Shards, p.MicroBatches, MaxShards, MaxMicroBatches)
@@ -78,13 +78,14 @@ func (p Parallel) Validate(spec Spec) error {
 	return nil
 }
 
-// errTableDivided says why a model with a table needs no group.
+// errTableSharded rejects model parallelism for a model with an embedding table.
 var errTableDivided = errors.New("model: a model with categorical columns cannot use model_parallel; its embedding table is already sharded across the parameter servers")
 
-// rowwise are the types of layers that look at each record by itself.
+// rowwise lists the layer types that process each record independently.
 var rowwise = []string{typeDense, typeConvolution, typeMaxPool, typeDropout, typeLayerNorm, typeCross}
 
-// stages is the most that a pipeline of the model can have: its layers and the output. A stack of cross layers stays together.
+// stages returns the maximum number of pipeline stages: the layers plus the output layer. A stack of cross layers
+// counts as one.
 func (s Spec) stages() int {
 	n := 1
 	for i, l := range s.Layers {

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// stage is the place of a shard in a pipeline, whose shards have some consecutive layers each.
+// stage is the position of a shard in a pipeline.
 type stage struct{ number, last int }
 
-// splitPipeline divides the layers so that the largest stage has as few parameters as possible.
+// splitPipeline assigns consecutive layers to stages, minimizing the parameters of the largest stage.
 func (d *Division) splitPipeline(shards int) {
 	m := d.whole
 	sizes, tensors := make([]int, len(m.layers)), make([]int, len(m.layers)+1)
@@ -34,15 +34,15 @@ func (d *Division) splitPipeline(shards int) {
 		shard.layers, shard.firstLayer, shard.stage = m.layers[first:end], first, &stage{number: s, last: shards - 1}
 		if s > 0 {
 			shard.inputs, _ = m.layers[first].width()
-			shard.features = 0 // so that the gradient with respect to the inputs is made
+			shard.features = 0 // This makes backwardLayers compute the input gradient.
 		}
 		d.add(shard, d.all(tensors[first], tensors[end]))
 		first = end
 	}
 }
 
-// balance divides a row of things into parts of at least one so that the largest part is as small as possible, and returns where each
-// ends. There are as many things as parts, or more.
+// balance partitions sizes into non-empty consecutive parts, minimizing the largest sum, and returns the end of each
+// part. It requires len(sizes) >= parts.
 func balance(sizes []int, parts int) (ends []int) {
 	divide := func(limit int) []int {
 		var ends []int
@@ -60,7 +60,7 @@ func balance(sizes []int, parts int) (ends []int) {
 	for _, size := range sizes {
 		high += size
 	}
-	for low < high { // The smallest limit that needs no more parts than there are.
+	for low < high { // Binary search for the smallest feasible limit.
 		if limit := low + (high-low)/2; len(divide(limit)) > parts {
 			low = limit + 1
 		} else {
@@ -70,10 +70,10 @@ func balance(sizes []int, parts int) (ends []int) {
 	return divide(low)
 }
 
-// pipeline is Gradient for a shard that has some layers. The batch comes in parts: forward from the stage before and backward from
-// the one behind. A stage works on the gradient of a part as soon as it is there, so it keeps the outputs of no more parts than
-// there are stages behind it and itself (the schedule 1F1B: Narayanan et al. 2019, "PipeDream"). Gradients are added up in the order
-// of the parts, which is that of the records.
+// pipeline is Gradient for one pipeline stage. Micro-batches flow forward from the previous stage and backward from the
+// next. Under the 1F1B schedule (Narayanan et al. 2019, "PipeDream"), a stage runs each backward pass as early as
+// possible, so it keeps the activations of at most one micro-batch per later stage, plus one. Gradients are summed in
+// record order (G5).
 func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, grad []float32) (loss float64) {
 	m.checkLength("params", len(params), m.size)
 	m.checkLength("grad", len(grad), m.size)
@@ -83,7 +83,7 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 	}
 	s := m.stage
 	parts = min(parts, b.Rows)
-	ahead := s.last - s.number // parts that go forward before the first one comes back
+	ahead := s.last - s.number // forward passes before the first backward pass
 	for len(ws.parts) <= ahead {
 		ws.parts = append(ws.parts, &Workspace{})
 	}
@@ -108,7 +108,7 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 	return loss
 }
 
-// part returns the records of part k, with what the first layer of m reads of them.
+// part returns micro-batch k, with the features that m's first layer reads.
 func (b Batch) part(m *Model, k, parts int) Batch {
 	first, end := b.Rows*k/parts, b.Rows*(k+1)/parts
 	b.Rows, b.first = end-first, first
@@ -122,7 +122,7 @@ func (b Batch) part(m *Model, k, parts int) Batch {
 	return b
 }
 
-// forwardPart takes part k through the layers of a stage.
+// forwardPart runs the stage's forward pass for micro-batch k.
 func (m *Model) forwardPart(ws, part *Workspace, params []float32, b Batch, k int) {
 	x := b.Features
 	if m.stage.number > 0 {
@@ -135,13 +135,13 @@ func (m *Model) forwardPart(ws, part *Workspace, params []float32, b Batch, k in
 	}
 }
 
-// backwardPart takes the gradient of part k back through them. The last stage, where it begins, returns the loss.
+// backwardPart runs the stage's backward pass for micro-batch k. The last stage returns the loss.
 func (m *Model) backwardPart(ws, part *Workspace, grad []float32, b Batch, k, parts int) (loss float64) {
 	delta := part.outputs
 	if m.stage.number == m.stage.last {
 		loss = m.loss(ws, b, delta, delta)
 	} else {
-		// The last layer reads this one and writes the other.
+		// The last layer reads this buffer and writes the other.
 		delta = resize(&part.deltas[len(m.layers)%2], len(part.outputs))
 		ws.link.take(m.stage.number+1, parts+k, delta)
 	}
@@ -152,7 +152,7 @@ func (m *Model) backwardPart(ws, part *Workspace, grad []float32, b Batch, k, pa
 	return loss
 }
 
-// lossValues is how many values a loss takes on its way to other shards: 16 bits each, which float32 holds exactly.
+// lossValues is the number of float32 values that encode a float64 loss for the exchange. Each holds 16 bits exactly.
 const lossValues = 4
 
 func encodeLoss(loss float64) []float32 {

@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Point names a checkpoint for people: "17.1.400" is version 400 in lineage 1 of the training of run 17. If the run has several trainings,
-// the step stands behind it: "17.train.1.400".
+// Point is the user-facing name of a checkpoint: "17.1.400" is version 400 in lineage 1 of run 17. If the run has
+// several training jobs, the step follows the run: "17.train.1.400".
 type Point struct {
 	Run     uint64
-	Step    string // empty for the only training of the run
+	Step    string // empty if the run has only one training job
 	Lineage uint32
 	Version uint64
 }
 
-// ParsePoint reads what String writes.
+// ParsePoint parses the output of String.
 func ParsePoint(text string) (p Point, ok bool) {
 	parts := strings.Split(text, ".")
 	if len(parts) == 4 {
@@ -44,6 +44,7 @@ func ParsePoint(text string) (p Point, ok bool) {
 	return p, p.String() == text
 }
 
+// String returns the name of the checkpoint.
 func (p Point) String() string {
 	if p.Step != "" {
 		return fmt.Sprintf("%d.%s.%d.%d", p.Run, p.Step, p.Lineage, p.Version)
@@ -51,18 +52,19 @@ func (p Point) String() string {
 	return fmt.Sprintf("%d.%d.%d", p.Run, p.Lineage, p.Version)
 }
 
-// Compare orders the points of a training: what came after it went back to a checkpoint is newer than all before.
+// Compare orders the points of a training job. A later lineage is newer, whatever its version.
 func (p Point) Compare(q Point) int {
 	return cmp.Or(cmp.Compare(p.Lineage, q.Lineage), cmp.Compare(p.Version, q.Version))
 }
 
-// trainings is the folder of the blob store that has what is needed to compute with checkpoints.
+// trainings is the blob store prefix of the model descriptions of checkpoints.
 const trainings = "trainings/"
 
-// TrainingsOf returns the folder for all trainings of a run.
+// TrainingsOf returns the blob store directory for all training jobs of a run.
 func TrainingsOf(run uint64) string { return trainings + strconv.FormatUint(run, 10) }
 
-// TrainingFolder returns the folder whose DescriptionFile describes the model of all checkpoints in a lineage of a training.
+// TrainingFolder returns the directory whose DescriptionFile describes the checkpoints of one lineage of a training
+// job.
 func TrainingFolder(run uint64, step string, lineage uint32) string {
 	return fmt.Sprintf("%s/%s/%d", TrainingsOf(run), step, lineage)
 }

@@ -2,11 +2,11 @@ package model
 
 import "math"
 
-// maxPool keeps the greatest value of each channel in every square of its images. Squares do not overlap; what is left over at the
-// right and at the bottom is not used.
+// maxPool takes the maximum of each channel over non-overlapping square windows. It ignores any remainder at the right
+// and bottom edges.
 type maxPool struct {
 	in, out image
-	side    int // of a square
+	side    int // of a window
 }
 
 func (l *maxPool) width() (inputs, outputs int) { return l.in.size(), l.out.size() }
@@ -21,7 +21,7 @@ func (l *maxPool) forward(p *pass) []float32 {
 				copy(greatest, l.in.place(from, y*l.side, x*l.side))
 				for i := 1; i < l.side*l.side; i++ {
 					for c, v := range l.in.place(from, y*l.side+i/l.side, x*l.side+i%l.side) {
-						greatest[c] = max(greatest[c], v) // NaN stays, so that it is found
+						greatest[c] = max(greatest[c], v) // max propagates NaN, so that it is detected.
 					}
 				}
 			}
@@ -30,7 +30,7 @@ func (l *maxPool) forward(p *pass) []float32 {
 	return out
 }
 
-// backward gives the gradient of an output to the value that it came from: the first one of several that are equal.
+// backward routes each output's gradient to the first input that equals the maximum.
 func (l *maxPool) backward(p *pass, _, delta, below []float32) {
 	clear(below)
 	if below == nil {
@@ -44,13 +44,13 @@ func (l *maxPool) backward(p *pass, _, delta, below []float32) {
 				for i := range l.side * l.side {
 					target := l.in.place(to, y*l.side+i/l.side, x*l.side+i%l.side)
 					for c, v := range l.in.place(from, y*l.side+i/l.side, x*l.side+i%l.side) {
-						// Which value is the greatest cannot be foreseen, so a branch would cost more than these masks.
+						// The branch would be unpredictable, so masks are faster.
 						mask := uint32(0)
 						if v == greatest[c] {
 							mask = math.MaxUint32
 						}
 						g := math.Float32bits(gradient[c])
-						target[c], gradient[c] = math.Float32frombits(g&mask), math.Float32frombits(g&^mask) // given away once
+						target[c], gradient[c] = math.Float32frombits(g&mask), math.Float32frombits(g&^mask) // Clear the gradient once it is routed.
 					}
 				}
 			}

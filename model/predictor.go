@@ -12,41 +12,41 @@ import (
 )
 
 const (
-	// predictedRows is the number of records that are computed at once: enough for the kernels, little memory for the rest.
+	// predictedRows is the number of records per block: enough for efficient kernels, with little memory.
 	predictedRows = 256
-	// maxNamedRows is the number of rows from which a block takes no more records, since lists may name very many.
+	// maxNamedRows is the number of embedding lookups after which a block ends early, since lists can be very long.
 	maxNamedRows = 1 << 16
 )
 
-// Predictor says what a model makes of records as they come: numbers that are not normalised, and texts. Servers and steps both use it,
-// so that a request and a line of a file have the same answer. Several goroutines may use one at once.
+// Predictor computes predictions from raw records: unnormalized numbers and strings. Serving and batch prediction both
+// use it, so a request and a line of a file get the same result. It is safe for concurrent use.
 type Predictor struct {
 	Bundle *Bundle
 	Model  *Model
-	// Numeric are the features that a record has a number for.
+	// Numeric are the features that read a numeric column.
 	Numeric []Feature
-	// Categories of the model, and the columns that they depend on; none for most models.
+	// Categories are the model's categorical features, and Columns the columns that they read.
 	Categories []Category
 	Columns    []string
-	// Markers are the texts that stand for a missing value.
+	// Markers are the strings that denote a missing value.
 	Markers Markers
-	scratch sync.Pool // of *scratch, for the next records
+	scratch sync.Pool // of *scratch
 }
 
-// Records are what a Predictor is asked about.
+// Records is the input of a Predictor.
 type Records struct {
 	Count int
-	// Features has the numbers of one record after the other, one for each of Predictor.Numeric; NaN is a missing one.
+	// Features holds the values of Predictor.Numeric in row-major order. NaN means missing.
 	Features []float32
-	// Columns has, for each of Predictor.Columns, the text of every record.
+	// Columns holds, for each of Predictor.Columns, the value of every record.
 	Columns [][]string
 }
 
-// RecordError says which value of which record cannot be used.
+// RecordError identifies an invalid value in a record.
 type RecordError struct {
-	Record int // from 0
+	Record int // 0-based
 	Column string
-	// IsNumber tells a number from the text of a category.
+	// IsNumber distinguishes a numeric input from a categorical one.
 	IsNumber bool
 	Err      error
 }
@@ -55,25 +55,25 @@ func (e *RecordError) Error() string { return fmt.Sprintf("column %s: %v", e.Col
 
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// scratch is the memory of a prediction.
+// scratch holds the buffers of one Predict call.
 type scratch struct {
 	workspace *Workspace
-	keys      *Keys // nil for a model without categories, like all that follows
+	keys      *Keys // nil for a model without categories, as are the next four fields
 	named     []uint64
-	counts    []uint32 // of the keys named, for each category of each record
-	unknown   []int    // places of keys without a row
+	counts    []uint32 // number of keys per category and record
+	unknown   []int    // indices of the keys that have no row
 	fields    []string
 	batch     Batch
 }
 
-// NewPredictor returns one for a bundle and its model.
+// NewPredictor returns a Predictor for a bundle and its model.
 func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 	categories, err := bundle.Schema.ParseCategories(bundle.Schema.Categories)
 	if err != nil {
 		return nil, err
 	}
 	if m.Tables() == nil {
-		categories = nil // A program need not look at those of its data.
+		categories = nil // A program may ignore the categories of its data.
 	}
 	p := &Predictor{
 		Bundle: bundle, Model: m, Categories: categories, Columns: Columns(categories), Numeric: bundle.Schema.Numeric(), Markers: bundle.Schema.Markers(),
@@ -87,7 +87,7 @@ func (p *Predictor) newScratch() any {
 	c := &scratch{workspace: NewWorkspace()}
 	c.workspace.Use(p.Bundle.Network)
 	if len(p.Columns) > 0 {
-		// Every column is found, since p.Columns come from the same categories.
+		// Binding cannot fail, because p.Columns comes from the same categories.
 		c.keys, _ = BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
 		c.keys.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
 		c.fields = make([]string, len(p.Columns))
@@ -95,8 +95,8 @@ func (p *Predictor) newScratch() any {
 	return c
 }
 
-// CheckNumbers finds numbers that the model cannot use: infinite ones, and missing ones that it has learned nothing for. Those that stand
-// for a missing one become NaN.
+// CheckNumbers replaces missing-value markers with NaN, in place. It returns a *RecordError for an infinite value, or a
+// missing one that the model cannot impute.
 func (p *Predictor) CheckNumbers(features []float32) error {
 	if p.Markers.HasNumbers() {
 		for i, value := range features {
@@ -123,15 +123,15 @@ func (p *Predictor) CheckNumbers(features []float32) error {
 	return nil
 }
 
-// What can be wrong with a number.
+// Errors of CheckNumbers, wrapped in a RecordError.
 var (
 	ErrInfinite = fmt.Errorf("the value is infinite")
 	ErrNoValue  = fmt.Errorf("the value is missing, and the model was trained without imputation; see the 'missing' setting of the split step")
 )
 
-// Predict writes to out what the model says about every record: the probability of every class, or one number. unknown, unless it is nil,
-// is told how many values each category of each of some records has, and the places among all these values that the model has never seen,
-// ascending. The error is a *RecordError, or that of ctx or the network.
+// Predict writes each record's class probabilities or predicted number to out. If unknown is non-nil, it is called for
+// each block of records, with the number of values per record and category, and the ascending indices of the values
+// that the model never saw. The error is a *RecordError, or comes from ctx or the Network.
 func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unknown func(counts []uint32, places []int)) error {
 	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
@@ -159,8 +159,8 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	return nil
 }
 
-// nameRows brings the rows that records [first, end) name into c.batch, and returns where it stopped: before end if there are
-// very many.
+// lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
+// before end if there are too many rows.
 func (p *Predictor) nameRows(c *scratch, r Records, first, end int) (int, error) {
 	c.named, c.counts = c.named[:0], c.counts[:0]
 	for i := first; i < end; i++ {
@@ -194,5 +194,5 @@ func (p *Predictor) nameRows(c *scratch, r Records, first, end int) (int, error)
 	return end, nil
 }
 
-// Class returns the place of the most probable class; of equally probable ones the first.
+// Class returns the index of the most probable class, or the first of several.
 func Class(probabilities []float32) int { return argmax(probabilities) }

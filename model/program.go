@@ -8,40 +8,43 @@ import (
 	"strings"
 )
 
-// Program is a model that a program of its own computes, such as a PyTorch module. A Spec has it in place of layers.
+// Program is a model defined by user code, such as a PyTorch module. It replaces the layers of a Spec.
 type Program struct {
-	// Class names a class of a Python file, such as net:Net for the class Net of net.py.
+	// Class names a class in a Python file, such as net:Net for the class Net in net.py.
 	Class string `json:"class,omitempty"`
-	// Command starts any other program, which speaks the lines of docs/guides/plugins.md.
+	// Command starts any other program that implements the protocol in docs/guides/plugins.md.
 	Command []string `json:"command,omitempty"`
-	// Arguments are those of the class's constructor, or what the program makes of them: a JSON object.
+	// Arguments is a JSON object for the class's constructor, or for the command.
 	Arguments json.RawMessage `json:"arguments,omitempty"`
-	// Folder has the program's files. It is a path from the workflow; empty for the folder of the workflow itself.
+	// Folder is the directory of the program's files, relative to the workflow file. Empty means the workflow's
+	// directory.
 	Folder string `json:"code,omitempty"`
-	// Code is the object with that folder, packed as those of commands are.
+	// Code is the digest of that directory's archive, packed like the code of a command step.
 	Code string `json:"code_object,omitempty"`
-	// Layout is what the program has said of itself. Without it, nobody knows the tensors of the model.
+	// Layout is the program's description of its model. The tensors are unknown until it is set.
 	Layout *Layout `json:"layout,omitempty"`
 }
 
-// Layout is the description of a model by its program: all that others need to store it, split it, and compute with it.
+// Layout is a program's description of its model: everything needed to store, partition and execute it.
 type Layout struct {
-	// Tensors are the parts of the flat vector: parameters in the order of their names, then running averages in the order of theirs.
+	// Tensors are the parts of the flat vector: the parameters sorted by name, then the running averages sorted by
+	// name.
 	Tensors []TensorShape `json:"tensors"`
 	// Averages is the number of values at the end that are running averages, see Model.NumAverages.
 	Averages int `json:"averages,omitempty"`
 	// Reserved is the number of values after the tensors in which a script stores the state of its loop. Servers and
 	// checkpoints treat them as running averages. They start at 0, and are part of neither digest nor exported model.
 	Reserved int `json:"reserved,omitempty"`
-	// Embeddings are rows of tables that the program gets with each batch.
+	// Embeddings are the table lookups that the program receives with each batch.
 	Embeddings []Embedding `json:"embeddings,omitempty"`
-	// Start is where the blob store has the values of version 0, for as long as the training: float32, little-endian, in the order of Tensors.
+	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian
+	// float32 values in the order of Tensors.
 	Start string `json:"start"`
-	// Network is the object with the model as an ONNX graph. It is empty if there is none, and NoNetwork says why.
+	// Network is the digest of the model's ONNX graph. If it is empty, NoNetwork has the reason.
 	Network   string `json:"network,omitempty"`
 	NoNetwork string `json:"no_network,omitempty"`
-	// Numerics is the class of the program's arithmetic, such as "torch 2.13.0 cpu avx2 threads 1". Programs of one class give the same
-	// bits if Repeatable is set.
+	// Numerics is the program's numerics class, such as "torch 2.13.0 cpu avx2 threads 1". If Repeatable is set,
+	// programs of one class produce bit-for-bit identical results.
 	Numerics   string `json:"numerics,omitempty"`
 	Repeatable bool   `json:"repeatable,omitempty"`
 }
@@ -67,10 +70,10 @@ var reasonWording = strings.NewReplacer(
 // WhyNoNetwork returns NoNetwork in the wording that users see.
 func (l *Layout) WhyNoNetwork() string { return reasonWording.Replace(l.NoNetwork) }
 
-// ErrNoLayout says that the tensors of a model are not known yet.
+// ErrNoLayout is returned for a program that has not described its tensors yet.
 var ErrNoLayout = errors.New("model: the model code has not reported its parameter shapes yet")
 
-// Title is what people call the model's program.
+// Title returns the program's name for messages.
 func (p *Program) Title() string {
 	if p.Class != "" {
 		return p.Class
@@ -78,7 +81,7 @@ func (p *Program) Title() string {
 	return strings.Join(p.Command, " ")
 }
 
-// validate reports the first setting that does not go with a program.
+// validate returns an error for the first setting that does not apply to a program.
 func (p *Program) validate(s Spec) error {
 	switch {
 	case p.Class != "" && len(p.Command) > 0:
@@ -97,7 +100,7 @@ func (p *Program) validate(s Spec) error {
 	return nil
 }
 
-// validate checks what New relies on; a layout comes from a program of somebody else.
+// validate checks the invariants that New relies on, since a layout comes from user code.
 func (l *Layout) validate() error {
 	size := 0
 	for _, t := range l.Tensors {
@@ -121,7 +124,7 @@ func (l *Layout) validate() error {
 	return l.validateOrder(size - l.Averages)
 }
 
-// validateOrder checks the names of the tensors. The running averages begin at a place of the flat vector.
+// validateOrder checks that the tensors are sorted by name. averages is the offset at which the running averages start.
 func (l *Layout) validateOrder(averages int) error {
 	place, last := 0, ""
 	for _, t := range l.Tensors {
@@ -139,7 +142,7 @@ func (l *Layout) validateOrder(averages int) error {
 	return nil
 }
 
-// Size is the number of its values.
+// Size returns the number of elements.
 func (t TensorShape) Size() int {
 	n := 1
 	for _, side := range t.Shape {
@@ -148,7 +151,7 @@ func (t TensorShape) Size() int {
 	return n
 }
 
-// Difference says what is different in the tensors and embeddings of another layout, or nothing.
+// Difference describes how the tensors and embeddings of another layout differ, or returns "".
 func (l *Layout) Difference(other *Layout) string {
 	if l.Averages != other.Averages && len(l.Tensors) == len(other.Tensors) {
 		return fmt.Sprintf("the number of running averages changed from %d to %d", l.Averages, other.Averages)
@@ -184,7 +187,7 @@ func shapesOf(l *Layout) map[string][]int {
 	return shapes
 }
 
-// parts returns the tensors, and what the embeddings see of a record.
+// parts returns the tensors, followed by the per-record shape of each embedding.
 func (l *Layout) parts() []TensorShape {
 	all := slices.Clone(l.Tensors)
 	for _, e := range l.Embeddings {
@@ -235,7 +238,7 @@ func (m *Model) TrainedEnds() (ends []int) {
 // isProgram reports whether a program computes the model.
 func (m *Model) isProgram() bool { return len(m.layers) == 0 }
 
-// layout returns the tensors of a program's model.
+// layout returns the Layout of a program's tensors.
 func (m *Model) layout() *Layout {
 	l := &Layout{Averages: m.averages - m.reserved()}
 	for _, t := range m.tensors {
@@ -244,7 +247,8 @@ func (m *Model) layout() *Layout {
 	return l
 }
 
-// BeginWith returns the model with these values as version 0: those of its program's Layout.Start, which it keeps.
+// BeginWith returns a copy of the model whose initial parameters are values, the content of Layout.Start. It retains
+// values.
 func (m *Model) BeginWith(values []float32) *Model {
 	m.checkLength("start", len(values), m.size-m.reserved())
 	begun := *m

@@ -8,19 +8,19 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// pairsOfRecord bounds the pairs that a batch is compared by, in pairs for each record of a group.
+// pairsPerRecord limits the pairs that are compared within a group, per record of the group.
 const pairsOfRecord = 32
 
-// ranker is the memory of the loss "ranking".
+// ranker holds the buffers of the ranking loss.
 type ranker struct {
-	order   []uint64  // group and number of each record, ascending
-	classes [2][]int  // records of a group
-	margins []float32 // of one positive record over some negative ones
-	ones    []int32   // the labels of pairs: the positive record is first
+	order   []uint64  // group and index of each record, sorted
+	classes [2][]int  // records of the current group, by class
+	margins []float32 // of one positive record over its negative partners
+	ones    []int32   // pair labels, all 1 because the positive record comes first
 	slopes  []float32 // gradient with respect to the output of each record
 }
 
-// setGroup finds the category within which records are compared.
+// setGroup resolves the category within which records are compared.
 func (m *Model) setGroup(spec Spec, schema Schema) error {
 	m.group = -1
 	if spec.Group == "" {
@@ -50,7 +50,7 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 // RankedWithin returns the category within which the loss compares records, if there is one.
 func (m *Model) RankedWithin() (category int, ranks bool) { return m.group, m.ranks && m.group >= 0 }
 
-// groupOf returns the place of the category within which a record is compared.
+// groupOf returns the table index of a record's group value.
 func (m *Model) groupOf(b *Batch, record int) uint32 {
 	switch i := record*m.categories + m.group; {
 	case m.group < 0:
@@ -62,12 +62,12 @@ func (m *Model) groupOf(b *Batch, record int) uint32 {
 	}
 }
 
-// rankingLoss compares records of the second class with records of the first, within each group if there are groups. A pair
-// costs -ln of the sigmoid of the difference of their outputs. The loss is the mean over all pairs, times the number of
-// records, so that it adds up like others. grad may be outputs.
-// Source: Burges et al. 2005 (RankNet); Rendle et al. 2009 (BPR).
+// rankingLoss is a pairwise logistic loss between the positive and negative records of each group, or of the batch if
+// there are no groups. A pair costs -ln sigmoid(positive output - negative output). The loss is the mean over all pairs
+// times the number of records, so that it sums like other losses. Source: Burges et al. 2005 (RankNet); Rendle et al.
+// 2009 (BPR).
 //
-// A group with very many pairs is compared by some of them: every positive record has as many partners, and these take turns.
+// In a group with very many pairs, each positive record gets an equal number of negative partners in round-robin order.
 func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) float64 {
 	w := &ws.ranker
 	clear(resize(&w.slopes, b.Rows))
@@ -97,7 +97,7 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 	return loss * scale
 }
 
-// compare adds the gradient of a group to w.slopes, and returns the sum of its losses and the number of pairs.
+// compare adds the gradient of the current group to w.slopes, and returns its summed loss and number of pairs.
 func (w *ranker) compare(outputs []float32) (loss float64, pairs int) {
 	negative, positive := w.classes[0], w.classes[1]
 	if len(negative) == 0 || len(positive) == 0 {

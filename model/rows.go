@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model/safetensors"
 )
 
-// Rows are the trained rows of a model's table, in memory and whole, for evaluation and serving. They never change.
+// Rows is a trained embedding table, fully in memory, for evaluation and serving. It is immutable.
 type Rows struct {
 	dimension int
 	keys      []uint64 // ascending
@@ -17,7 +17,7 @@ type Rows struct {
 	index     sparse.Index
 }
 
-// NewRows takes ascending keys and their rows, one after the other.
+// NewRows returns a table of the given ascending keys and their concatenated rows. It retains both slices.
 func (m *Model) NewRows(keys []uint64, values []float32) (*Rows, error) {
 	r := &Rows{dimension: m.dimension(), keys: keys, values: values}
 	if m.Tables() == nil {
@@ -36,8 +36,8 @@ func (m *Model) NewRows(keys []uint64, values []float32) (*Rows, error) {
 	return r, nil
 }
 
-// Read writes the row of each key to dst. A value that training never saw has a row of zeros, which says nothing: unknown is called with
-// the place of its key.
+// Read writes the row of each key to dst. A key that training never saw gets a row of zeros, and unknown is called with
+// its index.
 func (r *Rows) Read(dst []float32, keys []uint64, unknown func(place int)) {
 	d := r.dimension
 	for i, key := range keys {
@@ -51,7 +51,8 @@ func (r *Rows) Read(dst []float32, keys []uint64, unknown func(place int)) {
 	}
 }
 
-// Digest returns that of the set of rows; nil stands for the rows of a model without a table.
+// Digest returns the table's digest in the form that Model.Digest takes. A nil receiver stands for a model without a
+// table.
 func (r *Rows) Digest() []sparse.Digest {
 	if r == nil {
 		return nil
@@ -70,7 +71,7 @@ const (
 	rowsTensor = "categories/rows"
 )
 
-// tensors returns the table as it is written: all keys as uint64, and a matrix with their rows.
+// tensors returns the stored form of the table: the keys as uint64, and a matrix of their rows.
 func (r *Rows) tensors() ([]safetensors.Tensor, error) {
 	if len(r.values) > maxParameters/2 {
 		return nil, fmt.Errorf("model: the embedding table is too large for one file: got %d values, the limit is %d", len(r.values), maxParameters/2)
@@ -86,7 +87,7 @@ func (r *Rows) tensors() ([]safetensors.Tensor, error) {
 	}, err
 }
 
-// takeRows reads the table from the tensors of a bundle and returns the others.
+// takeRows extracts the table from the tensors of a bundle, and returns the remaining tensors.
 func (m *Model) takeRows(tensors []safetensors.Tensor) (rows *Rows, others []safetensors.Tensor, err error) {
 	if m.Tables() == nil {
 		return nil, tensors, nil
@@ -116,5 +117,5 @@ func (m *Model) takeRows(tensors []safetensors.Tensor) (rows *Rows, others []saf
 	return rows, others, err
 }
 
-// All returns the keys, ascending, and their rows one after the other. The caller must not change them.
+// All returns the ascending keys and their concatenated rows. The caller must not modify them.
 func (r *Rows) All() (keys []uint64, values []float32) { return r.keys, r.values }

@@ -7,33 +7,33 @@ import (
 	"strings"
 )
 
-// Signature says by name what a model takes and what it answers. Requests are held against it, and so is a version that takes the
-// place of another one.
+// Signature describes a model's named inputs and outputs. Requests are validated against it, and so is a version that
+// replaces another in a deployment.
 type Signature struct {
-	// Inputs of a model of ours are the columns of its data: the numbers in the order of the feature vector, then those that categories
-	// depend on.
+	// Inputs of a model trained by Weir are the columns of its data: the numeric ones in feature order, then those that
+	// categories read.
 	Inputs []Port `json:"inputs"`
-	// Numbers is how many of the first inputs may also come together, as one tensor named FeaturesInput.
+	// Numbers is the number of leading inputs that may also be sent as one tensor named FeaturesInput.
 	Numbers int    `json:"numbers,omitempty"`
 	Outputs []Port `json:"outputs"`
-	// Classes are those of the label in the order of their probabilities; none if the model predicts a number.
+	// Classes lists the classes in the order of their probabilities. It is empty for regression.
 	Classes []string `json:"classes,omitempty"`
 }
 
 // Port is a named input or output.
 type Port struct {
 	Name string `json:"name"`
-	// Datatype is that of the Open Inference Protocol, such as FP32 or BYTES.
+	// Datatype is an Open Inference Protocol type, such as FP32 or BYTES.
 	Datatype string `json:"datatype"`
-	// Shape is that of one record: none for a single value; -1 is a dimension that the caller chooses.
+	// Shape is the shape for one record. It is empty for a scalar, and -1 is a variable dimension.
 	Shape []int64 `json:"shape,omitempty"`
-	// Kind says what an input means to people.
+	// Kind is the semantic type of an input.
 	Kind Kind `json:"kind,omitempty"`
-	// Optional tells that a record may lack the value.
+	// Optional reports whether a record may omit the value.
 	Optional bool `json:"optional,omitempty"`
 }
 
-// Kind is what the values of an input are.
+// Kind is the semantic type of an input.
 type Kind string
 
 // The kinds of inputs.
@@ -45,20 +45,20 @@ const (
 	KindText     Kind = "text"
 )
 
-// Datatypes of the inputs and outputs of our own models.
+// Datatypes of the inputs and outputs of models trained by Weir.
 const (
 	DatatypeFloat = "FP32"
 	DatatypeText  = "BYTES"
 )
 
-// The outputs of our own models: label and probabilities for classes, prediction for a number.
+// Output names of models trained by Weir: label and probabilities for classification, prediction for regression.
 const (
 	LabelOutput         = "label"
 	ProbabilitiesOutput = "probabilities"
 	PredictionOutput    = "prediction"
 )
 
-// Signature returns that of the models that learn from such data.
+// Signature returns the signature of models trained on data of this schema.
 func (s Schema) Signature() (*Signature, error) {
 	categories, err := s.ParseCategories(s.Categories)
 	if err != nil {
@@ -83,7 +83,7 @@ func (s Schema) Signature() (*Signature, error) {
 	return signature, nil
 }
 
-// kindOf says what the categories make of a column.
+// kindOf returns the Kind of a column, according to the terms that read it.
 func kindOf(column string, categories []Category) Kind {
 	kind := KindCategory
 	for _, c := range categories {
@@ -104,7 +104,7 @@ func kindOf(column string, categories []Category) Kind {
 	return kind
 }
 
-// ReadSignature returns that of a model version whose DescriptionFile this is.
+// ReadSignature returns the signature of a model version, given its DescriptionFile.
 func ReadSignature(description []byte) (*Signature, error) {
 	var b struct {
 		Signature *Signature `json:"signature"`
@@ -113,14 +113,15 @@ func ReadSignature(description []byte) (*Signature, error) {
 	if err := json.Unmarshal(description, &b); err != nil {
 		return nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if b.Signature != nil { // The model is none of ours.
+	if b.Signature != nil { // an imported model
 		return b.Signature, nil
 	}
 	return b.Schema.Signature()
 }
 
-// Difference says what a caller of one model notices first who asks another one with this signature: an input, a class or an output
-// that is not there, is another, or is at another place. It is empty if the same requests have answers of the same form.
+// Difference describes the first incompatibility that a client would notice if other replaced s: an input, class or
+// output that is missing, added, changed or reordered. It returns "" if the same requests get responses of the same
+// form.
 func (s *Signature) Difference(other *Signature) string {
 	if d := differentPorts("input", s.Inputs, other.Inputs); d != "" {
 		return d
@@ -153,7 +154,7 @@ func differentPorts(what string, before, after []Port) string {
 	return ""
 }
 
-// form describes a tensor.
+// typeString formats the datatype and shape.
 func (p *Port) form() string {
 	if len(p.Shape) == 0 {
 		return p.Datatype
@@ -161,7 +162,7 @@ func (p *Port) form() string {
 	return p.Datatype + " " + strings.ReplaceAll(fmt.Sprint(p.Shape), " ", ", ")
 }
 
-// differentNames names the first difference of two lists.
+// differentNames describes the first difference between two lists, or returns "".
 func differentNames(what string, before, after []string) string {
 	if slices.Equal(before, after) {
 		return ""
@@ -172,14 +173,14 @@ func differentNames(what string, before, after []string) string {
 	if name, lacks := firstMissing(after, before); lacks {
 		return fmt.Sprintf("%s %q was added", what, name)
 	}
-	i := 0 // of the first that differs; no list has a name twice
+	i := 0 // index of the first difference; names are unique
 	for before[i] == after[i] {
 		i++
 	}
 	return fmt.Sprintf("%s %d changed from %q to %q", what, i+1, before[i], after[i])
 }
 
-// firstMissing returns the first of some names that a list lacks.
+// firstMissing returns the first of names that is not in list.
 func firstMissing(names, list []string) (name string, lacks bool) {
 	known := make(map[string]bool, len(list))
 	for _, name := range list {

@@ -13,14 +13,14 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-// Bounds of a Spec. They are far beyond what trains in one process and keep a wrong number from taking the memory.
+// Limits of a Spec. They are far above what one process can train, and keep a typo from exhausting memory.
 const (
 	maxLayers = 1000
 	maxUnits  = 1 << 20
-	// maxSide bounds height and width of an image, and maxChannels its values in each place.
+	// maxSide limits the height and width of an image, and maxChannels its channels.
 	maxSide     = 1 << 14
 	maxChannels = 1 << 10
-	// maxFactors keeps a row of a table within a few KiB.
+	// maxFactors keeps an embedding row within a few KiB.
 	maxFactors = 1024
 )
 
@@ -31,28 +31,28 @@ const (
 	ranking      = "ranking"
 )
 
-// Spec declares a model. The input is the feature vector of the data set's schema; the last layer follows from the label: it
-// has one output per class, or a single one for a number. So softmax and linear regression have no layers at all.
+// Spec declares a model. The input is the feature vector of the dataset's schema. The output layer is implied by the
+// label: it has one output per class, or one for a number. Softmax regression and linear regression therefore have no
+// layers.
 type Spec struct {
-	// Layers between the input and the output, first to last.
+	// Layers are the hidden layers, in forward order.
 	Layers []Layer `json:"layers,omitempty"`
-	// Image is the shape of a record, for layers that look at images: height, width and, unless it is 1, the number of channels.
+	// Image is the shape of a record for image layers: height, width and optionally channels, which defaults to 1.
 	Image []int `json:"image,omitempty"`
-	// Factors is the number of factors that each category of a record has besides its weight, which the layers see after the
-	// numeric features. For data with categories only.
+	// Factors is the embedding dimension of each category, in addition to its linear weight. The layers receive the
+	// factors after the numeric features. It requires categorical data.
 	Factors int `json:"factors,omitempty"`
-	// Pairs adds the products of the factors of all pairs of categories to the output: a factorization machine, or DeepFM if
-	// there are layers. With false that leaves weights and layers, which is wide & deep. The default is true where there is one
-	// output, for two classes or a number; it cannot be true for more classes.
+	// Pairs adds the pairwise products of the categories' factors to the output: a factorization machine, or DeepFM if
+	// there are layers. Setting it to false yields a wide & deep model. It defaults to true for two classes or a
+	// number, and is not supported for more classes.
 	Pairs *bool `json:"pairs,omitempty"`
-	// Loss names what training minimises: "cross_entropy" (softmax over the classes), "mse" (the mean squared error of a
-	// number) or "ranking" (records of the second class shall have higher outputs than those of the first). The default is the
-	// one of the first two that fits the label.
+	// Loss is the name of the training objective; see Losses. The default is "cross_entropy" for classes and "mse" for
+	// a number.
 	Loss string `json:"loss,omitempty"`
-	// Group is a category of the data, for two classes: "ranking" compares records only if it has the same value in both, and the
-	// metric group_auc does so for any loss.
+	// Group is a category within which records are ranked; it requires two classes. The ranking loss compares only
+	// records of the same group, and the metric group_auc does so for any loss.
 	Group string `json:"group,omitempty"`
-	// Program computes the model in place of layers, unless it is nil. Its settings stand beside the others.
+	// Program, if non-nil, replaces the layers. Its settings are inlined in JSON.
 	*Program
 }
 
@@ -73,20 +73,20 @@ var layerTypes = []string{typeDense, typeConvolution, typeMaxPool, typeDropout, 
 type Layer struct {
 	// Type is "dense", "conv2d", "max_pool", "dropout", "layer_norm", "batch_norm" or "cross".
 	Type string `json:"type"`
-	// Units is the number of outputs of a dense layer, or of a conv2d in every place, at least 1.
+	// Units is the number of outputs of a dense layer, or of output channels of a conv2d; at least 1.
 	Units int `json:"units,omitempty"`
-	// Activation is applied to every output of these two: "relu" (the default), "tanh", "sigmoid" or "none".
+	// Activation applies to dense and conv2d: "relu" (the default), "tanh", "sigmoid" or "none".
 	Activation string `json:"activation,omitempty"`
-	// Rate is the share of values that dropout sets to 0 in training, in (0, 1).
+	// Rate is the fraction of values that dropout zeroes in training, in (0, 1).
 	Rate float32 `json:"rate,omitempty"`
-	// Size is the side of the squares that conv2d and max_pool see of an image, at least 1.
+	// Size is the side of the square window of conv2d and max_pool, at least 1.
 	Size int `json:"size,omitempty"`
-	// Rank makes the square weight of cross the product of two matrices with so many columns and rows: fewer parameters for many
-	// inputs. 0 leaves it whole.
+	// Rank factorizes the square weight of a cross layer into two low-rank matrices, which saves parameters for wide
+	// inputs. 0 means full rank.
 	Rank int `json:"rank,omitempty"`
 }
 
-// validate reports the first setting that is unknown, out of range, or of another type of layer.
+// validate returns an error for the first setting that is unknown, out of range, or belongs to another layer type.
 func (l Layer) validate() error {
 	_, known := activations[l.Activation]
 	hasUnits := l.Type == typeDense || l.Type == typeConvolution
@@ -118,7 +118,8 @@ func (l Layer) validate() error {
 
 var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs' or 'layers' is set; add 'layers', or remove 'factors'")
 
-// Validate reports the first setting that is unknown or out of range. Whether the model fits the data is known to New.
+// Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
+// data.
 func (s Spec) Validate() error {
 	if !slices.Contains([]string{"", crossEntropy, squaredError, ranking}, s.Loss) {
 		return fmt.Errorf("model: unknown loss %q (available: %s, %s, %s)", s.Loss, crossEntropy, squaredError, ranking)
@@ -159,41 +160,41 @@ func (s Spec) Validate() error {
 	return nil
 }
 
-// Schema says how a record becomes a feature vector and what its label means. It is computed from the training data
-// and travels with the model, so that training, evaluation and serving see the same numbers.
+// Schema defines how a record becomes a feature vector, and what its label means. It is computed from the training data
+// and stored with the model, so that training, evaluation and serving encode records identically.
 type Schema struct {
-	// Edition says by which rules fields become features, and how a model of them begins.
+	// Edition selects the rules for parsing fields and initializing a model.
 	Edition edition.Edition `json:"edition,omitempty"`
-	// Zone is the time zone in which instants are seen, such as Europe/Berlin; see moment.Zone.
+	// Zone is the time zone for time features, such as Europe/Berlin; see datetime.Zone.
 	Zone     string    `json:"zone,omitempty"`
 	Features []Feature `json:"features"`
-	// Threshold makes classes of a label that is a number, see ThresholdClasses.
+	// Threshold binarizes a numeric label; see ThresholdClasses.
 	Threshold *float32 `json:"threshold,omitempty"`
-	// Categories are the features without an order, as ParseCategory reads them.
+	// Categories are the categorical features, in the syntax of ParseCategory.
 	Categories []string `json:"categories,omitempty"`
-	// MissingValues are the texts that stand for a missing value, in place of the usual ones unless it is nil; see Markers.
+	// MissingValues, if non-nil, replaces the default missing-value markers; see Markers.
 	MissingValues []string `json:"missing_values,omitzero"`
-	// Quantities are the columns of categories that hold nothing but numbers or times. More texts stand for a missing value there.
+	// Quantities lists the categorical columns that hold only numbers or times, to which additional markers apply.
 	Quantities []string `json:"quantities,omitempty"`
-	// Vocabulary has the texts of columns of names that categories read, for programs that cannot hash them. Columns with more than
-	// MaxVocabulary values are not in it.
+	// Vocabulary holds the values of each categorical column, for programs that cannot hash them. It omits columns with
+	// more than MaxVocabulary values.
 	Vocabulary map[string][]string `json:"vocabulary,omitempty"`
 	// Label is the column that a model predicts. It holds either classes or numbers.
 	Label string `json:"label"`
 	// Classes are the values of the label in the order of the model's outputs.
 	Classes []string `json:"classes,omitempty"`
-	// ClassRecords is the number of records of each class in the training half; unknown in the first edition.
+	// ClassRecords is the number of training records of each class. It is nil in the first edition.
 	ClassRecords []int `json:"class_records,omitempty"`
-	// Target is there if the label is a number: a model's output means (label - Offset) * Scale.
+	// Target is set for a numeric label. The model is trained on (label - Offset) * Scale.
 	Target *Feature `json:"target,omitempty"`
 	// Baseline has the distributions of the training data, for drift detection. It is nil before edition 3.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
 }
 
-// IsNumber reports whether the label is a number, so that a model does regression and not classification.
+// IsNumber reports whether the label is numeric, which means regression rather than classification.
 func (s Schema) IsNumber() bool { return s.Target != nil }
 
-// validate checks what New relies on; a schema may come from a file.
+// validate checks the invariants that New relies on, since a schema may come from a file.
 func (s Schema) validate(loss string) error {
 	if !s.Edition.Known() {
 		return fmt.Errorf("model: the data schema requires Weir edition %d, but this release supports only editions up to %d; upgrade Weir", s.Edition, edition.Newest)
@@ -229,28 +230,30 @@ func (s Schema) validate(loss string) error {
 	return nil
 }
 
-// Batch is a block of records in row-major order. Its slices belong to whoever made it and are read only.
+// Batch is a block of records in row-major order. The model never modifies or retains its slices.
 type Batch struct {
 	Rows int
-	// Features has Rows × len(Schema.Features) values, offset and scale applied.
+	// Features has Rows × len(Schema.Features) normalized values.
 	Features []float32
-	// Labels has Rows indices into Schema.Classes; none if the label is a number.
+	// Labels has Rows indices into Schema.Classes. It is empty for regression.
 	Labels []int32
-	// Targets has Rows numbers to predict, offset and scale applied; none if the label has classes.
+	// Targets has Rows normalized labels. It is empty for classification.
 	Targets []float32
-	// Categories has places in Table: those of each category of each record. Without Bags that is one for each.
+	// Categories holds the row indices in Table for each category of each record. Without Bags, there is exactly one
+	// each.
 	Categories []uint32
-	// Bags says which places belong together if a category may be a list. It has Rows × len(Schema.Categories) + 1 ascending
-	// numbers: places Bags[i]-Bags[0] to Bags[i+1]-Bags[0] are those of category i. So a part of a longer list is one too.
+	// Bags delimits the lists in Categories, if any category is a list. It has Rows × len(Schema.Categories) + 1
+	// ascending offsets: list i is Categories[Bags[i]-Bags[0] : Bags[i+1]-Bags[0]]. Since offsets are relative to
+	// Bags[0], a subslice is also valid.
 	Bags []uint32
-	// Table has rows of the model's table, of its dimension each: at least those that Categories names.
+	// Table holds concatenated embedding rows, including all that Categories refers to.
 	Table []float32
-	// Draws names the random numbers that Gradient takes for dropout: others for every training step and replica.
+	// Draws is the key of the random stream for dropout. It differs for every training step and replica.
 	Draws random.Key
-	first int // number of the first record in the replica's batch, of which this may be a part
+	first int // offset of a micro-batch in the replica's batch
 }
 
-// Trained is what a train step hands on: a model whose parameters are in a committed checkpoint.
+// Trained is the output of a train step: a model whose parameters are in a committed checkpoint.
 type Trained struct {
 	// Checkpoint is the key of the manifest in the blob store.
 	Checkpoint string `json:"checkpoint"`
@@ -259,31 +262,33 @@ type Trained struct {
 	Digest string `json:"digest"`
 	Spec   Spec   `json:"spec"`
 	Schema Schema `json:"schema"`
-	// Parallel says how the model was divided, and with it in which order the checkpoint has its parameters.
+	// Parallel is the model's sharding, which determines the order of the parameters in the checkpoint.
 	Parallel Parallel `json:"parallel,omitzero"`
-	// History says what it has learned from, for trainings that go on from it.
+	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
-	// Prefix is set if the model was exported: the folder of its files, which have the parameters as well. The checkpoint may be gone.
+	// Prefix is the directory of an exported model's files. They include the parameters, so the checkpoint may no
+	// longer exist.
 	Prefix string `json:"prefix,omitempty"`
-	// Name is that of an exported model.
+	// Name is the name of an exported model.
 	Name string `json:"name,omitempty"`
 }
 
-// Exported is what an export step hands on: a registered model version whose files can be served.
+// Exported is the output of an export step: a registered model version that can be served.
 type Exported struct {
 	Name string `json:"name"`
-	// Version counts from 1; the coordinator gives it when the step ends.
+	// Version starts at 1. The coordinator assigns it when the step succeeds.
 	Version uint64 `json:"version,omitempty"`
-	// Prefix is the folder of its files in the blob store.
+	// Prefix is the directory of the model's files in the blob store.
 	Prefix string `json:"prefix"`
 	Digest string `json:"digest"`
-	// Runtime is what runs a model from elsewhere, see package foreign; empty for one of ours.
+	// Runtime names the runtime of an imported model; see package foreign. It is empty for a model trained by Weir.
 	Runtime string `json:"runtime,omitempty"`
-	// Point is set for the checkpoint of a training, which is no registered version: see there. Version is that of the training then.
+	// Point is set if this is a checkpoint rather than a registered version; see type Point. Version is then the
+	// training version.
 	Point string `json:"point,omitempty"`
 }
 
-// ThresholdClasses returns the classes of numbers below a threshold, and of those that reach it. That is also their order.
+// ThresholdClasses returns the names of the two classes of a binarized label, in class order.
 func ThresholdClasses(threshold float32) (below, reaches string) {
 	return fmt.Sprintf("< %g", threshold), fmt.Sprintf(">= %g", threshold)
 }

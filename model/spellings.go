@@ -7,29 +7,29 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// Spellings finds the values of a column that records have in several spellings, such as 7 and 7.0. It remembers some thousands of
-// values. Of more it takes those whose hashes end in so many zeros, and concludes from their number on that of all. The zero value has
-// seen none; one goroutine uses it at a time.
+// Spellings detects the values of a column that occur in several spellings, such as 7 and 7.0. It tracks up to
+// MaxVocabulary values. Beyond that it samples the values whose hashes end in enough zero bits, and extrapolates. The
+// zero value is ready to use. It is not safe for concurrent use.
 type Spellings struct {
-	places  sparse.Index // of the values that are remembered
+	places  sparse.Index // index in values, by hash
 	values  []spelled
-	zeros   uint // at the end of their hashes
+	zeros   uint // trailing zero bits that a sampled hash must have
 	several int  // values with several spellings
 	example [2]string
 }
 
-// spelled is a value with the first spelling that came.
+// spelled is a value with its first spelling.
 type spelled struct {
 	hash    uint64
-	text    string // "" if it is the plain one, as nearly all are
+	text    string // "" if it equals plain, as it usually does
 	plain   string
 	several bool
 }
 
-// MaxVocabulary is how many values of a column are remembered.
+// MaxVocabulary is the maximum number of values that are tracked per column.
 const MaxVocabulary = 4096
 
-// add takes a text with the hash of the value that it means, and which text is the plain one.
+// add records one spelling of a value, given the value's hash and canonical form.
 func (s *Spellings) add(hash uint64, text, plain string) {
 	if hash&(1<<s.zeros-1) != 0 {
 		return
@@ -59,7 +59,7 @@ func (s *Spellings) add(hash uint64, text, plain string) {
 	}
 }
 
-// thin forgets half of the values.
+// downsample halves the sampling rate.
 func (s *Spellings) thin() {
 	s.zeros++
 	all := s.values
@@ -75,11 +75,11 @@ func (s *Spellings) thin() {
 	}
 }
 
-// Several returns the number of values that came in several spellings, which is an estimate beyond some thousands of values, and two
-// spellings of one of them.
+// Several returns the number of values with several spellings, and two spellings of one of them. The number is an
+// estimate if there are more than MaxVocabulary values.
 func (s *Spellings) Several() (values int, example [2]string) { return s.several << s.zeros, s.example }
 
-// Vocabulary returns all values in order, each in its plain spelling. It returns nil if there are too many, or none.
+// Vocabulary returns all values in canonical form, sorted. It returns nil if there are too many or none.
 func (s *Spellings) Vocabulary() []string {
 	if s.zeros > 0 {
 		return nil

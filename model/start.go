@@ -2,26 +2,26 @@ package model
 
 import "github.com/weir-ml/weir/internal/kernel"
 
-// informStart lets the last layer begin with what is known before training. Without layers before it the loss has a single
-// minimum, and random weights only add noise that takes whole epochs to unlearn: they begin at 0. The biases begin where every
-// record gets the shares of the classes as its probabilities, so that the first steps are not spent on them.
+// initOutputLayer initializes the output layer from prior knowledge. Without hidden layers the loss is convex, and
+// random weights only add noise that takes epochs to remove, so they start at 0. The biases start at the log class
+// priors, so that the first steps are not spent on learning them.
 func (m *Model) informStart(spec Spec, schema Schema) {
 	bias := m.layers[len(m.layers)-1].(*dense).bias
 	if len(spec.Layers) == 0 {
 		m.weights = m.weights[:len(m.weights)-1]
 	}
 	if m.ranks || m.target != nil || len(schema.ClassRecords) != m.classes {
-		return // The outputs are no probabilities, or nothing is known of them.
+		return // The outputs are not probabilities, or the priors are unknown.
 	}
 	logits := make([]float32, m.classes)
 	for i, records := range schema.ClassRecords {
-		logits[i] = float32(records) + 1 // A class that only the test half has is rare, not impossible.
+		logits[i] = float32(records) + 1 // Add-one smoothing, for a class that occurs only in the test set.
 	}
 	kernel.Log(logits, logits)
-	if m.outputs == 1 { // See countOutputs.
+	if m.outputs == 1 {
 		logits = []float32{logits[1] - logits[0]}
 	} else {
-		// A constant in all of them changes no probability; without it they are small.
+		// Softmax is shift-invariant, so center the logits.
 		mean := kernel.Sum(logits) / float32(m.classes)
 		for i := range logits {
 			logits[i] -= mean

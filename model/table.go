@@ -8,18 +8,19 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
-// Table is a part of a model whose rows are found by a 64-bit key, see Category. It grows with the data and is never whole in
-// a worker. A row has the weight of the category for each output, then its factors.
+// Table is a sparse embedding table whose rows are addressed by 64-bit keys; see Category. It grows with the data, and
+// no worker holds all of it. A row has one linear weight per output, followed by the factors.
 type Table struct {
 	Name string
 	// Dimension is the number of values in a row.
 	Dimension int
 }
 
-// factorScale bounds the first values of factors. Small ones let the weights find their place first; 0 would never change.
+// factorScale bounds the initial factors. Small values let the linear weights converge first; zeros would get no
+// gradient.
 const factorScale = 0.05
 
-// Tables returns the sparse tables of the model: one if it looks at categories, else none.
+// Tables returns the model's embedding tables: one if it uses categories, and otherwise none.
 func (m *Model) Tables() []Table {
 	if m.categories == 0 || m.dimension() == 0 {
 		return nil
@@ -34,8 +35,8 @@ func (m *Model) dimension() int {
 	return m.outputs + m.factors
 }
 
-// InitializeRow writes the values that the row of a key has before its first update: weights 0, factors and embeddings uniform and small.
-// They follow from the seed and the key alone.
+// InitializeRow writes the initial row of a key: zero weights, and small uniform factors or embeddings. It depends only
+// on the seed and the key.
 func (m *Model) InitializeRow(dst []float32, key, seed uint64) {
 	factors := dst
 	if m.embeddings == nil {
@@ -48,7 +49,7 @@ func (m *Model) InitializeRow(dst []float32, key, seed uint64) {
 	}
 }
 
-// addTable checks what a table needs, and makes room for factors among the inputs of the first layer.
+// addTable validates the embedding settings, and adds the factors to the inputs of the first layer.
 func (m *Model) addTable(spec Spec, schema Schema) error {
 	m.pairs = m.factors > 0 && m.outputs == 1 && (spec.Pairs == nil || *spec.Pairs)
 	switch {
@@ -68,7 +69,8 @@ func (m *Model) addTable(spec Spec, schema Schema) error {
 	return nil
 }
 
-// TableGradient returns the gradient of the last batch's table, as long as that. It is valid until the next call of Gradient.
+// TableGradient returns the gradient of the last batch's Table, with the same length. It is valid until the next call
+// of Gradient.
 func (ws *Workspace) TableGradient() []float32 { return ws.table }
 
 // withFactors returns the inputs of the first layer: the features of each record, then the factors of its categories.
@@ -84,13 +86,13 @@ func (m *Model) withFactors(ws *Workspace, b Batch) []float32 {
 	return inputs
 }
 
-// row returns the row of a table at a place.
+// row returns the row of a table at an index.
 func (m *Model) row(table []float32, place uint32) []float32 {
 	d := m.dimension()
 	return table[int(place)*d : (int(place)+1)*d]
 }
 
-// addCategories adds to the outputs of each record the weights of its categories, and the products of their factors.
+// addCategories adds the linear weights of each record's categories, and the products of their factors, to its outputs.
 func (m *Model) addCategories(ws *Workspace, b Batch, outputs []float32) {
 	m.checkLength("categories", len(b.Categories), b.Rows*m.categories)
 	switch {
@@ -131,8 +133,8 @@ func (m *Model) addPairs(ws *Workspace, b Batch, logits []float32) {
 	}
 }
 
-// tableGradient adds the gradient of weights and pairs to that of the table, record by record. delta is the gradient with
-// respect to the outputs.
+// tableGradient adds the gradients of the linear weights and pairs to ws.table, in record order. delta is the gradient
+// with respect to the outputs.
 func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 	switch {
 	case m.pairs:
@@ -164,7 +166,7 @@ func (m *Model) pairGradient(ws *Workspace, b Batch, delta []float32) {
 	}
 }
 
-// factorGradient adds what the layers say of the factors: the gradient with respect to their inputs.
+// factorGradient adds the factors' part of the first layer's input gradient to ws.table.
 func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
 	k := m.factors
 	for r := range b.Rows {
@@ -175,7 +177,7 @@ func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
 	}
 }
 
-// bothClasses writes the probabilities of the first and the second class for each logit of the second.
+// bothClasses converts each logit of the second class to the probabilities of both classes. It overwrites logits.
 func bothClasses(out, logits []float32) {
 	kernel.Sigmoid(logits, logits)
 	for r, p := range logits {

@@ -14,45 +14,45 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Term is a column or a function of one:
+// Term is a column or a function of a column:
 //
 //	minute, hour, day, weekday, month, year, dayofyear   of a time; Sunday is weekday 0
-//	month(day, DMY)                the same where texts such as 1/5/2023 do not tell day from month, see moment.Order
-//	bin(age, 10)                   the interval of a number: all of them have this width
-//	bucket(age, 18, 25, 35)        the same with these borders: below 18, from 18 on, from 25 on, from 35 on
-//	log(amount)                    the same with the borders 1, 2, 4, 8 …, also between 0 and 1 and below 0
-//	hash(user, 262144)             one of so many slots, which values share
-//	vocabulary(city, Rome, Oslo)   these values; all others are one
-//	exact(version)                 the text itself, where 1.1 and 1.10 are two values
+//	month(day, DMY)                with an explicit order for dates such as 1/5/2023; see datetime.Order
+//	bin(age, 10)                   equal-width intervals
+//	bucket(age, 18, 25, 35)        intervals with these boundaries: below 18, from 18, from 25, from 35
+//	log(amount)                    intervals between powers of two, also below 1 and below 0
+//	hash(user, 262144)             feature hashing into this many buckets
+//	vocabulary(city, Rome, Oslo)   these values, plus one for all others
+//	exact(version)                 the verbatim string, so that 1.1 and 1.10 differ
 //
-// With each(genres) a field is a list, such as "comedy|drama": the record has a key for each of its values, or none, and the model sees
-// the mean of their rows. Values are separated by |, or by what each(genres, ";") names. words(message) is the list of the words of a
-// text. A function of a list, such as hash(each(genres), 1000), is one of each value.
+// each(genres) treats a field such as "comedy|drama" as a list. The record has one key per element, and the model uses
+// the mean of their rows. The separator is |, unless another is given, as in each(genres, ";"). words(message) is the
+// list of the words of a text. A function of a list, such as hash(each(genres), 1000), applies to each element.
 type Term struct {
 	Column string
-	// Separator is the text between the values of a list. It is empty for a single value.
+	// Separator separates the elements of a list. It is empty for a single value.
 	Separator string
-	// Words makes a list of the words of a text, see elements.
+	// Words splits the field into lowercase words.
 	Words bool
 	// Function is "" for the value itself.
 	Function string
-	// Order is that of day, month and year, for a function of time, if the fields need it.
+	// Order is the order of day, month and year for a time function, if the fields are ambiguous.
 	Order datetime.Order
 	clock clock
-	// Width is that of an interval, for "bin".
+	// Width is the interval width of "bin".
 	Width float64
-	// Borders are those of the intervals, ascending, for "bucket".
+	// Borders are the ascending boundaries of "bucket".
 	Borders []float64
-	// Slots is their number, for "hash".
+	// Slots is the number of buckets of "hash".
 	Slots uint64
-	// Vocabulary has the values that "vocabulary" tells apart, and known their hashes, ascending.
+	// Vocabulary lists the values of "vocabulary", and known holds their sorted hashes.
 	Vocabulary []string
 	known      []uint64
-	// equalValues is set if all spellings of a value are one, see PlainValue.
+	// equalValues merges all spellings of a value; see PlainValue.
 	equalValues bool
 }
 
-// each is what makes a list of a field, and eachSeparator what separates its values unless a category says more.
+// each is the function that splits a field into a list, and eachSeparator is its default separator.
 const (
 	each          = "each"
 	eachSeparator = "|"
@@ -68,29 +68,30 @@ const (
 	exactFunction      = "exact"
 )
 
-// maxSlots is so much that no table has as many rows.
+// maxSlots exceeds the size of any embedding table.
 const maxSlots = 1 << 40
 
-// otherValue is the value of a term that its vocabulary does not have. Any number will do that no term has.
+// otherValue is the value of a term for a field outside its vocabulary. The constant is arbitrary.
 const otherValue = 0xd6e8feb86659fd93
 
-// IsList reports whether a field has several values of the term, or none.
+// IsList reports whether a field can have any number of values for the term.
 func (t Term) IsList() bool { return t.Separator != "" }
 
-// TakesTimes reports whether a field must be a time for the term, or a list of times.
+// TakesTimes reports whether the term requires a time, or a list of times.
 func (t Term) TakesTimes() bool { return slices.Contains(timeFunctions, t.Function) }
 
-// TakesNumbers reports whether a field must be a number for the term, or a list of numbers.
+// TakesNumbers reports whether the term requires a number, or a list of numbers.
 func (t Term) TakesNumbers() bool {
 	return t.Function == binFunction || t.Function == bucketFunction || t.Function == logFunction
 }
 
-// TakesNames reports whether a field is the name of a value to the term: neither a number, a time nor a list, nor one of a vocabulary.
+// TakesNames reports whether the term treats a field as one opaque identifier, rather than a number, time, list or
+// vocabulary entry.
 func (t Term) TakesNames() bool {
 	return !t.IsList() && (t.Function == "" || t.Function == hashFunction || t.Function == exactFunction)
 }
 
-// follow makes the term find equal values by the rules of an edition.
+// useEdition makes the term compare values by the rules of an edition.
 func (t *Term) follow(e edition.Edition) {
 	t.equalValues = e.Has(edition.EqualValues) && t.Function != exactFunction
 	if t.Function == vocabularyFunction {
@@ -102,14 +103,14 @@ func (t *Term) follow(e edition.Edition) {
 	}
 }
 
-// same reports whether two terms make the same values of a field.
+// same reports whether two terms map fields to the same values.
 func (t *Term) same(other *Term) bool {
 	return t.Column == other.Column && t.Separator == other.Separator && t.Words == other.Words && t.Function == other.Function && t.Width == other.Width &&
 		t.Slots == other.Slots && t.Order == other.Order && slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
 }
 
-// splitText cuts a text at the separators outside parentheses and quotes. Quotes may only come behind a comma, so that names of columns
-// may have them.
+// splitText splits text at the separators outside parentheses and quotes. A quote is recognized only after a comma, so
+// that column names may contain quotes.
 func splitText(text string, separator byte) []string {
 	var parts []string
 	depth, from, before := 0, 0, byte(0)
@@ -174,7 +175,7 @@ func parseTerm(text string) (Term, error) {
 	return t, err
 }
 
-// readSeparator reads what follows the column in "each".
+// readSeparator parses the optional separator argument of "each".
 func (t *Term) readSeparator(text string, arguments []string) (err error) {
 	if t.Separator = eachSeparator; len(arguments) == 0 {
 		return nil
@@ -185,9 +186,9 @@ func (t *Term) readSeparator(text string, arguments []string) (err error) {
 	return nil
 }
 
-// readArguments reads what follows the column in a function.
+// readArguments parses the arguments that follow the column in a function.
 func (t *Term) readArguments(text string, arguments []string) (err error) {
-	first := strings.Join(arguments, ", ") // It is no number if there are several.
+	first := strings.Join(arguments, ", ") // Several arguments then fail to parse as a number.
 	switch t.Function {
 	case binFunction:
 		if t.Width, err = strconv.ParseFloat(first, 64); err != nil || !(t.Width > 0) || math.IsInf(t.Width, 0) {
@@ -224,7 +225,7 @@ func (t *Term) readArguments(text string, arguments []string) (err error) {
 	return nil
 }
 
-// readVocabulary reads values as they are, or in quotes.
+// readVocabulary parses values, which may be quoted.
 func (t *Term) readVocabulary(text string, arguments []string) error {
 	for _, value := range arguments {
 		if unquoted, err := strconv.Unquote(value); err == nil {
@@ -242,7 +243,7 @@ func (t *Term) readVocabulary(text string, arguments []string) error {
 	return nil
 }
 
-// String returns the term as it is written, without needless spaces.
+// String returns the canonical definition of the term.
 func (t Term) String() string {
 	operand := t.Column
 	if t.Words {
@@ -289,7 +290,7 @@ func parseFinite(text string) (float64, error) {
 	return x, nil
 }
 
-// hash returns that of the value of a field without spaces around, and the text that all spellings of the value share.
+// hash returns the hash and the canonical form of a trimmed field.
 func (t *Term) hash(field string) (value uint64, plain string) {
 	if t.equalValues {
 		field = plainValue(field)
@@ -297,7 +298,7 @@ func (t *Term) hash(field string) (value uint64, plain string) {
 	return xxhash.Sum64String(field), field
 }
 
-// Text returns the value of a term for a field of text, or for one value of a list.
+// Text returns the term's value for a field, or for one element of a list.
 func (t *Term) Text(field string) (uint64, error) {
 	switch t.Function {
 	case "", exactFunction:
@@ -326,13 +327,13 @@ func (t *Term) Text(field string) (uint64, error) {
 	return t.Time(at), nil
 }
 
-// interval returns the number of the interval in which x lies.
+// interval returns the index of the interval that contains x.
 func (t *Term) interval(x float64) uint64 {
 	switch t.Function {
 	case bucketFunction:
 		i, isBorder := slices.BinarySearch(t.Borders, x)
 		if isBorder {
-			i++ // An interval has its lower border.
+			i++ // An interval includes its lower boundary.
 		}
 		return uint64(i)
 	case logFunction:
@@ -345,9 +346,9 @@ func (t *Term) interval(x float64) uint64 {
 		}
 		return 0
 	}
-	const limit = 1 << 62 // beyond the range of int64 a conversion is another one on every machine
+	const limit = 1 << 62 // An out-of-range conversion to int64 is machine-dependent.
 	return uint64(int64(max(-limit, min(math.Floor(x/t.Width), limit))))
 }
 
-// logMiddle is added to the exponents of numbers, so that all are above 0 and their negatives are those of negative numbers.
+// logMiddle biases exponents to be positive, so that negated ones can stand for negative numbers.
 const logMiddle = 2000

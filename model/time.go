@@ -12,13 +12,13 @@ import (
 // timeFunctions are the functions of a term that take a time.
 var timeFunctions = []string{"minute", "hour", "day", "weekday", "month", "year", "dayofyear"}
 
-// clock says how a term reads times.
+// timeParser configures how a term parses times.
 type clock struct {
-	everyForm bool           // see edition.Times; otherwise those of timeLayouts
-	zone      *time.Location // in which instants are seen; nil for UTC
+	everyForm bool           // see edition.Times; otherwise only timeLayouts are accepted
+	zone      *time.Location // zone to convert instants to; nil means UTC
 }
 
-// ParseCategories reads the texts of categories that see records as the schema says.
+// ParseCategories parses category definitions under the schema's edition, time zone and date orders.
 func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 	categories, err := ParseCategories(texts)
 	if err != nil {
@@ -38,8 +38,8 @@ func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 	return categories, nil
 }
 
-// tellOrders gives the functions of time in a category the order that the data's own categories have for their column: month(day) is then
-// month(day, DMY), for whoever did not need to write it there.
+// inheritDateOrders gives a category's time functions the date order that the schema's categories use for the same
+// column, so that month(day) can stand for month(day, DMY).
 func (s Schema) tellOrders(category Category) {
 	for i := range category.Terms {
 		term := &category.Terms[i]
@@ -49,7 +49,7 @@ func (s Schema) tellOrders(category Category) {
 		for _, text := range s.Categories {
 			known, err := ParseCategory(text)
 			if err != nil {
-				continue // New says so.
+				continue // New reports the error.
 			}
 			for _, other := range known.Terms {
 				if other.Column == term.Column && other.Order != datetime.Plain {
@@ -60,7 +60,7 @@ func (s Schema) tellOrders(category Category) {
 	}
 }
 
-// readOrder reads what may follow the column in a function of time: the order of day, month and year.
+// readOrder parses the optional date order argument of a time function.
 func (t *Term) readOrder(text string, arguments []string) error {
 	if len(arguments) == 0 {
 		return nil
@@ -73,7 +73,7 @@ func (t *Term) readOrder(text string, arguments []string) error {
 	return nil
 }
 
-// readTime returns what a clock shows at the time of a field.
+// readTime parses a field as wall-clock time in the term's zone.
 func (t *Term) readTime(field string) (time.Time, error) {
 	if !t.clock.everyForm {
 		if at, ok := parseTime(field); ok {
@@ -91,10 +91,11 @@ func (t *Term) readTime(field string) (time.Time, error) {
 	return at.In(t.clock.zone), nil
 }
 
-// timeLayouts are those that parseTime reads, the most common first. They belong to the first edition and never change.
+// timeLayouts are the formats that parseTime accepts, most common first. They belong to the first edition and must not
+// change.
 var timeLayouts = []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", "2006/01/02 15:04", time.DateOnly, "2006-01-02T15:04:05"}
 
-// parseTime reads a time in one of the forms of timeLayouts, as a clock shows it where it was written.
+// parseTime parses one of timeLayouts, keeping the wall-clock time as written.
 func parseTime(field string) (at time.Time, ok bool) {
 	if at, ok := parseMinutes(field); ok {
 		return at, true
@@ -107,7 +108,7 @@ func parseTime(field string) (at time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// parseMinutes reads the form "2006-01-02 15:04", with or without seconds, ten times as fast as package time.
+// parseMinutes is a fast path for "2006-01-02 15:04" with optional seconds, about ten times as fast as package time.
 func parseMinutes(field string) (at time.Time, ok bool) {
 	const form = "0000-00-00 00:00:00"
 	if len(field) != len(form) && len(field) != len(form)-3 {
@@ -124,11 +125,11 @@ func parseMinutes(field string) (at time.Time, ok bool) {
 		second = two(17)
 	}
 	at = time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC)
-	// Date turns 30 February into 2 March; such a field is no time.
+	// time.Date normalizes February 30 to March 2, so reject such fields.
 	return at, hour < 24 && minute < 60 && second < 60 && at.Day() == day && at.Month() == time.Month(month)
 }
 
-// Time returns the value of a term for a time, as it is shown by a clock at its place.
+// Time returns the term's value for a time, in the time's own location.
 func (t *Term) Time(at time.Time) uint64 {
 	switch t.Function {
 	case "hour":

@@ -8,19 +8,19 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// PlainValue returns the text that all spellings of a value share. Keys of categories and classes of labels are made of it, so that 7
-// is the same value as 7.0, whichever program has written it:
+// PlainValue returns the canonical form of a value. Category keys and class labels derive from it, so that 7 and 7.0
+// are equal regardless of which program wrote them:
 //
-//	7  7.0  7.00  7.                  are 7: a minus, digits and one point at most. Digits are compared one by one, however many
-//	.5  0.5  0.50                     are 0.5
-//	0  -0  0.0  false  False  FALSE   are 0
-//	1  1.0  true  True  TRUE          are 1
+//	7  7.0  7.00  7.                  become 7; digits are compared as text, at any length
+//	.5  0.5  0.50                     become 0.5
+//	0  -0  0.0  false  False  FALSE   become 0
+//	1  1.0  true  True  TRUE          become 1
 //
-// Every other text is a value of its own: 01, +7, 7e0, 1,000, yes. Spaces around a text do not count, nor does the form in which
-// Unicode writes a letter with its accent: all texts become NFC. A text that is not in UTF-8 is read as DecodeText does.
+// A number is an optional minus sign, digits and at most one point. All other strings stay distinct: 01, +7, 7e0,
+// 1,000, yes. Surrounding spaces are trimmed, Unicode is normalized to NFC, and invalid UTF-8 is decoded by DecodeText.
 func PlainValue(text string) string { return plainValue(strings.TrimSpace(text)) }
 
-// plainValue does what PlainValue does with a text that has no spaces around it.
+// plainValue is PlainValue for a trimmed string.
 func plainValue(text string) string {
 	if isCommon(text) {
 		return text
@@ -37,13 +37,13 @@ func plainValue(text string) string {
 	return plainNumber(text)
 }
 
-// isPlain reports whether a text surely is its own PlainValue, and not empty.
+// isPlain reports whether text is non-empty and certainly equal to its PlainValue.
 func isPlain(text string) bool {
 	return text != "" && text[0] > ' ' && text[len(text)-1] > ' ' && isCommon(text)
 }
 
-// isCommon reports whether a text is surely plain, which nearly all are: it is in ASCII and has no point, and is neither a truth value nor
-// -0. It looks at eight bytes at once, since it is asked for every field.
+// isCommon is the fast path of plainValue. It returns true only if text is ASCII, has no point, and is neither a
+// boolean nor -0. It checks eight bytes at a time, because it runs for every field.
 func isCommon(text string) bool {
 	n := len(text)
 	if n < 4 {
@@ -65,13 +65,13 @@ func isCommon(text string) bool {
 	return found == 0
 }
 
-// marks returns 0 for eight bytes that are in ASCII and no point.
+// specialBytes returns 0 if all eight bytes are ASCII and none is a point.
 func marks(eight uint64) uint64 {
 	const low, high = 0x0101010101010101, 0x8080808080808080
 	return (eight | ((eight ^ low*'.') - low)) & high
 }
 
-// The compiler makes one load of each.
+// fourBytes and eightBytes each compile to a single load.
 func fourBytes(s string) uint32 {
 	return uint32(s[0]) | uint32(s[1])<<8 | uint32(s[2])<<16 | uint32(s[3])<<24
 }
@@ -89,7 +89,7 @@ func isASCII(text string) bool {
 	return true
 }
 
-// plainNumber returns a number without needless zeros, and any other text as it is.
+// plainNumber strips redundant zeros from a number, and returns any other string unchanged.
 func plainNumber(text string) string {
 	digits, isNegative := strings.CutPrefix(text, "-")
 	whole, fraction, _ := strings.Cut(digits, ".")
@@ -119,14 +119,14 @@ func areDigits(text string) bool {
 	return true
 }
 
-// DecodeText returns a text in UTF-8. One that is not is read as Windows-1252, which spreadsheets on Windows write in western Europe and
-// America: no text of a person in that encoding happens to be valid UTF-8 as well.
+// DecodeText returns text as UTF-8. Invalid UTF-8 is decoded as Windows-1252, which spreadsheets on Windows write in
+// Western Europe and the Americas. Natural text in that encoding is practically never valid UTF-8.
 func DecodeText(text string) string {
 	if utf8.ValidString(text) {
 		return text
 	}
 	decoded, err := charmap.Windows1252.NewDecoder().String(text)
-	if err != nil { // Every byte has a character.
+	if err != nil { // Unreachable: every byte decodes.
 		return strings.ToValidUTF8(text, "\ufffd")
 	}
 	return decoded

@@ -6,11 +6,11 @@ import (
 	"unicode"
 )
 
-// words is the function that makes a list of the words of a text.
+// words is the function that splits a text into a list of words.
 const words = "words"
 
-// elements returns the values of a list, which may have spaces around them. Words are runs of letters and digits in lower case, so that
-// "Free!" and "free" are one.
+// elements returns the untrimmed elements of a list. Words are lowercased runs of letters and digits, so "Free!" and
+// "free" are equal.
 func (t *Term) elements(field string) iter.Seq[string] {
 	if t.Words {
 		return strings.FieldsFuncSeq(strings.ToLower(DecodeText(field)), isBetweenWords)
@@ -18,7 +18,7 @@ func (t *Term) elements(field string) iter.Seq[string] {
 	return strings.SplitSeq(field, t.Separator)
 }
 
-// isBetweenWords takes the accents of letters, which some texts have as characters of their own, for a part of the word.
+// isBetweenWords reports whether r separates words. Combining accents belong to the word.
 func isBetweenWords(r rune) bool {
 	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r)
 }
