@@ -46,7 +46,7 @@ func Amount(text string) string {
 
 // withoutThousands returns a number with a decimal point and no thousands separators, or "" if text is not a number or
 // is ambiguous. commaAmbiguous reports that 1,234 has two readings in this currency.
-func withoutThousands(text string, isOpen bool) string {
+func withoutThousands(text string, commaAmbiguous bool) string {
 	at := strings.LastIndexAny(text, ".,")
 	if at < 0 {
 		return onlyDigits(text)
@@ -55,13 +55,13 @@ func withoutThousands(text string, isOpen bool) string {
 	other := map[string]string{".": ",", ",": "."}[separator]
 	switch {
 	case strings.Contains(whole, separator): // 1,234,567
-		return onlyDigits(join(text, separator))
+		return onlyDigits(joinDigitGroups(text, separator))
 	case strings.Contains(whole, other): // 1,234.5
-		if whole = join(whole, other); whole == "" {
+		if whole = joinDigitGroups(whole, other); whole == "" {
 			return ""
 		}
 	case len(fraction) == 3 && len(whole) < 4 && !strings.HasPrefix(whole, "0") && whole != "": // 1,234
-		if separator == "." || isOpen {
+		if separator == "." || commaAmbiguous {
 			return ""
 		}
 		return onlyDigits(whole + fraction)
@@ -74,7 +74,7 @@ func withoutThousands(text string, isOpen bool) string {
 
 // joinDigitGroups removes thousands separators, or returns "" if a group has the wrong length. It accepts Indian
 // grouping, in which only the last group has three digits.
-func join(text, separator string) string {
+func joinDigitGroups(text, separator string) string {
 	groups := strings.Split(text, separator)
 	for i, group := range groups[1:] {
 		isLast := i == len(groups)-2

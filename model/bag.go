@@ -7,8 +7,8 @@ import (
 
 // bags holds the buffers for a batch with list-valued categories.
 type bags struct {
-	places []uint32
-	rows   []float32
+	indices []uint32
+	rows    []float32
 }
 
 // bag returns the table indices of the i-th category, counted across all records.
@@ -24,13 +24,13 @@ func (m *Model) gather(ws *Workspace, b Batch) Batch {
 	}
 	n := b.Rows * m.categories
 	m.checkLength("bags", len(b.Bags), n+1)
-	rows, places := resize(&ws.bags.rows, n*m.dimension()), sparse.Resize(ws.bags.places, n)
+	rows, indices := resize(&ws.bags.rows, n*m.dimension()), sparse.Resize(ws.bags.indices, n)
 	for i := range n {
 		row := m.row(rows, uint32(i))
-		places[i] = uint32(i)
+		indices[i] = uint32(i)
 		clear(row)
-		for j, place := range b.bag(i) {
-			if from := m.row(b.Table, place); j == 0 {
+		for j, index := range b.bag(i) {
+			if from := m.row(b.Table, index); j == 0 {
 				copy(row, from)
 			} else {
 				kernel.Add(row, from)
@@ -40,8 +40,8 @@ func (m *Model) gather(ws *Workspace, b Batch) Batch {
 			kernel.Scale(1/float32(count), row)
 		}
 	}
-	ws.bags.places = places
-	b.Categories, b.Table, b.Bags = places, rows, nil
+	ws.bags.indices = indices
+	b.Categories, b.Table, b.Bags = indices, rows, nil
 	return b
 }
 
@@ -53,8 +53,8 @@ func (m *Model) scatter(ws *Workspace, b Batch) {
 	clear(table)
 	for i := range b.Rows * m.categories {
 		bag := b.bag(i)
-		for _, place := range bag {
-			kernel.Axpy(1/float32(len(bag)), m.row(means, uint32(i)), m.row(table, place))
+		for _, index := range bag {
+			kernel.Axpy(1/float32(len(bag)), m.row(means, uint32(i)), m.row(table, index))
 		}
 	}
 	ws.table, ws.bags.rows = table, means

@@ -10,11 +10,11 @@ import (
 
 // withLists turns the places of a batch into lists of 0 to 3, without those of the first record's first category.
 func withLists(b Batch) Batch {
-	places := b.Categories
+	indices := b.Categories
 	b.Categories, b.Bags = nil, []uint32{0}
-	for i := range places {
+	for i := range indices {
 		for j := range i % 4 {
-			b.Categories = append(b.Categories, places[(i+j)%len(places)])
+			b.Categories = append(b.Categories, indices[(i+j)%len(indices)])
 		}
 		b.Bags = append(b.Bags, uint32(len(b.Categories)))
 	}
@@ -35,8 +35,8 @@ func TestListsOfOneValueChangeNothing(t *testing.T) {
 		out := make([]float32, b.Rows*2)
 		m.Predict(ws, params, b, out)
 		results[i] = slices.Concat(grad, out)
-		for place := range len(b.Categories) + 1 {
-			b.Bags = append(b.Bags, uint32(1000+place))
+		for index := range len(b.Categories) + 1 {
+			b.Bags = append(b.Bags, uint32(1000+index))
 		}
 	}
 	if !slices.Equal(results[0], results[1]) {

@@ -32,7 +32,7 @@ func (l *batchNorm) forward(p *pass) []float32 {
 	normals, out, scratch := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in)), resize(&p.scratch[1], 3*c)
 	mean, variance, inverse := scratch[:c], scratch[c:][:c], scratch[2*c:][:c]
 	if p.training {
-		l.measure(p.in, mean, variance)
+		l.computeMoments(p.in, mean, variance)
 	} else {
 		copy(mean, p.model.slice(p.params, l.mean))
 		copy(variance, p.model.slice(p.params, l.variance))
@@ -53,7 +53,7 @@ func (l *batchNorm) forward(p *pass) []float32 {
 }
 
 // computeMoments computes the mean and variance of each channel.
-func (l *batchNorm) measure(in, mean, variance []float32) {
+func (l *batchNorm) computeMoments(in, mean, variance []float32) {
 	c := l.channels
 	clear(mean)
 	clear(variance)
@@ -74,11 +74,11 @@ func (l *batchNorm) measure(in, mean, variance []float32) {
 func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 	c := l.channels
 	mean, variance, inverse := p.scratch[1][:c], p.scratch[1][c:][:c], p.scratch[1][2*c:][:c]
-	l.distances(p, grad, l.mean, mean)
+	l.addAverageGradient(p, grad, l.mean, mean)
 	if n := len(p.in) / c; l.unbiased && n > 1 {
 		kernel.Scale(float32(n)/float32(n-1), variance)
 	}
-	l.distances(p, grad, l.variance, variance)
+	l.addAverageGradient(p, grad, l.variance, variance)
 	// Reuse the buffers for sums over the batch: of the gradient, and of its products with the normalized values.
 	sums, slopes := mean, variance
 	clear(sums)
@@ -107,7 +107,7 @@ func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 }
 
 // addAverageGradient adds the pseudo-gradient of a tensor of running averages to grad.
-func (l *batchNorm) distances(p *pass, grad []float32, averages int, measured []float32) {
+func (l *batchNorm) addAverageGradient(p *pass, grad []float32, averages int, measured []float32) {
 	to := p.model.slice(grad, averages)
 	for i, average := range p.model.slice(p.params, averages) {
 		to[i] += float32(float32(p.rows) * (average - measured[i]))
@@ -139,7 +139,7 @@ func (m *Model) addAverages() error {
 		m.tensors = append(m.tensors,
 			Tensor{Name: name + "/mean", Shape: []int{l.channels}, Size: l.channels},
 			Tensor{Name: name + "/variance", Shape: []int{l.channels}, Size: l.channels})
-		m.weights = append(m.weights, weight{tensor: l.variance}) // The variance is initialized to 1.
+		m.initializers = append(m.initializers, initializer{tensor: l.variance}) // The variance is initialized to 1.
 		m.averages += 2 * l.channels
 	}
 	if m.size += m.averages; m.size > maxParameters {

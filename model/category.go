@@ -61,7 +61,7 @@ func (c Category) String() string {
 }
 
 // mix64 is a bijective 64-bit mixer: the finalizer of MurmurHash3 (Austin Appleby, public domain).
-func spread(x uint64) uint64 {
+func mix64(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33

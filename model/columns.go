@@ -14,38 +14,38 @@ import (
 // thus has the same order and bits as in an unsharded layer, which adding partial sums would not (G1). To reduce idle
 // time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
 type denseColumns struct {
-	dense          // this shard's units
-	units   int    // of the whole layer
-	owners  []part // shards that have units, in ascending order
-	turn    int    // index of this shard in owners, or -1
-	outputs int    // exchange phase of the outputs
-	below   int    // first exchange phase of the input gradient, which has one per block of records
+	dense                // this shard's units
+	units    int         // of the whole layer
+	owners   []unitRange // shards that have units, in ascending order
+	position int         // index of this shard in owners, or -1
+	outputs  int         // exchange phase of the outputs
+	below    int         // first exchange phase of the input gradient, which has one per block of records
 }
 
 // unitRange is the range of a layer's units that one shard owns.
-type part struct {
+type unitRange struct {
 	shard int
 	units span
 }
 
 // A layer is split only if it has at least 1/minSplitShare of all parameters.
-const dividedShare = 64
+const minSplitShare = 64
 
 // splitLayers gives every shard an equal part of each dense layer's units. Small layers stay on the first shard, since
 // computing them takes no longer than a message.
 func (d *Division) splitLayers(shards int) {
 	m := d.whole
-	owners := make([][]part, len(m.layers))
+	owners := make([][]unitRange, len(m.layers))
 	for i, l := range m.layers {
 		whole, ok := l.(*dense)
 		switch {
 		case !ok: // The layer has no parameters.
-		case dividedShare*m.tensors[whole.weight].Size < m.size:
-			owners[i] = []part{{0, span{0, whole.units}}}
+		case minSplitShare*m.tensors[whole.weight].Size < m.size:
+			owners[i] = []unitRange{{0, span{0, whole.units}}}
 		default:
 			for s := range shards {
 				if units := (span{whole.units * s / shards, whole.units * (s + 1) / shards}); units.width() > 0 {
-					owners[i] = append(owners[i], part{s, units})
+					owners[i] = append(owners[i], unitRange{s, units})
 				}
 			}
 		}
@@ -61,11 +61,11 @@ func (d *Division) splitLayers(shards int) {
 			}
 			own := &denseColumns{
 				dense: *whole, units: whole.units, owners: owners[i], outputs: i, below: len(m.layers) + i*shards,
-				turn: slices.IndexFunc(owners[i], func(p part) bool { return p.shard == s }),
+				position: slices.IndexFunc(owners[i], func(p unitRange) bool { return p.shard == s }),
 			}
 			own.dense.units = 0
-			if own.turn >= 0 {
-				units := owners[i][own.turn].units
+			if own.position >= 0 {
+				units := owners[i][own.position].units
 				own.dense.units, columns[whole.bias], columns[whole.weight] = units.width(), units, units
 			}
 			shard.layers[i] = own
@@ -79,13 +79,13 @@ func (l *denseColumns) width() (inputs, outputs int) { return l.inputs, l.units 
 // forward keeps the outputs of this shard's units in p.outputs for backward.
 func (l *denseColumns) forward(p *pass) []float32 {
 	out := resize(&p.scratch[0], p.rows*l.units)
-	if l.turn >= 0 {
+	if l.position >= 0 {
 		own := l.dense.forward(p)
 		p.link.post(l.outputs, own)
-		l.owners[l.turn].units.insert(out, own, p.rows, l.units)
+		l.owners[l.position].units.insert(out, own, p.rows, l.units)
 	}
 	for i, owner := range l.owners {
-		if i != l.turn {
+		if i != l.position {
 			values := resize(&p.scratch[1], p.rows*owner.units.width())
 			p.link.take(owner.shard, l.outputs, values)
 			owner.units.insert(out, values, p.rows, l.units)
@@ -96,12 +96,12 @@ func (l *denseColumns) forward(p *pass) []float32 {
 
 func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
 	var own []float32
-	if l.turn >= 0 {
+	if l.position >= 0 {
 		own = resize(&p.scratch[1], p.rows*l.dense.units)
-		l.owners[l.turn].units.extract(own, delta, p.rows, l.units)
+		l.owners[l.position].units.extract(own, delta, p.rows, l.units)
 		l.activation.backward(own, p.outputs)
 	}
-	if l.turn > 0 || l.turn == 0 && below == nil {
+	if l.position > 0 || l.position == 0 && below == nil {
 		l.gradient(p, grad, own)
 	}
 	if below == nil {
@@ -110,16 +110,16 @@ func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
 	last := len(l.owners) - 1
 	blocks := max(last, 1)
 	block := func(k int) (first, end int) { return p.rows * k / blocks, p.rows * (k + 1) / blocks }
-	if l.turn >= 0 {
+	if l.position >= 0 {
 		for k := range blocks {
 			first, end := block(k)
 			l.addBelow(p, own[first*l.dense.units:end*l.dense.units], below[first*l.inputs:end*l.inputs], k)
 		}
 	}
-	if l.turn == 0 {
+	if l.position == 0 {
 		l.gradient(p, grad, own)
 	}
-	if l.turn < last {
+	if l.position < last {
 		for k := range blocks {
 			first, end := block(k)
 			p.link.take(l.owners[last].shard, l.below+k, below[first*l.inputs:end*l.inputs])
@@ -130,8 +130,8 @@ func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
 // addBelow adds this shard's units to the input gradient of block k of the records.
 func (l *denseColumns) addBelow(p *pass, delta, below []float32, k int) {
 	multiply := kernel.Product // The first shard starts the sum.
-	if l.turn > 0 {
-		p.link.take(l.owners[l.turn-1].shard, l.below+k, below)
+	if l.position > 0 {
+		p.link.take(l.owners[l.position-1].shard, l.below+k, below)
 		multiply = kernel.Gemm
 	}
 	multiply(false, true, len(below)/l.inputs, l.inputs, l.dense.units, delta, l.dense.units, p.model.slice(p.params, l.weight), l.dense.units, below, l.inputs)

@@ -22,7 +22,7 @@ const (
 
 // comparisonMetrics returns the metrics by which the model can be compared. The first is closest to its training
 // objective.
-func (m *Model) comparable() []string {
+func (m *Model) comparisonMetrics() []string {
 	switch {
 	case m.target != nil:
 		return []string{RMSE}
@@ -32,7 +32,7 @@ func (m *Model) comparable() []string {
 		return []string{AreaROC}
 	case m.group >= 0:
 		return []string{LogLoss, Accuracy, AreaROC, GroupROC}
-	case m.classes <= maxRatedClasses:
+	case m.classes <= maxAUCClasses:
 		return []string{LogLoss, Accuracy, AreaROC}
 	}
 	return []string{LogLoss, Accuracy}
@@ -40,7 +40,7 @@ func (m *Model) comparable() []string {
 
 // MainMetric returns the default metric for comparing and selecting models. It is the most informative one: AUC ignores
 // miscalibration, and accuracy ignores confidence.
-func (m *Model) MainMetric() string { return m.comparable()[0] }
+func (m *Model) MainMetric() string { return m.comparisonMetrics()[0] }
 
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool { return metric == LogLoss || metric == RMSE }
@@ -57,7 +57,7 @@ type outcomes struct {
 // CompareBy makes the evaluation retain what Compare needs for a metric. Call it before Add. It fails if the metric
 // does not apply to the model.
 func (e *Evaluation) CompareBy(metric string) error {
-	if has := e.model.comparable(); !slices.Contains(has, metric) {
+	if has := e.model.comparisonMetrics(); !slices.Contains(has, metric) {
 		return fmt.Errorf("metric %s does not apply to this type of model (available: %s)", metric, strings.Join(has, ", "))
 	}
 	e.outcomes = &outcomes{metric: metric}
@@ -74,11 +74,11 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 		switch o.metric {
 		case Accuracy:
 			choice, _ := choose(of)
-			right := 0.0
+			correct := 0.0
 			if choice == int(b.Labels[r]) {
-				right = 1
+				correct = 1
 			}
-			o.values = append(o.values, right)
+			o.values = append(o.values, correct)
 		case LogLoss:
 			label, loss := b.Labels[r:r+1], 0.0
 			if width == 1 {
@@ -88,8 +88,8 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 			}
 			o.values = append(o.values, loss)
 		case RMSE:
-			failure := float64(of[0]-b.Targets[r]) / float64(e.model.target.Scale)
-			o.values = append(o.values, float64(failure*failure))
+			residual := float64(of[0]-b.Targets[r]) / float64(e.model.target.Scale)
+			o.values = append(o.values, float64(residual*residual))
 		case AreaROC, GroupROC:
 			if len(e.scores) == 1 {
 				_, margin := choose(of)
@@ -143,7 +143,7 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	}
 	var center, deviation, freedom float64
 	if metric == Accuracy {
-		center, deviation = e.outcomes.compareChoices(other.outcomes)
+		center, deviation = e.outcomes.compareAccuracy(other.outcomes)
 		freedom = math.Inf(1)
 	} else {
 		samples, err := e.samples(other, score, against)
@@ -151,20 +151,20 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 			return c, err
 		}
 		center = c.Difference
-		if deviation, freedom, err = spreadOf(samples); err != nil {
+		if deviation, freedom, err = standardError(samples); err != nil {
 			return c, err
 		}
 	}
-	reach := float64(studentQuantile(confidence, freedom) * deviation)
-	c.Low, c.High = min(center-reach, c.Difference), max(center+reach, c.Difference)
+	margin := float64(studentQuantile(confidence, freedom) * deviation)
+	c.Low, c.High = min(center-margin, c.Difference), max(center+margin, c.Difference)
 	return c, nil
 }
 
 // compareAccuracy returns the center of the interval for the difference of two accuracies, and its standard error.
-func (o *outcomes) compareChoices(other *outcomes) (center, deviation float64) {
+func (o *outcomes) compareAccuracy(other *outcomes) (center, deviation float64) {
 	gained, lost := 0.5, 0.5
-	for i, right := range o.values {
-		switch right - other.values[i] {
+	for i, correct := range o.values {
+		switch correct - other.values[i] {
 		case 1:
 			gained++
 		case -1:
@@ -216,10 +216,10 @@ func (e *Evaluation) placements() []float64 {
 		for i, label := range o.labels {
 			score := o.scores[i*classes+c%classes]
 			if int(label) == c {
-				parts[i] += shareBelow(others, score) / float64(classes)
+				parts[i] += fractionBelow(others, score) / float64(classes)
 				continue
 			}
-			part := 1 - shareBelow(own, score)
+			part := 1 - fractionBelow(own, score)
 			if classes > 1 { // A negative of class c shares its weight with the records of all other classes.
 				part = part / float64(classes) * float64(len(e.scores[label][1])) / float64(len(others))
 			}
@@ -230,7 +230,7 @@ func (e *Evaluation) placements() []float64 {
 }
 
 // fractionBelow returns the fraction of the sorted scores that are below score, with ties counting half.
-func shareBelow(scores []float32, score float32) float64 {
+func fractionBelow(scores []float32, score float32) float64 {
 	less, _ := slices.BinarySearch(scores, score)
 	notAbove := less
 	if less < len(scores) && scores[less] == score {
@@ -283,7 +283,7 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 
 // standardError returns the standard error of the sum of the samples' means, and its Welch–Satterthwaite degrees of
 // freedom.
-func spreadOf(samples [][]float64) (deviation, freedom float64, err error) {
+func standardError(samples [][]float64) (deviation, freedom float64, err error) {
 	variance, uncertainty := 0.0, 0.0
 	for _, sample := range samples {
 		n := float64(len(sample))

@@ -49,7 +49,7 @@ func (s image) String() string { return fmt.Sprintf("%d×%d×%d", s.height, s.wi
 // record returns the values of record r, and pixel returns all channels at one position of a record.
 func (s image) record(values []float32, r int) []float32 { return values[r*s.size() : (r+1)*s.size()] }
 
-func (s image) place(record []float32, y, x int) []float32 {
+func (s image) pixel(record []float32, y, x int) []float32 {
 	first := (y*s.width + x) * s.channels
 	return record[first : first+s.channels]
 }
@@ -66,36 +66,36 @@ type convolution struct {
 func (l *convolution) width() (inputs, outputs int) { return l.in.size(), l.out.size() }
 
 // numPatches returns the number of patches per image, and depth the number of values per patch.
-func (l *convolution) places() int { return l.out.height * l.out.width }
-func (l *convolution) depth() int  { return l.side * l.side * l.in.channels }
+func (l *convolution) numPatches() int { return l.out.height * l.out.width }
+func (l *convolution) depth() int      { return l.side * l.side * l.in.channels }
 
 // forward processes one image at a time, so that its patches fit in the CPU cache.
 func (l *convolution) forward(p *pass) []float32 {
-	places, depth, units := l.places(), l.depth(), l.out.channels
-	weight, patches := p.model.slice(p.params, l.weight), resize(&p.scratch[0], places*depth)
+	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
+	weight, patches := p.model.slice(p.params, l.weight), resize(&p.scratch[0], numPatches*depth)
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
 		l.gather(patches, l.in.record(p.in, r))
-		kernel.Product(false, false, places, units, depth, patches, depth, weight, units, l.out.record(out, r), units)
+		kernel.Product(false, false, numPatches, units, depth, patches, depth, weight, units, l.out.record(out, r), units)
 	}
-	kernel.AddRow(out, p.rows*places, units, p.model.slice(p.params, l.bias))
+	kernel.AddRow(out, p.rows*numPatches, units, p.model.slice(p.params, l.bias))
 	l.activation.forward(out)
 	return out
 }
 
 func (l *convolution) backward(p *pass, grad, delta, below []float32) {
-	places, depth, units := l.places(), l.depth(), l.out.channels
+	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
 	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)
-	patches := resize(&p.scratch[0], places*depth)
+	patches := resize(&p.scratch[0], numPatches*depth)
 	l.activation.backward(delta, p.out)
-	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows*places, units)
+	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows*numPatches, units)
 	clear(below)
 	for r := range p.rows {
 		of := l.out.record(delta, r)
 		l.gather(patches, l.in.record(p.in, r))
-		kernel.Gemm(true, false, depth, units, places, patches, depth, of, units, weightGrad, units)
+		kernel.Gemm(true, false, depth, units, numPatches, patches, depth, of, units, weightGrad, units)
 		if below != nil {
-			kernel.Product(false, true, places, depth, units, of, units, weight, units, patches, depth)
+			kernel.Product(false, true, numPatches, depth, units, of, units, weight, units, patches, depth)
 			l.scatter(l.in.record(below, r), patches)
 		}
 	}

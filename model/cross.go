@@ -56,7 +56,7 @@ func (l *cross) forward(p *pass) []float32 {
 	in := p.in
 	for i, layer := range l.layers {
 		factor, out := factors[i*size:(i+1)*size], outputs[i*size:(i+1)*size]
-		x, width := l.narrow(p, layer, in)
+		x, width := l.project(p, layer, in)
 		kernel.Product(false, false, p.rows, n, width, x, width, p.model.slice(p.params, layer.bias+1), n, factor, n)
 		kernel.AddRow(factor, p.rows, n, p.model.slice(p.params, layer.bias))
 		for j, f := range factor {
@@ -69,7 +69,7 @@ func (l *cross) forward(p *pass) []float32 {
 
 // project returns the matrix that a layer's weight multiplies, and its width: the inputs themselves, or their low-rank
 // projection.
-func (l *cross) narrow(p *pass, layer crossLayer, in []float32) (x []float32, width int) {
+func (l *cross) project(p *pass, layer crossLayer, in []float32) (x []float32, width int) {
 	if layer.rank == 0 {
 		return in, l.inputs
 	}
@@ -93,7 +93,7 @@ func (l *cross) backward(p *pass, grad, delta, below []float32) {
 			first[j] += float32(g * factor[j])
 			factor[j] = g * p.in[j] // now the gradient with respect to the factor
 		}
-		l.multiplied(p, l.layers[i], grad, in, factor, delta)
+		l.backwardFactor(p, l.layers[i], grad, in, factor, delta)
 	}
 	for j := range below {
 		below[j] = delta[j] + first[j]
@@ -102,9 +102,9 @@ func (l *cross) backward(p *pass, grad, delta, below []float32) {
 
 // backwardFactor propagates the gradient with respect to a layer's factor. It adds the parameter gradient to grad, and
 // the input gradient to delta.
-func (l *cross) multiplied(p *pass, layer crossLayer, grad, in, factor, delta []float32) {
+func (l *cross) backwardFactor(p *pass, layer crossLayer, grad, in, factor, delta []float32) {
 	n, weight := l.inputs, p.model.slice(p.params, layer.bias+1)
-	x, width := l.narrow(p, layer, in)
+	x, width := l.project(p, layer, in)
 	kernel.SumRows(p.model.slice(grad, layer.bias), factor, p.rows, n)
 	kernel.Gemm(true, false, width, n, p.rows, x, width, factor, n, p.model.slice(grad, layer.bias+1), n)
 	if layer.rank == 0 {

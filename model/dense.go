@@ -11,7 +11,7 @@ type dense struct {
 
 func (l *dense) width() (inputs, outputs int) { return l.inputs, l.units }
 
-func (l *dense) sets() int { return l.weight }
+func (l *dense) overwrites() int { return l.weight }
 
 func (l *dense) forward(p *pass) []float32 {
 	out := resize(&p.outputs, p.rows*l.units)

@@ -37,7 +37,7 @@ func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 	case !p.Active():
 		d.add(*m, d.all(0, len(m.tensors)))
 	case m.categories > 0:
-		return nil, errTableDivided
+		return nil, errTableSharded
 	case p.Split == SplitLayers:
 		d.splitLayers(p.Shards)
 	default:
@@ -94,7 +94,7 @@ func (d *Division) Ends() []int { return d.firsts[1:] }
 
 // forEachRun splits the range [first, end) of the sharded vector into runs that are also contiguous in the unsharded
 // vector. It calls visit with each run's offset in both vectors and its length.
-func (d *Division) runs(first, end int, visit func(place, whole, n int)) {
+func (d *Division) forEachRun(first, end int, visit func(index, whole, n int)) {
 	for s, shard := range d.shards {
 		for i := range shard.tensors {
 			t, of := &shard.tensors[i], &d.whole.tensors[i]
@@ -103,11 +103,11 @@ func (d *Division) runs(first, end int, visit func(place, whole, n int)) {
 			if width == stride {
 				width, stride = t.Size, t.Size // a single run
 			}
-			for place := max(first, start); place < min(end, start+t.Size); {
-				row, column := (place-start)/width, (place-start)%width
-				n := min(width-column, end-place)
-				visit(place, of.Offset+row*stride+d.columns[s][i].first+column, n)
-				place += n
+			for index := max(first, start); index < min(end, start+t.Size); {
+				row, column := (index-start)/width, (index-start)%width
+				n := min(width-column, end-index)
+				visit(index, of.Offset+row*stride+d.columns[s][i].first+column, n)
+				index += n
 			}
 		}
 	}
@@ -115,8 +115,8 @@ func (d *Division) runs(first, end int, visit func(place, whole, n int)) {
 
 // Initialize writes the initial values of the sharded vector from offset first; see Model.Initialize.
 func (d *Division) Initialize(dst []float32, first int, seed uint64) {
-	d.runs(first, first+len(dst), func(place, whole, n int) {
-		d.whole.Initialize(dst[place-first:][:n], whole, seed)
+	d.forEachRun(first, first+len(dst), func(index, whole, n int) {
+		d.whole.Initialize(dst[index-first:][:n], whole, seed)
 	})
 }
 
@@ -127,7 +127,7 @@ func (d *Division) Join(params []float32) []float32 {
 		return params
 	}
 	joined := make([]float32, len(params))
-	d.runs(0, len(params), func(place, whole, n int) { copy(joined[whole:], params[place:place+n]) })
+	d.forEachRun(0, len(params), func(index, whole, n int) { copy(joined[whole:], params[index:index+n]) })
 	return joined
 }
 
@@ -198,7 +198,7 @@ type Exchange interface {
 // can fail.
 func (d *Division) Gradient(ws *Workspace, shard int, x Exchange, params []float32, b Batch, grad []float32) (loss float64, err error) {
 	m := d.shards[shard]
-	ws.link = link{exchange: x}
+	ws.link = shardLink{exchange: x}
 	if m.stage == nil {
 		loss = m.Gradient(ws, params, b, grad)
 	} else {
@@ -217,18 +217,18 @@ func (d *Division) InOnePiece() *Division {
 
 // shardLink is a shard's end of an Exchange during one batch. Errors are sticky: after the first, it does nothing, and
 // the shard finishes its pass with a useless result.
-type link struct {
+type shardLink struct {
 	exchange Exchange
 	err      error
 }
 
-func (l *link) post(phase int, values []float32) {
+func (l *shardLink) post(phase int, values []float32) {
 	if l.err == nil && len(values) > 0 {
 		l.err = l.exchange.Post(phase, values)
 	}
 }
 
-func (l *link) take(shard, phase int, dst []float32) {
+func (l *shardLink) take(shard, phase int, dst []float32) {
 	if l.err == nil && len(dst) > 0 {
 		l.err = l.exchange.Take(shard, phase, dst)
 	}

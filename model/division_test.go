@@ -219,7 +219,7 @@ func TestWrongDivisions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Divide(Parallel{Shards: 2, Split: SplitLayers}, Spec{}); !errors.Is(err, errTableDivided) {
+	if _, err := m.Divide(Parallel{Shards: 2, Split: SplitLayers}, Spec{}); !errors.Is(err, errTableSharded) {
 		t.Errorf("a model with a table: error %v", err)
 	}
 }

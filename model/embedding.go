@@ -50,7 +50,7 @@ func (e Embedding) validate() error {
 }
 
 // boundEmbedding is an embedding whose category is resolved.
-type embedded struct {
+type boundEmbedding struct {
 	Embedding
 	category int // index in Schema.Categories
 }
@@ -61,7 +61,7 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 	if err != nil {
 		return err
 	}
-	m.embeddings = make([]embedded, 0, len(embeddings)) // Non-nil means that the table holds only embeddings.
+	m.embeddings = make([]boundEmbedding, 0, len(embeddings)) // Non-nil means that the table holds only embeddings.
 	values := 0
 	for i, e := range embeddings {
 		if err := e.validate(); err != nil {
@@ -70,14 +70,14 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 		if slices.ContainsFunc(embeddings[:i], func(other Embedding) bool { return other.Name == e.Name }) {
 			return fmt.Errorf("model: duplicate embedding name %s", e.Name)
 		}
-		place, err := e.find(schema, categories)
+		index, err := e.find(schema, categories)
 		if err != nil {
 			return fmt.Errorf("model: embedding %s: %w", e.Name, err)
 		}
 		if values += e.Rows() * e.Dimension; values > maxEmbeddedValues {
 			return fmt.Errorf("model: the embeddings produce more than %d values per record", maxEmbeddedValues)
 		}
-		m.embeddings = append(m.embeddings, embedded{e, place})
+		m.embeddings = append(m.embeddings, boundEmbedding{e, index})
 		m.rowWidth = max(m.rowWidth, e.Dimension)
 	}
 	return nil
@@ -89,9 +89,9 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	schema.tellOrders(wanted)
-	place := slices.IndexFunc(categories, func(c Category) bool { return c.String() == wanted.String() })
-	if place < 0 {
+	schema.inheritDateOrders(wanted)
+	index := slices.IndexFunc(categories, func(c Category) bool { return c.String() == wanted.String() })
+	if index < 0 {
 		var reading []int
 		for i, c := range categories {
 			if len(c.Terms) == 1 && c.Terms[0].Column == e.Category {
@@ -101,12 +101,12 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 		if len(reading) != 1 {
 			return 0, missingCategory(e, categories, len(reading))
 		}
-		place = reading[0]
+		index = reading[0]
 	}
-	if e.Length == 0 && categories[place].IsList() {
-		return 0, fmt.Errorf("%s can have several values per record; set the maximum list length, such as length=50", categories[place])
+	if e.Length == 0 && categories[index].IsList() {
+		return 0, fmt.Errorf("%s can have several values per record; set the maximum list length, such as length=50", categories[index])
 	}
-	return place, nil
+	return index, nil
 }
 
 func missingCategory(e Embedding, categories []Category, reading int) error {
@@ -137,8 +137,8 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 	}
 	used := make([]bool, len(categories))
 	for _, e := range embeddings {
-		if place, err := e.find(s, categories); err == nil {
-			used[place] = true
+		if index, err := e.find(s, categories); err == nil {
+			used[index] = true
 		}
 	}
 	var texts []string
@@ -164,7 +164,7 @@ func (m *Model) Embeddings() []Embedding {
 func (m *Model) EmbeddedCategory(i int) int { return m.embeddings[i].category }
 
 // rowIndices returns the table indices that an embedding uses for a record: the last values of a list, in order.
-func (m *Model) places(e *embedded, b *Batch, record int) []uint32 {
+func (m *Model) rowIndices(e *boundEmbedding, b *Batch, record int) []uint32 {
 	i := record*m.categories + e.category
 	if b.Bags == nil {
 		return b.Categories[i : i+1]
@@ -203,20 +203,20 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	m.checkLength("values", len(values), b.Rows*length*d)
 	if e.Length == 0 {
 		for r := range b.Rows {
-			copy(values[r*d:(r+1)*d], b.Table[int(m.places(e, &b, r)[0])*width:])
+			copy(values[r*d:(r+1)*d], b.Table[int(m.rowIndices(e, &b, r)[0])*width:])
 		}
 		return
 	}
 	m.checkLength("mask", len(mask), b.Rows*length)
 	for r := range b.Rows {
-		places := m.places(e, &b, r)
-		empty := length - len(places)
-		to, there := values[r*length*d:(r+1)*length*d], mask[r*length:(r+1)*length]
+		indices := m.rowIndices(e, &b, r)
+		empty := length - len(indices)
+		to, present := values[r*length*d:(r+1)*length*d], mask[r*length:(r+1)*length]
 		clear(to[:empty*d])
-		clear(there[:empty])
-		for j, place := range places {
-			copy(to[(empty+j)*d:(empty+j+1)*d], b.Table[int(place)*width:])
-			there[empty+j] = 1
+		clear(present[:empty])
+		for j, index := range indices {
+			copy(to[(empty+j)*d:(empty+j+1)*d], b.Table[int(index)*width:])
+			present[empty+j] = 1
 		}
 	}
 }
@@ -246,10 +246,10 @@ func (m *Model) EmbedGradient(ws *Workspace, i int, b Batch, gradient []float32)
 	length, d, width := e.Rows(), e.Dimension, m.dimension()
 	m.checkLength("gradient", len(gradient), b.Rows*length*d)
 	for r := range b.Rows {
-		places := m.places(e, &b, r)
-		from := gradient[((r+1)*length-len(places))*d:]
-		for j, place := range places {
-			kernel.Add(ws.table[int(place)*width:int(place)*width+d], from[j*d:(j+1)*d])
+		indices := m.rowIndices(e, &b, r)
+		from := gradient[((r+1)*length-len(indices))*d:]
+		for j, index := range indices {
+			kernel.Add(ws.table[int(index)*width:int(index)*width+d], from[j*d:(j+1)*d])
 		}
 	}
 }

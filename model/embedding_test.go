@@ -15,8 +15,8 @@ func sessions(t *testing.T, embeddings ...Embedding) (*Model, Batch) {
 		t.Fatal(err)
 	}
 	b := Batch{Rows: 3, Categories: []uint32{0, 1, 2, 3, 4, 1, 3}, Bags: []uint32{0, 3, 4, 4, 5, 6, 7}}
-	for place := range 5 {
-		row := []float32{float32(10 * place), float32(10*place + 1)}
+	for index := range 5 {
+		row := []float32{float32(10 * index), float32(10*index + 1)}
 		b.Table = append(b.Table, row[:m.dimension()]...)
 	}
 	return m, b

@@ -10,7 +10,7 @@ import (
 
 // maxAUCClasses is the largest number of classes for which AUC is computed, since it needs one value per record and
 // class.
-const maxRatedClasses = 20
+const maxAUCClasses = 20
 
 // Evaluation accumulates a model's metrics over batches of records. It is not safe for concurrent use.
 type Evaluation struct {
@@ -21,8 +21,8 @@ type Evaluation struct {
 	correct   int
 	// scores holds, per class, the scores of its negative and its positive records. With two classes there is one
 	// entry, whose scores are logit margins; otherwise the scores are probabilities.
-	scores [][2][]float32
-	ranked []ranked // only for a model with groups
+	scores  [][2][]float32
+	grouped []groupedScore // only for a model with groups
 
 	outcomes *outcomes // nil unless CompareBy was called
 
@@ -37,7 +37,7 @@ type Evaluation struct {
 }
 
 // groupedScore is the score of a record within its group.
-type ranked struct {
+type groupedScore struct {
 	group uint32
 	class int32
 	score float32
@@ -49,7 +49,7 @@ func (m *Model) NewEvaluation() *Evaluation {
 	switch {
 	case m.classes == 2:
 		e.scores = make([][2][]float32, 1)
-	case m.classes <= maxRatedClasses:
+	case m.classes <= maxAUCClasses:
 		e.scores = make([][2][]float32, m.classes)
 	}
 	return e
@@ -83,8 +83,8 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	}
 	if e.isUnknown != nil {
 		e.values += len(b.Categories)
-		for _, place := range b.Categories {
-			if e.isUnknown[place] {
+		for _, index := range b.Categories {
+			if e.isUnknown[index] {
 				e.unknown++
 			}
 		}
@@ -99,11 +99,11 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 			e.scores[0][label] = append(e.scores[0][label], margin)
 		}
 		if e.model.group >= 0 {
-			e.ranked = append(e.ranked, ranked{e.model.groupOf(&b, r), label, margin})
+			e.grouped = append(e.grouped, groupedScore{e.model.groupOf(&b, r), label, margin})
 		}
 	}
 	if len(e.scores) > 1 {
-		e.rate(b, outputs)
+		e.addProbabilities(b, outputs)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 func (e *Evaluation) Invalid() (record int, found bool) { return e.invalid - 1, e.invalid > 0 }
 
 // addProbabilities records the class probabilities of a multiclass batch. It overwrites outputs.
-func (e *Evaluation) rate(b Batch, outputs []float32) {
+func (e *Evaluation) addProbabilities(b Batch, outputs []float32) {
 	classes := len(e.scores)
 	kernel.Softmax(outputs, outputs, b.Rows, classes)
 	for i, p := range outputs {
@@ -175,7 +175,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	if auc, ok := e.auc(); ok {
 		metrics["auc"] = auc
 	}
-	if auc, ok := groupAUC(e.ranked); ok {
+	if auc, ok := groupAUC(e.grouped); ok {
 		metrics["group_auc"] = auc
 	}
 	if e.model.ranks {
@@ -221,8 +221,8 @@ func AUC(negative, positive []float32) float64 {
 
 // groupAUC returns the mean AUC of the groups that have both classes, weighted by size (GAUC, Zhou et al. 2018). It
 // sorts records.
-func groupAUC(records []ranked) (mean float64, ok bool) {
-	slices.SortFunc(records, func(a, b ranked) int {
+func groupAUC(records []groupedScore) (mean float64, ok bool) {
+	slices.SortFunc(records, func(a, b groupedScore) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.class, b.class), cmp.Compare(a.score, b.score))
 	})
 	var scores [2][]float32
@@ -247,7 +247,7 @@ const calibrationBins = 20
 // probability divided by the frequency. calibrationError is the expected calibration error (Naeini et al. 2015) over
 // equal-size bins, which remain useful when all probabilities are small; equal scores stay in one bin. Both slices hold
 // logits in ascending order.
-func calibrate(negative, positive []float32) (ratio, failure float64) {
+func calibrate(negative, positive []float32) (ratio, calibrationError float64) {
 	logits := [2][]float32{negative, positive}
 	var probabilities [2][]float32
 	for class, x := range logits {
@@ -272,7 +272,7 @@ func calibrate(negative, positive []float32) (ratio, failure float64) {
 			next[class]++
 		}
 		total += sum
-		failure += math.Abs(sum-float64(next[1]-begin[1])) / float64(records)
+		calibrationError += math.Abs(sum-float64(next[1]-begin[1])) / float64(records)
 	}
-	return total / float64(len(positive)), failure
+	return total / float64(len(positive)), calibrationError
 }

@@ -135,9 +135,9 @@ func TestUnknownValuesAreCounted(t *testing.T) {
 	m := linear(t, schema)
 	e := m.NewEvaluation()
 	e.Unknown([]bool{false, true, false})
-	for _, places := range [][]uint32{{0, 1, 2, 2}, {1, 1, 0, 0}} {
+	for _, indices := range [][]uint32{{0, 1, 2, 2}, {1, 1, 0, 0}} {
 		e.Add(make([]float32, m.NumParameters()), Batch{
-			Rows: 2, Features: []float32{0, 1}, Labels: []int32{0, 1}, Categories: places, Table: make([]float32, 3*m.Tables()[0].Dimension),
+			Rows: 2, Features: []float32{0, 1}, Labels: []int32{0, 1}, Categories: indices, Table: make([]float32, 3*m.Tables()[0].Dimension),
 		})
 	}
 	if share := e.Metrics()["unknown_share"]; share != 3./8 {

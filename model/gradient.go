@@ -14,14 +14,14 @@ type Workspace struct {
 	fresh  bool // the gradient is not yet accumulated; see overwriter
 
 	// For a shard of a model group:
-	link    link
+	link    shardLink
 	parts   []*Workspace // for the micro-batches in flight in a pipeline
 	outputs []float32    // of one micro-batch
 
 	// For a program's model:
-	network  Network
-	answers  []float32
-	embedded []Embedded // embedding outputs for the network
+	network        Network
+	networkOutputs []float32
+	embedded       []Embedded // embedding outputs for the network
 
 	// For a model with an embedding table:
 	inputs []float32 // features and factors for the first layer; in a pipeline, the previous stage's outputs
@@ -54,7 +54,7 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	if m.categories > 0 {
 		m.tableGradient(ws, gathered, delta)
 	}
-	if below := m.back(ws, grad, delta); below != nil {
+	if below := m.backwardLayers(ws, grad, delta); below != nil {
 		m.factorGradient(ws, gathered, below)
 	}
 	if b.Bags != nil {
@@ -70,7 +70,7 @@ func (m *Model) Predict(ws *Workspace, params []float32, b Batch, out []float32)
 	if b.Rows == 0 {
 		return nil
 	}
-	outputs, err := m.answers(ws, params, b)
+	outputs, err := m.infer(ws, params, b)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (m *Model) Score(ws *Workspace, params []float32, b Batch) (loss float64, o
 	if b.Rows == 0 {
 		return 0, nil, nil
 	}
-	if outputs, err = m.answers(ws, params, b); err != nil {
+	if outputs, err = m.infer(ws, params, b); err != nil {
 		return 0, nil, err
 	}
 	return m.loss(ws, b, outputs, resize(&ws.deltas[0], len(outputs))), outputs, nil
@@ -136,7 +136,7 @@ func (m *Model) forward(ws *Workspace, params []float32, b Batch, training bool)
 	if m.inputs > m.features {
 		x = m.withFactors(ws, b)
 	}
-	x = m.through(ws, params, x, b, training)
+	x = m.forwardLayers(ws, params, x, b, training)
 	if m.categories > 0 {
 		m.addCategories(ws, b, x)
 	}

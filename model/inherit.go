@@ -52,7 +52,7 @@ func (s Schema) ContinueProgram(earlier Schema) (next Schema, notes []string, er
 }
 
 func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []string, err error) {
-	if err := s.fits(earlier); err != nil {
+	if err := s.checkCompatible(earlier); err != nil {
 		return s, nil, err
 	}
 	next = s
@@ -62,22 +62,22 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
-	known, news, gone := joinFeatures(earlier.Features, s.Features)
+	known, newFeatures, removed := joinFeatures(earlier.Features, s.Features)
 	if isProgram {
-		if len(gone) > 0 {
-			return s, nil, errColumnsGone(gone, news)
+		if len(removed) > 0 {
+			return s, nil, errColumnsRemoved(removed, newFeatures)
 		}
 		// A new indicator would move the inputs after it.
 		known = slices.DeleteFunc(known, func(f Feature) bool { return f.Indicator && indexOfFeature(earlier.Features, f) < 0 })
 	}
-	next.Features = slices.Concat(known, news)
-	if len(news) > 0 && isProgram {
-		note("new columns: %s; the program receives them after the earlier model's columns", featureNames(news))
-	} else if len(news) > 0 {
-		note("new columns: %s; their weights start at 0", featureNames(news))
+	next.Features = slices.Concat(known, newFeatures)
+	if len(newFeatures) > 0 && isProgram {
+		note("new columns: %s; the program receives them after the earlier model's columns", featureNames(newFeatures))
+	} else if len(newFeatures) > 0 {
+		note("new columns: %s; their weights start at 0", featureNames(newFeatures))
 	}
-	if len(gone) > 0 {
-		note("columns missing from the new data: %s; they are dropped from the model, as if they were always at their mean", featureNames(gone))
+	if len(removed) > 0 {
+		note("columns missing from the new data: %s; they are dropped from the model, as if they were always at their mean", featureNames(removed))
 	}
 	kept, fresh, lost, err := joinCategories(earlier, s)
 	if err != nil {
@@ -99,13 +99,13 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	next.Classes = slices.Clone(earlier.Classes)
 	next.ClassRecords = make([]int, len(earlier.Classes))
 	for i, class := range s.Classes {
-		place := slices.IndexFunc(next.Classes, func(c string) bool { return PlainValue(c) == PlainValue(class) })
-		if place < 0 {
-			place, added = len(next.Classes), append(added, class)
+		index := slices.IndexFunc(next.Classes, func(c string) bool { return PlainValue(c) == PlainValue(class) })
+		if index < 0 {
+			index, added = len(next.Classes), append(added, class)
 			next.Classes, next.ClassRecords = append(next.Classes, class), append(next.ClassRecords, 0)
 		}
 		if i < len(s.ClassRecords) {
-			next.ClassRecords[place] = s.ClassRecords[i]
+			next.ClassRecords[index] = s.ClassRecords[i]
 		}
 	}
 	advice, others := s.caseAdvice(earlier.Classes, added)
@@ -148,10 +148,10 @@ func (s Schema) caseAdvice(known, added []string) (advice string, others []strin
 		"set 'classes: %s' in the split step", s.Label, strings.Join(recased, ", "), classes), others
 }
 
-func errColumnsGone(gone, news []Feature) error {
-	problem := "the data lacks columns that the earlier model has: " + featureNames(gone)
-	if len(news) > 0 {
-		problem += " (new columns: " + featureNames(news) + ")"
+func errColumnsRemoved(removed, added []Feature) error {
+	problem := "the data lacks columns that the earlier model has: " + featureNames(removed)
+	if len(added) > 0 {
+		problem += " (new columns: " + featureNames(added) + ")"
 	}
 	return fmt.Errorf("%s; a custom model reads its inputs by position, so its weights would apply to the wrong columns; "+
 		"add the missing columns to the data, or train a new model", problem)
@@ -197,7 +197,7 @@ func joinVocabularies(earlier, now Schema) map[string][]string {
 }
 
 // checkCompatible returns an error if a job on data of schema s cannot warm start from the earlier model.
-func (s Schema) fits(earlier Schema) error {
+func (s Schema) checkCompatible(earlier Schema) error {
 	thresholds := func(s Schema) string {
 		if s.Threshold == nil {
 			return "none"
@@ -225,7 +225,7 @@ func (s Schema) fits(earlier Schema) error {
 
 // joinFeatures returns the shared features with the earlier model's order and normalization, then the added and the
 // removed ones. An indicator stays directly after its column.
-func joinFeatures(earlier, now []Feature) (known, news, gone []Feature) {
+func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
 	columns := func(features []Feature) (names []string, byName map[string][]Feature) {
 		byName = make(map[string][]Feature)
 		for _, f := range features {
@@ -239,9 +239,9 @@ func joinFeatures(earlier, now []Feature) (known, news, gone []Feature) {
 	before, old := columns(earlier)
 	after, own := columns(now)
 	for _, name := range before {
-		mine, there := own[name]
-		if !there {
-			gone = append(gone, old[name][0])
+		mine, exists := own[name]
+		if !exists {
+			removed = append(removed, old[name][0])
 			continue
 		}
 		column := old[name]
@@ -259,11 +259,11 @@ func joinFeatures(earlier, now []Feature) (known, news, gone []Feature) {
 		known = append(known, column...)
 	}
 	for _, name := range after {
-		if _, there := old[name]; !there {
-			news = append(news, own[name]...)
+		if _, exists := old[name]; !exists {
+			added = append(added, own[name]...)
 		}
 	}
-	return known, news, gone
+	return known, added, removed
 }
 
 func featureNames(features []Feature) string {
@@ -281,7 +281,7 @@ func featureNames(features []Feature) string {
 }
 
 // joinCategories is joinFeatures for categories, which it compares by canonical form.
-func joinCategories(earlier, now Schema) (known, news, gone []string, err error) {
+func joinCategories(earlier, now Schema) (known, added, removed []string, err error) {
 	before, err := earlier.ParseCategories(earlier.Categories)
 	if err != nil {
 		return nil, nil, nil, err
@@ -299,15 +299,15 @@ func joinCategories(earlier, now Schema) (known, news, gone []string, err error)
 		if in(after)(c) {
 			known = append(known, earlier.Categories[i])
 		} else {
-			gone = append(gone, earlier.Categories[i])
+			removed = append(removed, earlier.Categories[i])
 		}
 	}
 	for i, c := range after {
 		if !in(before)(c) {
-			news = append(news, now.Categories[i])
+			added = append(added, now.Categories[i])
 		}
 	}
-	return known, news, gone, nil
+	return known, added, removed, nil
 }
 
 // Heir maps the parameters of an earlier model onto a new one, for a warm start.
@@ -334,12 +334,12 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 	}
 	if m.inputs > m.features { // The factors of the categories follow the features in the input.
 		for _, c := range schema.Categories {
-			place := slices.Index(from.Categories, c)
+			index := slices.Index(from.Categories, c)
 			for factor := range m.factors {
-				if place < 0 {
+				if index < 0 {
 					h.inputs = append(h.inputs, -1)
 				} else {
-					h.inputs = append(h.inputs, earlier.features+place*m.factors+factor)
+					h.inputs = append(h.inputs, earlier.features+index*m.factors+factor)
 				}
 			}
 		}
@@ -350,23 +350,23 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 		}
 		h.outputs = append(h.outputs, output)
 	}
-	if isSame(h.inputs, earlier.inputs) {
+	if isIdentity(h.inputs, earlier.inputs) {
 		h.inputs = nil
 	}
-	if isSame(h.outputs, earlier.outputs) {
+	if isIdentity(h.outputs, earlier.outputs) {
 		h.outputs = nil
 	}
 	return h, h.check()
 }
 
 // isIdentity reports whether indices is 0, 1, ..., n-1.
-func isSame(places []int, n int) bool {
-	for i, place := range places {
-		if place != i {
+func isIdentity(indices []int, n int) bool {
+	for i, index := range indices {
+		if index != i {
 			return false
 		}
 	}
-	return len(places) == n
+	return len(indices) == n
 }
 
 // checkProgram is check for models of which at least one is a program. Its parameters are opaque, so the layouts must
@@ -421,8 +421,8 @@ func (h *Heir) Parameters(dst, earlier []float32) {
 	bias := h.model.tensors[h.model.layers[len(h.model.layers)-1].(*dense).bias]
 	values := dst[bias.Offset:][:bias.Size]
 	rarest := slices.Min(values[:h.earlier.outputs])
-	for i, place := range h.outputs {
-		if place < 0 {
+	for i, index := range h.outputs {
+		if index < 0 {
 			values[i] = rarest
 		}
 	}
@@ -451,12 +451,12 @@ func (h *Heir) Slot(dst, earlier []float32) {
 			copy(to, from)
 			continue
 		}
-		move(to, from, t.Shape[len(t.Shape)-1], old.Shape[len(old.Shape)-1], rows, columns)
+		remapMatrix(to, from, t.Shape[len(t.Shape)-1], old.Shape[len(old.Shape)-1], rows, columns)
 	}
 }
 
 // remapMatrix copies a matrix through row and column mappings. A nil mapping is the identity, and index -1 yields 0.
-func move(dst, src []float32, width, oldWidth int, rows, columns []int) {
+func remapMatrix(dst, src []float32, width, oldWidth int, rows, columns []int) {
 	for r := range len(dst) / width {
 		row := r
 		if rows != nil {

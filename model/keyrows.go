@@ -14,13 +14,13 @@ func (k *Keys) AppendRows(dst []uint64, rows int, values [][]uint64) []uint64 {
 			terms, step := values[column], len(k.columns[column].values)
 			if n == 0 {
 				for at := i; at < len(keys); at += width {
-					keys[at] = spread(c.salt ^ terms[from])
+					keys[at] = mix64(c.salt ^ terms[from])
 					from += step
 				}
 				continue
 			}
 			for at := i; at < len(keys); at += width {
-				keys[at] = spread(keys[at] ^ terms[from])
+				keys[at] = mix64(keys[at] ^ terms[from])
 				from += step
 			}
 		}

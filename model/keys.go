@@ -21,7 +21,7 @@ type Keys struct {
 
 // keyColumn holds the distinct terms that read a column, and their values for the current record.
 type keyColumn struct {
-	place  int
+	index  int
 	terms  []Term
 	values []uint64   // one per term; for a list, its length
 	lists  [][]uint64 // the elements of each list term; nil if there is none
@@ -74,14 +74,14 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 	k := &Keys{}
 	for _, c := range categories {
 		for _, term := range c.Terms {
-			place, err := column(term.Column)
+			index, err := column(term.Column)
 			if err != nil {
 				return nil, fmt.Errorf("category %q: %w", c, err)
 			}
-			i := slices.IndexFunc(k.columns, func(b keyColumn) bool { return b.place == place })
+			i := slices.IndexFunc(k.columns, func(b keyColumn) bool { return b.index == index })
 			if i < 0 {
 				i = len(k.columns)
-				k.columns = append(k.columns, keyColumn{place: place, isSet: true})
+				k.columns = append(k.columns, keyColumn{index: index, isSet: true})
 			}
 			if b := &k.columns[i]; b.find(&term) < 0 {
 				b.add(term)
@@ -146,11 +146,11 @@ func (k *Keys) bind(c Category) boundCategory {
 func (k *Keys) NumColumns() int { return len(k.columns) }
 
 // Place returns the field index of column i in a record.
-func (k *Keys) Place(i int) int { return k.columns[i].place }
+func (k *Keys) Place(i int) int { return k.columns[i].index }
 
 // Uses reports whether a category reads the field at the given index.
-func (k *Keys) Uses(place int) bool {
-	return slices.ContainsFunc(k.columns, func(b keyColumn) bool { return b.place == place })
+func (k *Keys) Uses(index int) bool {
+	return slices.ContainsFunc(k.columns, func(b keyColumn) bool { return b.index == index })
 }
 
 // CountSpellings makes column i count in s the values that occur in several spellings, if a category merges them.
@@ -296,7 +296,7 @@ func (k *Keys) Append(dst []uint64) []uint64 {
 func (c *boundCategory) key() uint64 {
 	key := c.salt
 	for _, value := range c.terms {
-		key = spread(key ^ *value)
+		key = mix64(key ^ *value)
 	}
 	return key
 }
@@ -315,11 +315,11 @@ func (k *Keys) AppendCounts(dst []uint32) []uint32 {
 
 // Read sets all columns from a record and appends its keys to dst. On error, it also returns the index of the invalid
 // field.
-func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, place int, err error) {
+func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, index int, err error) {
 	for i := range k.columns {
-		place = k.columns[i].place
-		if err := k.Set(i, fields[place]); err != nil {
-			return dst, place, err
+		index = k.columns[i].index
+		if err := k.Set(i, fields[index]); err != nil {
+			return dst, index, err
 		}
 	}
 	return k.Append(dst), 0, nil

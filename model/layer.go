@@ -17,14 +17,14 @@ type layer interface {
 
 // overwriter is a layer that overwrites the gradient of one tensor in a fresh pass instead of adding to it, so that the
 // tensor need not be zeroed first.
-type setter interface{ sets() (tensor int) }
+type overwriter interface{ overwrites() (tensor int) }
 
 // clearSums zeroes the gradient, except for the tensors of overwriters.
 func (m *Model) clearSums(grad []float32) {
 	first := 0
 	for _, l := range m.layers { // Layers are in the order of the flat vector.
-		if l, ok := l.(setter); ok {
-			t := &m.tensors[l.sets()]
+		if l, ok := l.(overwriter); ok {
+			t := &m.tensors[l.overwrites()]
 			clear(grad[first:t.Offset])
 			first = t.Offset + t.Size
 		}
@@ -45,7 +45,7 @@ type pass struct {
 	draws    random.Key
 	first    uint64 // index of this layer's first random draw
 
-	link *link // to the other shards of a model group
+	link *shardLink // to the other shards of a model group
 
 	fresh bool // see overwriter
 
@@ -58,7 +58,7 @@ const drawsOfLayer = 1 << 44
 
 // forwardLayers runs a batch through all layers and returns the last outputs. It records each layer's state in
 // ws.passes.
-func (m *Model) through(ws *Workspace, params, x []float32, b Batch, training bool) []float32 {
+func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, training bool) []float32 {
 	for len(ws.passes) < len(m.layers) {
 		ws.passes = append(ws.passes, pass{})
 	}
@@ -77,7 +77,7 @@ func (m *Model) through(ws *Workspace, params, x []float32, b Batch, training bo
 // backwardLayers backpropagates delta, the gradient of the last outputs, and adds the parameter gradients to grad. It
 // returns the gradient of the first layer's inputs if they include factors or come from another stage, and nil
 // otherwise.
-func (m *Model) back(ws *Workspace, grad, delta []float32) []float32 {
+func (m *Model) backwardLayers(ws *Workspace, grad, delta []float32) []float32 {
 	for i := len(m.layers) - 1; i >= 0; i-- {
 		p := &ws.passes[i]
 		p.fresh = ws.fresh

@@ -12,10 +12,10 @@ import (
 // Markers are the strings that denote a missing value, in addition to the empty string. Files, requests and commands
 // use the same list. The zero value has no markers.
 type Markers struct {
-	usual bool // use the default markers
-	more  bool // see edition.MoreMarkers
+	defaults bool // use the default markers
+	more     bool // see edition.MoreMarkers
 	// custom replaces the default markers and is in PlainValue form. numbers holds its numeric entries.
-	given   []string
+	custom  []string
 	numbers []float32
 }
 
@@ -25,12 +25,12 @@ func (s Schema) Markers() Markers { return NewMarkers(s.Edition, s.MissingValues
 // NewMarkers returns the given markers, or the edition's defaults if given is nil.
 func NewMarkers(e edition.Edition, given []string) Markers {
 	if given == nil {
-		return Markers{usual: e.Has(edition.MissingMarkers), more: e.Has(edition.MoreMarkers)}
+		return Markers{defaults: e.Has(edition.MissingMarkers), more: e.Has(edition.MoreMarkers)}
 	}
-	m := Markers{given: make([]string, len(given))}
+	m := Markers{custom: make([]string, len(given))}
 	for i, marker := range given {
-		m.given[i] = PlainValue(marker)
-		if x, err := strconv.ParseFloat(m.given[i], 32); err == nil {
+		m.custom[i] = PlainValue(marker)
+		if x, err := strconv.ParseFloat(m.custom[i], 32); err == nil {
 			m.numbers = append(m.numbers, float32(x))
 		}
 	}
@@ -53,7 +53,7 @@ var (
 )
 
 // defaultLists returns the markers for any column, and the additional ones for columns of numbers or times.
-func (m *Markers) usualLists() (anywhere, inNumbers []string) {
+func (m *Markers) defaultLists() (anywhere, inNumbers []string) {
 	if m.more {
 		return moreMissingTexts, morePlaceholders
 	}
@@ -69,7 +69,9 @@ var beginsMarker = func() (first [256]bool) {
 }()
 
 // Ordinary reports whether the first byte of text rules out both Missing and Placeholder.
-func (m *Markers) Ordinary(text string) bool { return m.usual && text != "" && !beginsMarker[text[0]] }
+func (m *Markers) Ordinary(text string) bool {
+	return m.defaults && text != "" && !beginsMarker[text[0]]
+}
 
 // Missing reports whether a trimmed string denotes a missing value. inNumbers reports that all other values of the
 // column are numbers or times.
@@ -79,28 +81,28 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 		return true
 	case m.Ordinary(text):
 		return false
-	case m.usual:
-		anywhere, amongNumbers := m.usualLists()
+	case m.defaults:
+		anywhere, amongNumbers := m.defaultLists()
 		return slices.Contains(anywhere, text) || inNumbers && slices.Contains(amongNumbers, text)
 	}
-	return len(m.given) > 0 && slices.Contains(m.given, plainValue(text))
+	return len(m.custom) > 0 && slices.Contains(m.custom, plainValue(text))
 }
 
 // HavePlaceholders reports whether some strings are missing values only in columns of numbers or times.
-func (m *Markers) HavePlaceholders() bool { return m.usual }
+func (m *Markers) HavePlaceholders() bool { return m.defaults }
 
 // Placeholder reports whether text is a missing value only in columns of numbers or times.
 func (m *Markers) Placeholder(text string) bool {
-	_, inNumbers := m.usualLists()
-	return m.usual && !m.Ordinary(text) && slices.Contains(inNumbers, text)
+	_, inNumbers := m.defaultLists()
+	return m.defaults && !m.Ordinary(text) && slices.Contains(inNumbers, text)
 }
 
 // InNumbers returns the strings that denote a missing value in a numeric column.
 func (m *Markers) InNumbers() []string {
-	if m.usual {
-		return slices.Concat(m.usualLists())
+	if m.defaults {
+		return slices.Concat(m.defaultLists())
 	}
-	return m.given
+	return m.custom
 }
 
 // HasNumbers reports whether some markers are numbers, such as -999.

@@ -26,27 +26,27 @@ const maxParameters = math.MaxInt32
 
 // Model is a Spec instantiated for a Schema, with all shapes resolved and validated.
 type Model struct {
-	edition    edition.Edition
-	features   int // numeric features per record
-	inputs     int // of the first layer: the features, plus the factors of all categories if there are layers
-	classes    int
-	target     *Feature // nil for classification
-	outputs    int      // of the last layer
-	categories int      // per record; 0 for a model without an embedding table
-	factors    int
-	pairs      bool    // add pairwise products of factors (factorization machine)
-	ranks      bool    // whether the loss compares records
-	group      int     // index of the category within which records are compared, or -1
-	layers     []layer // in forward order
-	firstLayer int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
-	stage      *stage  // nil unless the model is a pipeline stage
-	tensors    []Tensor
-	weights    []weight // for the tensors that do not start at 0
-	size       int
-	averages   int // see NumAverages
+	edition      edition.Edition
+	features     int // numeric features per record
+	inputs       int // of the first layer: the features, plus the factors of all categories if there are layers
+	classes      int
+	target       *Feature // nil for classification
+	outputs      int      // of the last layer
+	categories   int      // per record; 0 for a model without an embedding table
+	factors      int
+	pairs        bool    // add pairwise products of factors (factorization machine)
+	ranks        bool    // whether the loss compares records
+	group        int     // index of the category within which records are compared, or -1
+	layers       []layer // in forward order
+	firstLayer   int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
+	stage        *stage  // nil unless the model is a pipeline stage
+	tensors      []Tensor
+	initializers []initializer // for the tensors that do not start at 0
+	size         int
+	averages     int // see NumAverages
 
-	embeddings []embedded // nil unless the model is a program
-	rowWidth   int        // largest dimension of the embeddings
+	embeddings []boundEmbedding // nil unless the model is a program
+	rowWidth   int              // largest dimension of the embeddings
 }
 
 // Tensor is a named part of the flat vector of parameters.
@@ -59,7 +59,7 @@ type Tensor struct {
 
 // initializer sets the initial values of a tensor: to values if that is non-nil, else uniformly in ±limit, or to 1 if
 // limit is 0.
-type weight struct {
+type initializer struct {
 	tensor int // index into Model.tensors
 	limit  float32
 	values []float32
@@ -110,7 +110,7 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		return nil, err
 	}
 	if m.edition.Has(edition.InformedStart) {
-		m.informStart(spec, schema)
+		m.initOutputLayer(spec, schema)
 	}
 	if err := m.addAverages(); err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func (m *Model) addWeight(name string, shape []int, limit float32) error {
 			return fmt.Errorf("model: %s with shape %v exceeds the limit of %d parameters in total", name, shape, maxParameters)
 		}
 	}
-	m.weights = append(m.weights, weight{tensor: len(m.tensors), limit: limit})
+	m.initializers = append(m.initializers, initializer{tensor: len(m.tensors), limit: limit})
 	m.tensors = append(m.tensors, Tensor{Name: name, Shape: shape, Size: int(size)})
 	m.size += int(size)
 	return nil
@@ -247,7 +247,7 @@ func (m *Model) Initialize(dst []float32, first int, seed uint64) {
 		panic(fmt.Sprintf("model: cannot initialize the range [%d, %d) of %d parameters", first, first+len(dst), m.size))
 	}
 	clear(dst)
-	for _, w := range m.weights {
+	for _, w := range m.initializers {
 		t := m.tensors[w.tensor]
 		from, to := max(first, t.Offset), min(first+len(dst), t.Offset+t.Size)
 		if from >= to {

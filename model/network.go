@@ -34,7 +34,7 @@ var ErrNoNetwork = errors.New("the model has no ONNX graph and runs only in its 
 func (ws *Workspace) Use(n Network) { ws.network = n }
 
 // infer returns the last layer's outputs in inference mode, in a buffer of ws.
-func (m *Model) answers(ws *Workspace, params []float32, b Batch) ([]float32, error) {
+func (m *Model) infer(ws *Workspace, params []float32, b Batch) ([]float32, error) {
 	if ws.network == nil && len(m.layers) == 0 {
 		return nil, ErrNoNetwork
 	}
@@ -42,6 +42,6 @@ func (m *Model) answers(ws *Workspace, params []float32, b Batch) ([]float32, er
 		return m.forward(ws, params, m.gather(ws, b), false), nil
 	}
 	m.checkLength("features", len(b.Features), b.Rows*m.features)
-	outputs := resize(&ws.answers, b.Rows*m.outputs)
+	outputs := resize(&ws.networkOutputs, b.Rows*m.outputs)
 	return outputs, ws.network.Outputs(Arrays{Rows: b.Rows, Features: b.Features, Embedded: m.embed(ws, b)}, outputs)
 }

@@ -48,7 +48,7 @@ func (p Parallel) Validate(spec Spec) error {
 		return errors.New("model: a model defined by custom code cannot be sharded; remove model_parallel")
 	}
 	if spec.Factors > 0 {
-		return errTableDivided
+		return errTableSharded
 	}
 	switch p.Split {
 	case SplitLayers:
@@ -79,7 +79,7 @@ func (p Parallel) Validate(spec Spec) error {
 }
 
 // errTableSharded rejects model parallelism for a model with an embedding table.
-var errTableDivided = errors.New("model: a model with categorical columns cannot use model_parallel; its embedding table is already sharded across the parameter servers")
+var errTableSharded = errors.New("model: a model with categorical columns cannot use model_parallel; its embedding table is already sharded across the parameter servers")
 
 // rowwise lists the layer types that process each record independently.
 var rowwise = []string{typeDense, typeConvolution, typeMaxPool, typeDropout, typeLayerNorm, typeCross}

@@ -129,7 +129,7 @@ func (m *Model) forwardPart(ws, part *Workspace, params []float32, b Batch, k in
 		x = resize(&part.inputs, b.Rows*m.inputs)
 		ws.link.take(m.stage.number-1, k, x)
 	}
-	part.outputs = m.through(part, params, x, b, true)
+	part.outputs = m.forwardLayers(part, params, x, b, true)
 	if m.stage.number < m.stage.last {
 		ws.link.post(k, part.outputs)
 	}
@@ -145,7 +145,7 @@ func (m *Model) backwardPart(ws, part *Workspace, grad []float32, b Batch, k, pa
 		delta = resize(&part.deltas[len(m.layers)%2], len(part.outputs))
 		ws.link.take(m.stage.number+1, parts+k, delta)
 	}
-	below := m.back(part, grad, delta)
+	below := m.backwardLayers(part, grad, delta)
 	if m.stage.number > 0 {
 		ws.link.post(parts+k, below)
 	}

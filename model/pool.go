@@ -17,10 +17,10 @@ func (l *maxPool) forward(p *pass) []float32 {
 		from, to := l.in.record(p.in, r), l.out.record(out, r)
 		for y := range l.out.height {
 			for x := range l.out.width {
-				greatest := l.out.place(to, y, x)
-				copy(greatest, l.in.place(from, y*l.side, x*l.side))
+				greatest := l.out.pixel(to, y, x)
+				copy(greatest, l.in.pixel(from, y*l.side, x*l.side))
 				for i := 1; i < l.side*l.side; i++ {
-					for c, v := range l.in.place(from, y*l.side+i/l.side, x*l.side+i%l.side) {
+					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
 						greatest[c] = max(greatest[c], v) // max propagates NaN, so that it is detected.
 					}
 				}
@@ -40,10 +40,10 @@ func (l *maxPool) backward(p *pass, _, delta, below []float32) {
 		from, to, out, of := l.in.record(p.in, r), l.in.record(below, r), l.out.record(p.out, r), l.out.record(delta, r)
 		for y := range l.out.height {
 			for x := range l.out.width {
-				greatest, gradient := l.out.place(out, y, x), l.out.place(of, y, x)
+				greatest, gradient := l.out.pixel(out, y, x), l.out.pixel(of, y, x)
 				for i := range l.side * l.side {
-					target := l.in.place(to, y*l.side+i/l.side, x*l.side+i%l.side)
-					for c, v := range l.in.place(from, y*l.side+i/l.side, x*l.side+i%l.side) {
+					target := l.in.pixel(to, y*l.side+i/l.side, x*l.side+i%l.side)
+					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
 						// The branch would be unpredictable, so masks are faster.
 						mask := uint32(0)
 						if v == greatest[c] {

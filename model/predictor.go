@@ -59,7 +59,7 @@ func (e *RecordError) Unwrap() error { return e.Err }
 type scratch struct {
 	workspace *Workspace
 	keys      *Keys // nil for a model without categories, as are the next four fields
-	named     []uint64
+	rowKeys   []uint64
 	counts    []uint32 // number of keys per category and record
 	unknown   []int    // indices of the keys that have no row
 	fields    []string
@@ -110,14 +110,14 @@ func (p *Predictor) CheckNumbers(features []float32) error {
 	}
 	for i, value := range features {
 		f := &p.Numeric[i%len(p.Numeric)]
-		wrong := &RecordError{Record: i / len(p.Numeric), Column: f.Name, IsNumber: true}
+		invalid := &RecordError{Record: i / len(p.Numeric), Column: f.Name, IsNumber: true}
 		switch {
 		case math.IsInf(float64(value), 0):
-			wrong.Err = ErrInfinite
-			return wrong
+			invalid.Err = ErrInfinite
+			return invalid
 		case value != value && f.Missing == nil:
-			wrong.Err = ErrNoValue
-			return wrong
+			invalid.Err = ErrNoValue
+			return invalid
 		}
 	}
 	return nil
@@ -132,7 +132,7 @@ var (
 // Predict writes each record's class probabilities or predicted number to out. If unknown is non-nil, it is called for
 // each block of records, with the number of values per record and category, and the ascending indices of the values
 // that the model never saw. The error is a *RecordError, or comes from ctx or the Network.
-func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unknown func(counts []uint32, places []int)) error {
+func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unknown func(counts []uint32, indices []int)) error {
 	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
 	defer p.scratch.Put(c)
@@ -143,7 +143,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 		}
 		end = min(first+predictedRows, r.Count)
 		if c.keys != nil {
-			if end, err = p.nameRows(c, r, first, end); err != nil {
+			if end, err = p.lookupRows(c, r, first, end); err != nil {
 				return err
 			}
 			if unknown != nil {
@@ -161,28 +161,28 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 
 // lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
 // before end if there are too many rows.
-func (p *Predictor) nameRows(c *scratch, r Records, first, end int) (int, error) {
-	c.named, c.counts = c.named[:0], c.counts[:0]
+func (p *Predictor) lookupRows(c *scratch, r Records, first, end int) (int, error) {
+	c.rowKeys, c.counts = c.rowKeys[:0], c.counts[:0]
 	for i := first; i < end; i++ {
 		for j, column := range r.Columns {
 			c.fields[j] = column[i]
 		}
 		var column int
 		var err error
-		if c.named, column, err = c.keys.Read(c.named, c.fields); err != nil {
+		if c.rowKeys, column, err = c.keys.Read(c.rowKeys, c.fields); err != nil {
 			return i, &RecordError{Record: i, Column: p.Columns[column], Err: err}
 		}
 		c.counts = c.keys.AppendCounts(c.counts)
-		if len(c.named) >= maxNamedRows {
+		if len(c.rowKeys) >= maxNamedRows {
 			end = i + 1
 		}
 	}
 	dimension := p.Model.Tables()[0].Dimension
-	c.batch.Table = sparse.Resize(c.batch.Table, len(c.named)*dimension)
+	c.batch.Table = sparse.Resize(c.batch.Table, len(c.rowKeys)*dimension)
 	c.unknown = c.unknown[:0]
-	p.Bundle.Rows.Read(c.batch.Table, c.named, func(place int) { c.unknown = append(c.unknown, place) })
+	p.Bundle.Rows.Read(c.batch.Table, c.rowKeys, func(index int) { c.unknown = append(c.unknown, index) })
 	c.batch.Categories = c.batch.Categories[:0]
-	for i := range c.named {
+	for i := range c.rowKeys {
 		c.batch.Categories = append(c.batch.Categories, uint32(i))
 	}
 	if c.keys.HasLists() {

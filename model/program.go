@@ -126,18 +126,18 @@ func (l *Layout) validate() error {
 
 // validateOrder checks that the tensors are sorted by name. averages is the offset at which the running averages start.
 func (l *Layout) validateOrder(averages int) error {
-	place, last := 0, ""
+	index, last := 0, ""
 	for _, t := range l.Tensors {
-		if place == averages {
+		if index == averages {
 			last = ""
 		}
-		if place < averages && place+t.Size() > averages {
+		if index < averages && index+t.Size() > averages {
 			return fmt.Errorf("model: tensor %q contains both parameters and running averages; the last %d values (the running averages) must be in separate tensors", t.Name, l.Averages)
 		}
 		if t.Name <= last {
 			return fmt.Errorf("model: tensor %q is listed after %q; tensors must be sorted by name", t.Name, last)
 		}
-		place, last = place+t.Size(), t.Name
+		index, last = index+t.Size(), t.Name
 	}
 	return nil
 }
@@ -159,16 +159,16 @@ func (l *Layout) Difference(other *Layout) string {
 	before, now := shapesOf(l), shapesOf(other)
 	var all []string
 	for _, t := range l.parts() {
-		shape, there := now[t.Name]
+		shape, exists := now[t.Name]
 		switch {
-		case !there:
+		case !exists:
 			all = append(all, t.Name+" was removed")
 		case !slices.Equal(shape, t.Shape):
 			all = append(all, fmt.Sprintf("%s changed shape from %v to %v", t.Name, t.Shape, shape))
 		}
 	}
 	for _, t := range other.parts() {
-		if _, there := before[t.Name]; !there {
+		if _, exists := before[t.Name]; !exists {
 			all = append(all, t.Name+" was added")
 		}
 	}
@@ -252,9 +252,9 @@ func (m *Model) layout() *Layout {
 func (m *Model) BeginWith(values []float32) *Model {
 	m.checkLength("start", len(values), m.size-m.reserved())
 	begun := *m
-	begun.weights = make([]weight, len(m.tensors))
+	begun.initializers = make([]initializer, len(m.tensors))
 	for i := range m.tensors {
-		begun.weights[i] = weight{tensor: i, values: m.slice(values, i)}
+		begun.initializers[i] = initializer{tensor: i, values: m.slice(values, i)}
 	}
 	return &begun
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // pairsPerRecord limits the pairs that are compared within a group, per record of the group.
-const pairsOfRecord = 32
+const pairsPerRecord = 32
 
 // ranker holds the buffers of the ranking loss.
 type ranker struct {
@@ -33,7 +33,7 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 	if err != nil {
 		return fmt.Errorf("model: group: %w", err)
 	}
-	schema.tellOrders(wanted)
+	schema.inheritDateOrders(wanted)
 	if wanted.IsList() {
 		return errors.New("model: 'group' must have one value per record, not a list")
 	}
@@ -103,7 +103,7 @@ func (w *ranker) compare(outputs []float32) (loss float64, pairs int) {
 	if len(negative) == 0 || len(positive) == 0 {
 		return 0, 0
 	}
-	partners := max(1, min(len(negative), pairsOfRecord*(len(negative)+len(positive))/len(positive)))
+	partners := max(1, min(len(negative), pairsPerRecord*(len(negative)+len(positive))/len(positive)))
 	for len(w.ones) < partners {
 		w.ones = append(w.ones, 1)
 	}

@@ -38,12 +38,12 @@ func (m *Model) NewRows(keys []uint64, values []float32) (*Rows, error) {
 
 // Read writes the row of each key to dst. A key that training never saw gets a row of zeros, and unknown is called with
 // its index.
-func (r *Rows) Read(dst []float32, keys []uint64, unknown func(place int)) {
+func (r *Rows) Read(dst []float32, keys []uint64, unknown func(index int)) {
 	d := r.dimension
 	for i, key := range keys {
 		row := dst[i*d : (i+1)*d]
-		if place := r.index.Find(key); place >= 0 {
-			copy(row, r.values[place*d:])
+		if index := r.index.Find(key); index >= 0 {
+			copy(row, r.values[index*d:])
 		} else {
 			clear(row)
 			unknown(i)

@@ -145,7 +145,7 @@ func differentPorts(what string, before, after []Port) string {
 	}
 	for i, p := range before {
 		if q := after[i]; p.Datatype != q.Datatype || !slices.Equal(p.Shape, q.Shape) {
-			return fmt.Sprintf("%s %q changed from %s to %s", what, p.Name, p.form(), q.form())
+			return fmt.Sprintf("%s %q changed from %s to %s", what, p.Name, p.typeString(), q.typeString())
 		}
 		if q := after[i]; p.Optional && !q.Optional {
 			return fmt.Sprintf("%s %q was optional and is now required", what, p.Name)
@@ -155,7 +155,7 @@ func differentPorts(what string, before, after []Port) string {
 }
 
 // typeString formats the datatype and shape.
-func (p *Port) form() string {
+func (p *Port) typeString() string {
 	if len(p.Shape) == 0 {
 		return p.Datatype
 	}

@@ -11,7 +11,7 @@ import (
 // MaxVocabulary values. Beyond that it samples the values whose hashes end in enough zero bits, and extrapolates. The
 // zero value is ready to use. It is not safe for concurrent use.
 type Spellings struct {
-	places  sparse.Index // index in values, by hash
+	indices sparse.Index // index in values, by hash
 	values  []spelled
 	zeros   uint // trailing zero bits that a sampled hash must have
 	several int  // values with several spellings
@@ -34,18 +34,18 @@ func (s *Spellings) add(hash uint64, text, plain string) {
 	if hash&(1<<s.zeros-1) != 0 {
 		return
 	}
-	place, born := s.places.Insert(hash)
-	if born {
+	index, isNew := s.indices.Insert(hash)
+	if isNew {
 		first := ""
 		if text != plain {
 			first = strings.Clone(text)
 		}
 		if s.values = append(s.values, spelled{hash: hash, text: first, plain: strings.Clone(plain)}); len(s.values) > MaxVocabulary {
-			s.thin()
+			s.downsample()
 		}
 		return
 	}
-	v := &s.values[place]
+	v := &s.values[index]
 	if v.several || text == v.text || text == plain && v.text == "" {
 		return
 	}
@@ -60,15 +60,15 @@ func (s *Spellings) add(hash uint64, text, plain string) {
 }
 
 // downsample halves the sampling rate.
-func (s *Spellings) thin() {
+func (s *Spellings) downsample() {
 	s.zeros++
 	all := s.values
-	s.places, s.values, s.several = sparse.Index{}, nil, 0
+	s.indices, s.values, s.several = sparse.Index{}, nil, 0
 	for _, v := range all {
 		if v.hash&(1<<s.zeros-1) != 0 {
 			continue
 		}
-		s.places.Insert(v.hash)
+		s.indices.Insert(v.hash)
 		if s.values = append(s.values, v); v.several {
 			s.several++
 		}

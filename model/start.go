@@ -5,10 +5,10 @@ import "github.com/weir-ml/weir/internal/kernel"
 // initOutputLayer initializes the output layer from prior knowledge. Without hidden layers the loss is convex, and
 // random weights only add noise that takes epochs to remove, so they start at 0. The biases start at the log class
 // priors, so that the first steps are not spent on learning them.
-func (m *Model) informStart(spec Spec, schema Schema) {
+func (m *Model) initOutputLayer(spec Spec, schema Schema) {
 	bias := m.layers[len(m.layers)-1].(*dense).bias
 	if len(spec.Layers) == 0 {
-		m.weights = m.weights[:len(m.weights)-1]
+		m.initializers = m.initializers[:len(m.initializers)-1]
 	}
 	if m.ranks || m.target != nil || len(schema.ClassRecords) != m.classes {
 		return // The outputs are not probabilities, or the priors are unknown.
@@ -27,5 +27,5 @@ func (m *Model) informStart(spec Spec, schema Schema) {
 			logits[i] -= mean
 		}
 	}
-	m.weights = append(m.weights, weight{tensor: bias, values: logits})
+	m.initializers = append(m.initializers, initializer{tensor: bias, values: logits})
 }

@@ -79,17 +79,17 @@ func (m *Model) withFactors(ws *Workspace, b Batch) []float32 {
 	for r := range b.Rows {
 		x := inputs[r*m.inputs : (r+1)*m.inputs]
 		x = x[copy(x, b.Features[r*m.features:(r+1)*m.features]):]
-		for _, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			x = x[copy(x, m.row(b.Table, place)[m.outputs:]):]
+		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+			x = x[copy(x, m.row(b.Table, index)[m.outputs:]):]
 		}
 	}
 	return inputs
 }
 
 // row returns the row of a table at an index.
-func (m *Model) row(table []float32, place uint32) []float32 {
+func (m *Model) row(table []float32, index uint32) []float32 {
 	d := m.dimension()
-	return table[int(place)*d : (int(place)+1)*d]
+	return table[int(index)*d : (int(index)+1)*d]
 }
 
 // addCategories adds the linear weights of each record's categories, and the products of their factors, to its outputs.
@@ -101,15 +101,15 @@ func (m *Model) addCategories(ws *Workspace, b Batch, outputs []float32) {
 	case m.dimension() == 1:
 		for r := range b.Rows {
 			sum := outputs[r]
-			for _, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-				sum += b.Table[place]
+			for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+				sum += b.Table[index]
 			}
 			outputs[r] = sum
 		}
 	default:
-		for i, place := range b.Categories {
+		for i, index := range b.Categories {
 			r := i / m.categories
-			kernel.Add(outputs[r*m.outputs:(r+1)*m.outputs], m.row(b.Table, place)[:m.outputs])
+			kernel.Add(outputs[r*m.outputs:(r+1)*m.outputs], m.row(b.Table, index)[:m.outputs])
 		}
 	}
 }
@@ -123,8 +123,8 @@ func (m *Model) addPairs(ws *Workspace, b Batch, logits []float32) {
 	clear(sums)
 	for r := range b.Rows {
 		sum, weights, squares := sums[r*k:(r+1)*k], logits[r], float32(0)
-		for _, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			row := m.row(b.Table, place)
+		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+			row := m.row(b.Table, index)
 			weights += row[0]
 			squares += kernel.Dot(row[1:], row[1:])
 			kernel.Add(sum, row[1:])
@@ -141,14 +141,14 @@ func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 		m.pairGradient(ws, b, delta)
 	case m.dimension() == 1:
 		for r, g := range delta {
-			for _, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-				ws.table[place] += g
+			for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+				ws.table[index] += g
 			}
 		}
 	default:
-		for i, place := range b.Categories {
+		for i, index := range b.Categories {
 			r := i / m.categories
-			kernel.Add(m.row(ws.table, place)[:m.outputs], delta[r*m.outputs:(r+1)*m.outputs])
+			kernel.Add(m.row(ws.table, index)[:m.outputs], delta[r*m.outputs:(r+1)*m.outputs])
 		}
 	}
 }
@@ -157,11 +157,11 @@ func (m *Model) pairGradient(ws *Workspace, b Batch, delta []float32) {
 	k := m.factors
 	for r, g := range delta {
 		sum := ws.sums[r*k : (r+1)*k]
-		for _, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			row := m.row(ws.table, place)
+		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+			row := m.row(ws.table, index)
 			row[0] += g
 			kernel.Axpy(g, sum, row[1:])
-			kernel.Axpy(-g, m.row(b.Table, place)[1:], row[1:])
+			kernel.Axpy(-g, m.row(b.Table, index)[1:], row[1:])
 		}
 	}
 }
@@ -171,8 +171,8 @@ func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
 	k := m.factors
 	for r := range b.Rows {
 		x := inputs[r*m.inputs+m.features : (r+1)*m.inputs]
-		for i, place := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			kernel.Add(m.row(ws.table, place)[m.outputs:], x[i*k:(i+1)*k])
+		for i, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+			kernel.Add(m.row(ws.table, index)[m.outputs:], x[i*k:(i+1)*k])
 		}
 	}
 }

@@ -29,11 +29,11 @@ var tableModels = map[string]Spec{
 
 // tableBatch returns records with random categories, and parameters, for a model.
 func tableBatch(m *Model, random *rand.Rand) (params []float32, b Batch) {
-	const rows, places = 7, 6
+	const rows, indices = 7, 6
 	params = make([]float32, m.NumParameters())
 	b = Batch{
 		Rows: rows, Features: make([]float32, rows*m.NumFeatures()), Labels: make([]int32, rows),
-		Categories: make([]uint32, rows*3), Table: make([]float32, places*m.Tables()[0].Dimension),
+		Categories: make([]uint32, rows*3), Table: make([]float32, indices*m.Tables()[0].Dimension),
 	}
 	for _, values := range [][]float32{params, b.Features, b.Table} {
 		for i := range values {
@@ -41,7 +41,7 @@ func tableBatch(m *Model, random *rand.Rand) (params []float32, b Batch) {
 		}
 	}
 	for i := range b.Categories {
-		b.Categories[i] = random.Uint32N(places)
+		b.Categories[i] = random.Uint32N(indices)
 	}
 	for i := range b.Labels {
 		b.Labels[i] = random.Int32N(max(int32(m.NumClasses()), 1))

@@ -37,8 +37,8 @@ type Term struct {
 	// Function is "" for the value itself.
 	Function string
 	// Order is the order of day, month and year for a time function, if the fields are ambiguous.
-	Order datetime.Order
-	clock clock
+	Order  datetime.Order
+	parser timeParser
 	// Width is the interval width of "bin".
 	Width float64
 	// Borders are the ascending boundaries of "bucket".
@@ -92,7 +92,7 @@ func (t Term) TakesNames() bool {
 }
 
 // useEdition makes the term compare values by the rules of an edition.
-func (t *Term) follow(e edition.Edition) {
+func (t *Term) useEdition(e edition.Edition) {
 	t.equalValues = e.Has(edition.EqualValues) && t.Function != exactFunction
 	if t.Function == vocabularyFunction {
 		t.known = make([]uint64, len(t.Vocabulary))
@@ -239,7 +239,7 @@ func (t *Term) readVocabulary(text string, arguments []string) error {
 	if len(t.Vocabulary) == 0 {
 		return fmt.Errorf("%q needs a list of values, as in vocabulary(city, Rome, Oslo)", text)
 	}
-	t.follow(edition.First)
+	t.useEdition(edition.First)
 	return nil
 }
 

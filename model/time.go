@@ -13,7 +13,7 @@ import (
 var timeFunctions = []string{"minute", "hour", "day", "weekday", "month", "year", "dayofyear"}
 
 // timeParser configures how a term parses times.
-type clock struct {
+type timeParser struct {
 	everyForm bool           // see edition.Times; otherwise only timeLayouts are accepted
 	zone      *time.Location // zone to convert instants to; nil means UTC
 }
@@ -24,15 +24,15 @@ func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := clock{everyForm: s.Edition.Has(edition.Times)}
+	c := timeParser{everyForm: s.Edition.Has(edition.Times)}
 	if c.zone, err = datetime.Zone(s.Zone); err != nil {
 		return nil, err
 	}
 	for _, category := range categories {
-		s.tellOrders(category)
+		s.inheritDateOrders(category)
 		for i := range category.Terms {
-			category.Terms[i].clock = c
-			category.Terms[i].follow(s.Edition)
+			category.Terms[i].parser = c
+			category.Terms[i].useEdition(s.Edition)
 		}
 	}
 	return categories, nil
@@ -40,7 +40,7 @@ func (s Schema) ParseCategories(texts []string) ([]Category, error) {
 
 // inheritDateOrders gives a category's time functions the date order that the schema's categories use for the same
 // column, so that month(day) can stand for month(day, DMY).
-func (s Schema) tellOrders(category Category) {
+func (s Schema) inheritDateOrders(category Category) {
 	for i := range category.Terms {
 		term := &category.Terms[i]
 		if !term.TakesTimes() || term.Order != datetime.Plain {
@@ -75,7 +75,7 @@ func (t *Term) readOrder(text string, arguments []string) error {
 
 // readTime parses a field as wall-clock time in the term's zone.
 func (t *Term) readTime(field string) (time.Time, error) {
-	if !t.clock.everyForm {
+	if !t.parser.everyForm {
 		if at, ok := parseTime(field); ok {
 			return at, nil
 		}
@@ -85,10 +85,10 @@ func (t *Term) readTime(field string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	if t.clock.zone == nil {
+	if t.parser.zone == nil {
 		return at.In(time.UTC), nil
 	}
-	return at.In(t.clock.zone), nil
+	return at.In(t.parser.zone), nil
 }
 
 // timeLayouts are the formats that parseTime accepts, most common first. They belong to the first edition and must not

@@ -56,17 +56,17 @@ func isCommon(text string) bool {
 	}
 	if n < 8 {
 		first := text[0] | 0x20
-		return first != 't' && first != 'f' && marks(uint64(fourBytes(text))|uint64(fourBytes(text[n-4:]))<<32) == 0
+		return first != 't' && first != 'f' && specialBytes(uint64(fourBytes(text))|uint64(fourBytes(text[n-4:]))<<32) == 0
 	}
-	found := marks(eightBytes(text[n-8:]))
+	found := specialBytes(eightBytes(text[n-8:]))
 	for ; len(text) > 8; text = text[8:] {
-		found |= marks(eightBytes(text))
+		found |= specialBytes(eightBytes(text))
 	}
 	return found == 0
 }
 
 // specialBytes returns 0 if all eight bytes are ASCII and none is a point.
-func marks(eight uint64) uint64 {
+func specialBytes(eight uint64) uint64 {
 	const low, high = 0x0101010101010101, 0x8080808080808080
 	return (eight | ((eight ^ low*'.') - low)) & high
 }
