@@ -1,11 +1,12 @@
 // Package agent registers a machine as a node and runs the tasks that the leader places on it.
 //
-// The leader sends the whole list of tasks that the node shall run; the agent starts what is missing, ends what is no
-// longer wished, and tells what happened to each process. It decides nothing else: without a leader it keeps what it runs
-// and goes on asking for one, so the loss of the control plane stops no training step and no prediction. Serving processes, and the gateway of
-// the node, go on without the agent too: the next one finds them again.
+// The leader sends the node's desired tasks. The agent starts the missing ones, stops those that are no longer desired,
+// and reports the status of each process. It makes no other decisions: without a leader it keeps its tasks running and
+// retries the connection, so a control plane outage interrupts neither training nor serving. Serving processes and the
+// node's gateway also outlive the agent, and the next agent adopts them.
 //
-// Start with New and Agent.Run. Processes are started through a Launcher; Processes is the one for real ones.
+// Start with New and Agent.Run. The life cycle of one task is runner.run, which combines the packages below
+// agent/internal. Processes are started through a Launcher; ProcessLauncher starts real ones.
 package agent
 
 import (
@@ -38,52 +39,55 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// Config says what a node offers and what its tasks are told.
+// Config describes a node and the settings that it passes to its tasks.
 type Config struct {
 	// Node is the name of this machine in the cluster.
 	Node string
-	// Host is where the tasks of this node can be reached: a name or an address without port.
+	// Host is the host name or IP address, without a port, at which the node's tasks are reachable.
 	Host string
-	// Resources are shared among the tasks, see Detect.
+	// Resources is the capacity that the node offers to tasks; see DetectResources.
 	Resources *weirv1.Resources
-	// Keys say how to know the coordinators; tasks are told.
+	// Keys holds the certificate authority by which the agent's tasks authenticate the coordinators.
 	Keys *pki.Keyring
-	// Devices are given to one task at a time. Default: none, and tasks see all that there are.
+	// Devices are each allocated to one task at a time. Default: none, and tasks see all devices of the machine.
 	Devices []Device
-	// DeviceWarnings are those of FindGPUs, for 'weir doctor'.
+	// DeviceWarnings are the warnings from FindGPUs, which 'weir doctor' shows.
 	DeviceWarnings []string
-	// Labels are what steps ask for by "where", see NodeLabels.
+	// Labels are matched against a step's "where" selector; see NodeLabels.
 	Labels map[string]string
 	// Storage is the URL of the blob store that tasks open.
 	Storage string
-	// ServePorts are given to serving processes, see servePort; with Serving, the first one is that of the gateway. The zero value
-	// lets the system choose.
+	// ServePorts is the port range for serving processes; see servePort. If Serving is set, the first port is the
+	// gateway's. The zero value lets the OS choose.
 	ServePorts PortRange
-	// Serving is the folder of what outlives the agent: the gateway of the node, its routes, and serving processes. It belongs to this agent
-	// alone. Default: there is no gateway, and serving processes end with the agent.
+	// Serving is the state directory of the processes that outlive the agent: the gateway and the serving processes.
+	// Agents cannot share it. Default: there is no gateway, and serving processes exit with the agent.
 	Serving string
-	// Certificate returns the newest one of this node, for the gateway to show to callers from other machines. Default: it has none.
+	// Certificate returns the node's current certificate, which the gateway presents to remote clients. Default: none.
 	Certificate func() *tls.Certificate
-	// GatewayApart says that somebody else starts the gateway, with this folder and at the first of ServePorts.
+	// ExternalGateway means that another supervisor starts the gateway, with the Serving directory and on the first of
+	// ServePorts.
 	GatewayApart bool
-	// EndsAll lets gateway and serving processes end with Run all the same, but not with the death of the agent.
+	// StopServingOnExit stops the gateway and the serving processes when Run returns. They still survive a crash of the
+	// agent.
 	EndsAll bool
-	// WhileLocked is handed on to them as WEIR_WHILE_LOCKED: they end by themselves when nobody holds the lock on this file.
+	// WhileLocked is passed to those processes as WEIR_WHILE_LOCKED. They exit when no process holds the lock on this
+	// file.
 	WhileLocked string
-	// TaskPorts are those at which tasks listen for each other. The zero value lets the system choose.
+	// TaskPorts is the port range for connections between tasks. The zero value lets the OS choose.
 	TaskPorts PortRange
-	// Environment ("NAME=value") is handed on to tasks: whole to Weir's own, which may need credentials of the blob store;
-	// PATH, HOME, LANG and TZ to commands.
+	// Environment ("NAME=value") is the base environment of tasks. Weir's processes inherit it, since they may need
+	// blob store credentials. Commands get only PATH, HOME, LANG and TZ.
 	Environment []string
-	// Given names what commands get of it besides.
+	// PassVariables names further variables of Environment that commands inherit.
 	Given []string
-	// Directory is for the files of living tasks. Run empties it and kills the commands that an earlier agent, which was
-	// killed itself, left there. Default: a new one that Run deletes.
+	// Directory holds the files of running tasks. Run empties it and kills any processes that a crashed agent's
+	// commands left behind. Default: a temporary directory that Run deletes.
 	Directory string
-	// Cache is the folder for the tables of data sets, which all tasks share and which outlives them, and for the ports of models. Default:
-	// none, every task keeps its own tables in memory.
+	// Cache is a persistent directory that all tasks share. It holds cached dataset tables and files, and the ports of
+	// deployments. Default: none, and each task keeps its tables in memory.
 	Cache string
-	// CacheBytes is how much they may take. Default: half of the space that is free.
+	// CacheBytes limits the size of the cache. Default: half of the free disk space.
 	CacheBytes uint64
 	// LogLimitBytes bounds the stored log of each task of a run; its head and tail are kept. Default: no limit.
 	LogLimitBytes int64
@@ -95,21 +99,23 @@ type Config struct {
 	TaskLogLevel string
 	// TaskLogFormat is "text" or "json". Default "text".
 	TaskLogFormat string
-	// CPUClass and Numerics say what the kernels of this machine compute with, Version which Weir it runs.
+	// CPUClass and Numerics identify the node's compute kernels and floating-point arithmetic. Version is its Weir
+	// release.
 	CPUClass, Numerics, Version string
-	// UserIDs are given to runs, so that their programs are kept apart, see package account. Default: all are who the agent is.
+	// UserIDs is the range of per-run user ids, which isolate runs from each other; see package uid. Default: all tasks
+	// run as the agent's user.
 	UserIDs uid.Range
 	// NoSandbox keeps runs with their own user ids in the host's namespaces, see package sandbox.
 	NoSandbox bool
 	// Logger is for the agent's own log. Default: none.
 	Logger *slog.Logger
-	// Admit is called with every new leader before the node introduces itself, and keeps it away by an error. Default: it is not.
+	// Admit, if set, is called on each new stream before the node registers. An error aborts the connection attempt.
 	Admit func(ctx context.Context) error
-	// Engine gives machines to the tasks of this node, which then has none itself. Default: they run here.
+	// Engine is an external scheduler that runs the node's tasks. Default: tasks run on this machine.
 	Engine engine.Engine
-	// Registry takes the series of the agent itself; those of its tasks come from Agent.Gather. Default: none.
+	// Registry receives the agent's own metrics; Agent.Gather returns those of its tasks. Default: none.
 	Registry prometheus.Registerer
-	// Faults are planned for this process. Default: none.
+	// Faults is the fault injection plan for this process. Default: none.
 	Faults *fault.Plan
 }
 
@@ -126,55 +132,56 @@ func (c *Config) validate() error {
 	return errors.Join(c.ServePorts.Validate(), c.TaskPorts.Validate())
 }
 
-// Coordinators opens a stream to the leader. control.Client does so.
+// Coordinators opens streams to the leader. control.Client implements it.
 type Coordinators interface {
 	Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error)
-	// Addresses returns where coordinators are now, host:port, for the tasks.
+	// Addresses returns the current host:port addresses of the coordinators, which are passed to tasks.
 	Addresses() []string
 }
 
 // Agent runs the tasks of one node.
 type Agent struct {
-	runner       // its copies, parent and serving are set by Run
+	runner       // Run sets its files, forkServer and serving
 	coordinators Coordinators
-	connected    atomic.Bool // a leader answers
+	connected    atomic.Bool // a leader has responded on the current stream
 
 	dispatcher *dispatcher // nil if tasks run on this machine
 
-	// Set by Run if there is a folder for what outlives the agent.
+	// Run sets these if Config.Serving is set.
 	keeper  Keeper
 	gateway *gateway
 	routes  *routes
 
 	tasksEnded sync.WaitGroup
-	// Closed when all tasks have ended for good and only their exits are left to be told.
+	// drained is closed at shutdown, once all tasks have exited and only their exits remain to be reported.
 	leaving chan struct{}
-	// Holds a value while a status waits to be told.
+	// reportPending is signaled when there is something to send to the leader.
 	news chan struct{}
 
 	mu sync.Mutex // guards the fields below and the mutable ones of every task
-	// Living tasks, and ended ones until the leader has recorded their exit.
+	// tasks holds the running tasks, and exited ones until the leader has recorded their exit.
 	tasks map[string]*task
-	// Ids of the tasks that the leader wants to live, as its last orders on this stream say.
+	// desired is the set of task ids in the leader's latest desired state.
 	wished map[string]bool
-	// Ids of tasks whose status the leader has not heard on this stream.
+	// unreported is the set of tasks whose current status has not been sent on this stream.
 	untold map[string]bool
-	// Of a node that stands for an engine: what that could give, what the leader has heard of this, why tasks wait, and the ids of those for
-	// which the leader has not heard it on this stream.
+	// These are used with an engine: its current capacity, the capacity last reported, why each task is queued, and the
+	// tasks whose wait reason has not been sent on this stream.
 	room, toldRoom *engine.Room
 	reasons        map[string]string
 	waiting        map[string]bool
-	// What was found of files that the leader asked for on this stream, and has not been told.
+	// fileReplies are unsent replies to the leader's file queries on this stream.
 	seen []*weirv1.FilesSeen
-	// What was found out about this machine, and has not been told.
+	// diagnostics are unsent results of the leader's diagnostic requests.
 	examined []*weirv1.ExaminationAnswer
-	// The leader has not received the last result of the health probes on this stream.
+	// healthUnreported is set if the latest probe result has not been sent on this stream.
 	healthUnreported bool
-	// What the gateway has seen since the leader was told.
+	// load is the gateway's latest load report, or nil if it has been sent.
 	load *weirv1.ServingLoad
-	// Nothing is started any more. The leader has to hear of it before it hears of an exit, or it would start tasks here again.
+	// closing is set at shutdown, after which no task starts. The leader must learn of it before any exit, or it would
+	// place the replacement tasks on this node.
 	closing bool
-	// The leader has heard of that on this stream.
+	// goodbyeSent is set once the shutdown has been announced on this stream.
 	goodbye bool
 }
 
@@ -193,7 +200,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 	}
 	taskPorts := cfg.ServePorts
 	if _, ok := launcher.(Keeper); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
-		taskPorts.First++ // the one before is that of the gateway
+		taskPorts.First++ // the first port is the gateway's
 	}
 	ports, err := newPorts(taskPorts, cfg.Cache, canListen(cfg.Host))
 	if err != nil {
@@ -225,12 +232,12 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 	return a, nil
 }
 
-// Time for the last exits to reach the leader when the agent ends. Without them the leader learns of the end only from
-// the silence of the node.
+// finalReportTimeout bounds how long a stopping agent tries to report the last exits. Without those reports, the leader
+// notices the shutdown only when the node's lease expires.
 const farewellTimeout = time.Second
 
-// Run keeps the node in the cluster until ctx ends. Then it ends all tasks and returns when the last process is gone.
-// It may be called once.
+// Run keeps the node registered until ctx is canceled. It then stops the tasks that do not outlive the agent, and
+// returns when they have exited. It may be called once.
 func (a *Agent) Run(ctx context.Context) error {
 	if a.dispatcher != nil {
 		return a.runEngine(ctx)
@@ -259,24 +266,24 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.users.warn(a.logger)
 	a.isolateRuns()
-	defer a.keepParent()() // when no task is left
+	defer a.keepParent()() // runs after all tasks have exited
 
 	endCompany, err := a.openCompany()
 	if err != nil {
 		return fmt.Errorf("agent: %w", err)
 	}
-	defer a.serving.close() // when no task is left
+	defer a.serving.close() // runs after all tasks have exited
 	defer endCompany()
 	defer a.watchHealth()()
 
-	// The stream outlives ctx: it has to carry the exits of the tasks that end now.
+	// The stream outlives ctx, because it must carry the exits of the tasks that the shutdown stops.
 	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
 	defer disconnect()
 	var connection sync.WaitGroup
 	connection.Go(func() { a.keepConnected(connected) })
 
 	<-ctx.Done()
-	if a.cfg.EndsAll { // what the gateway has been asked is answered while there is somebody who can
+	if a.cfg.EndsAll { // drain the gateway while the serving processes are still running
 		endCompany()
 	}
 	a.endAll()
@@ -289,20 +296,21 @@ func (a *Agent) Run(ctx context.Context) error {
 	return nil
 }
 
-// openDirectory returns an empty directory, and what to do when it is no longer needed.
+// openDirectory returns an empty task directory and a function that cleans it up.
 func openDirectory(path string) (directory string, remove func(), err error) {
 	if path == "" {
 		path, err = os.MkdirTemp("", "weir-agent-")
-		return path, func() { _ = os.RemoveAll(path) }, err // of no use to anyone, and of no harm
+		return path, func() { _ = os.RemoveAll(path) }, err // best effort; leftovers are harmless
 	}
-	if path, err = filepath.Abs(path); err != nil { // commands run in folders of their own
+	if path, err = filepath.Abs(path); err != nil { // commands have other working directories
 		return "", nil, err
 	}
 	killStrays(path)
 	return path, func() {}, emptyDirectory(path)
 }
 
-// endAll says goodbye to the leader, asks every task to end that does not outlive the agent, and lets none begin.
+// stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others, and prevents new
+// ones from starting.
 func (a *Agent) endAll() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -316,7 +324,7 @@ func (a *Agent) endAll() {
 	}
 }
 
-// follow brings the node to the state that the leader wishes. Starting and ending go on in the background.
+// reconcile applies the leader's desired state. Tasks start and stop asynchronously.
 func (a *Agent) follow(order *weirv1.NodeOrder) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -332,7 +340,7 @@ func (a *Agent) follow(order *weirv1.NodeOrder) {
 	for _, spec := range order.GetTasks() {
 		id := spec.GetTaskId()
 		a.wished[id] = true
-		// A known id is never started again, even if its process has ended: a new try has a new id.
+		// A known id is never restarted, even if its process has exited: a replacement has a new id.
 		if a.tasks[id] == nil {
 			a.begin(spec)
 		}
@@ -361,7 +369,7 @@ func (a *Agent) follow(order *weirv1.NodeOrder) {
 	}
 }
 
-// tell notes a change of a task's status for the leader.
+// setStatus records a task's new status and queues it for the leader.
 func (a *Agent) tell(t *task, status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -372,13 +380,14 @@ func (a *Agent) tell(t *task, status *weirv1.TaskStatus) {
 	wake(a.news)
 }
 
-// hello introduces the node on a new stream, with everything that the leader may have missed.
+// hello returns the first report of a new stream. It registers the node and includes all state that the leader may have
+// missed.
 func (a *Agent) hello() *weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	clear(a.untold)
 	a.seen, a.examined = nil, nil
-	a.goodbye = a.closing && len(a.staying()) == 0 // else the leader has yet to hear who stays
+	a.goodbye = a.closing && len(a.staying()) == 0 // otherwise a goodbye must still list the tasks that keep running
 	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, Resizes: a.serving != nil, Node: &weirv1.Node{
 		Name:     a.cfg.Node,
 		Host:     a.cfg.Host,
@@ -402,7 +411,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	hello.Node.Labels = labels
 	for _, id := range slices.Sorted(maps.Keys(a.tasks)) {
 		status := a.tasks[id].status
-		if status == nil { // its process may live and have joined before it is told here
+		if status == nil { // its process may already be running and connected to the leader
 			status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_PLACED}
 		}
 		hello.Tasks = append(hello.Tasks, status)
@@ -410,7 +419,8 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}
 }
 
-// takeUntold returns what the leader has not heard yet, and counts it as told.
+// takeReports returns the queued reports and marks them as sent. Health and the goodbye precede task statuses, so that
+// the leader does not place a replacement task on this node (NH1).
 func (a *Agent) takeUntold() []*weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -20,8 +20,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestMain lets the test's own program play Weir's, which the agent starts with a role as its argument, and commands that
-// no system has.
+// TestMain lets the test binary stand in for the Weir binary, which the agent starts with a role as its argument, and
+// for a command that allocates too much memory.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 {
 		switch os.Args[1] {
@@ -60,7 +60,7 @@ func sleepUntilTerminated() {
 	<-terminated
 }
 
-// start runs an agent with real processes. stop ends it and waits for that; the end of the test does so too.
+// startAgent runs an agent with real processes. stop shuts it down and waits; the test's cleanup does so too.
 func start(t *testing.T, change func(*Config)) (l *leader, store *memory, stop func()) {
 	t.Helper()
 	return startWith(t, Processes{}, change)
@@ -117,7 +117,7 @@ func TestCommandLeavesOutputsAndLog(t *testing.T) {
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" || exit.GetOutputs()["s"] != `"x"` {
 		t.Errorf("exit = %v", exit)
 	}
-	log := store.texts(id) // complete when the exit is told
+	log := store.texts(id) // the log is complete once the exit is reported
 	for _, line := range []string{"stdout: out", "stderr: err", "stdout: COLOUR=red", "stdout: HOME=/h", "stdout: WEIR_RUN_ID=r", "stdout: WEIR_STEP=show", "stdout: PYTHONUNBUFFERED=1", "stdout: " + spec.Directory} {
 		if !slices.Contains(log, line) {
 			t.Errorf("the log lacks %q:\n%s", line, strings.Join(log, "\n"))
@@ -162,7 +162,7 @@ func TestExitIsToldInFull(t *testing.T) {
 	tests := []struct {
 		name    string
 		command []string
-		want    *weirv1.Exit // Message: a part of it
+		want    *weirv1.Exit // Message is matched as a substring
 	}{
 		{"code", []string{"sh", "-c", "exit 3"}, &weirv1.Exit{Code: 3}},
 		{"signal", []string{"sh", "-c", "kill -SEGV $$"}, &weirv1.Exit{Code: 139, Signal: "SIGSEGV"}},
@@ -193,10 +193,10 @@ func TestExitIsToldInFull(t *testing.T) {
 	}
 }
 
-// witness sees whether processes live that have opened its named pipe for writing.
+// pipeWatcher detects whether any process still has its FIFO open for writing.
 type witness struct {
 	path string
-	// opened is closed when the first one has written, gone when the last one has ended.
+	// opened is closed after the first write, and closed once the last writer has exited.
 	opened, gone chan struct{}
 }
 
@@ -235,7 +235,7 @@ func happens(t *testing.T, event <-chan struct{}, what string) {
 func TestNothingOutlivesItsTask(t *testing.T) {
 	l, _, stop := start(t, nil)
 	s, _ := l.accept(t)
-	// A child that would go on without its parent.
+	// This child would outlive its parent.
 	const child = `sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; `
 
 	w := newWitness(t)
@@ -243,29 +243,29 @@ func TestNothingOutlivesItsTask(t *testing.T) {
 	if exit := s.exit(t, "r/a/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
-	happens(t, w.gone, "the child of a command that ended lives on")
+	happens(t, w.gone, "the child of an exited command is still running")
 
 	w = newWitness(t)
 	s.order(t, nil, cmd("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
-	happens(t, w.opened, "the command does not start")
+	happens(t, w.opened, "the command did not start")
 	s.order(t, nil)
 	if exit := s.exit(t, "r/b/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetExit().GetSignal() != "SIGTERM" {
-		t.Errorf("exit of a task that is no longer wished = %v", exit)
+		t.Errorf("exit of a task that is no longer desired = %v", exit)
 	}
-	happens(t, w.gone, "the child of a command that was ended lives on")
+	happens(t, w.gone, "the child of a stopped command is still running")
 
 	w = newWitness(t)
 	s.order(t, nil, cmd("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
-	happens(t, w.opened, "the command does not start")
+	happens(t, w.opened, "the command did not start")
 	stop()
 	happens(t, w.gone, "the child of a command outlives the agent")
 	exit := s.exit(t, "r/c/1/command/0/1")
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !strings.Contains(exit.GetExit().GetMessage(), "agent") {
-		t.Errorf("exit at the end of the agent = %v", exit)
+		t.Errorf("exit at agent shutdown = %v", exit)
 	}
 }
 
-// A leader that hears of an exit first would start the task here again.
+// A leader that received the exit first would place the task on this node again.
 func TestGoodbyeComesBeforeTheExits(t *testing.T) {
 	l, _, stop := start(t, nil)
 	s, _ := l.accept(t)
@@ -308,7 +308,7 @@ func TestTasksLiveOnWithoutLeader(t *testing.T) {
 		}
 	}
 
-	// An exit is told until a leader confirms it, and the task never runs again.
+	// An exit is reported until a leader confirms it, and the task never runs again.
 	if err := syscall.Kill(int(pid[show.GetTaskId()]), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestTasksLiveOnWithoutLeader(t *testing.T) {
 	if status := hello.GetTasks()[0]; status.GetTaskId() != show.GetTaskId() || status.GetExit().GetSignal() != "SIGKILL" {
 		t.Errorf("unconfirmed exit in the hello = %v", status)
 	}
-	s.order(t, []string{show.GetTaskId()}, ps, show) // a confirmation may come with an order that is older
+	s.order(t, []string{show.GetTaskId()}, ps, show) // a confirmation may arrive with a stale desired state
 	s.order(t, nil, ps)
 	close(s.broken)
 	_, hello = l.accept(t)

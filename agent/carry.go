@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// After the end of a process, what it has left in its pipe is read whole, however slow the receiver is. Something else that holds the pipe
-// open gets lastOutputPause for each piece, and lastOutputBytes in all.
+// After a process exits, its pipe is drained completely, however slow the destination is. If another process keeps the
+// pipe open, each read waits at most drainReadTimeout, and at most maxDrainBytes are read.
 const (
 	lastOutputPause = 200 * time.Millisecond
 	lastOutputBytes = 4 << 20
 )
 
-// carry returns the end of a pipe for a process, which the caller closes once the process has it. All that arrives goes to a writer. wait is
-// called after the end of the process, and returns after the last write.
+// pipeTo returns the write end of a pipe whose contents are copied to a writer. The caller closes it once the child
+// process has inherited it. wait must be called after the process exits, and returns after the last write.
 func carry(to io.Writer) (end *os.File, wait func(), err error) {
 	from, end, err := os.Pipe()
 	if err != nil {
@@ -27,7 +27,7 @@ func carry(to io.Writer) (end *os.File, wait func(), err error) {
 	return end, carryFrom(from, to), nil
 }
 
-// carryFrom is carry for a file that is open already. It closes the file.
+// copyFrom is like pipeTo for a file that is already open. wait closes the file.
 func carryFrom(from *os.File, to io.Writer) (wait func()) {
 	var ended atomic.Bool
 	var carrying sync.WaitGroup
@@ -36,11 +36,11 @@ func carryFrom(from *os.File, to io.Writer) (wait func()) {
 		for left := lastOutputBytes; left > 0; {
 			last := ended.Load()
 			if last {
-				_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // Pipes and terminals have deadlines.
+				_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // pipes and terminals support deadlines
 			}
 			n, err := from.Read(buffer)
 			if n > 0 {
-				_, _ = to.Write(buffer[:n]) // A process is not held up because its receiver is gone.
+				_, _ = to.Write(buffer[:n]) // a failed destination must not block the process
 			}
 			if last {
 				left -= n
@@ -52,25 +52,26 @@ func carryFrom(from *os.File, to io.Writer) (wait func()) {
 	})
 	return func() {
 		ended.Store(true)
-		_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // as above
+		_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // pipes and terminals support deadlines
 		carrying.Wait()
 		closeAll(from)
 	}
 }
 
-// closeAll closes the files that are not nil. Nothing of theirs is buffered, so there is nothing to learn from an error.
+// closeAll closes the files that are not nil.
 func closeAll(files ...*os.File) {
 	for _, file := range files {
 		if file != nil {
-			_ = file.Close() // see above
+			_ = file.Close() // nothing is buffered, so no data can be lost
 		}
 	}
 }
 
-// outputFile is a file that a job writes to. A full pipe or a hung mount holds up the job, but does not keep a killed one from ending.
+// outputFile is an output file of a job. A full pipe or a hung mount blocks the job's writes, but cannot keep a killed
+// job from exiting.
 type outputFile struct {
 	file *os.File
-	// killed is closed when the job waits for the file no longer than outputDelay. stuck is set once it has waited in vain.
+	// Once killed is closed, operations time out after process.OutputDelay. stuck is set after the first timeout.
 	killed <-chan struct{}
 	stuck  atomic.Bool
 }
@@ -79,7 +80,7 @@ func (f *outputFile) Write(p []byte) (int, error) {
 	if f.stuck.Load() {
 		return 0, os.ErrDeadlineExceeded
 	}
-	piece := slices.Clone(p) // The write may outlast this call.
+	piece := slices.Clone(p) // the write may outlast this call
 	err := f.await(func() error {
 		_, err := f.file.Write(piece)
 		return err
@@ -90,17 +91,17 @@ func (f *outputFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// close does nothing for nil.
+// close closes the file. f may be nil.
 func (f *outputFile) close() {
 	if f != nil {
-		_ = f.await(f.file.Close) // Nothing is buffered.
+		_ = f.await(f.file.Close) // nothing is buffered
 	}
 }
 
-// await calls the system in a goroutine, and leaves that behind if it hangs after the job was killed.
+// await runs a blocking system call in a goroutine, which it abandons if the call hangs after the job was killed.
 func (f *outputFile) await(call func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- call() }() // ends when the system answers; for a pipe, with close
+	go func() { done <- call() }() // exits when the call returns; close unblocks a pipe
 	select {
 	case err := <-done:
 		return err
@@ -115,7 +116,7 @@ func (f *outputFile) await(call func() error) error {
 	}
 }
 
-// tee writes to a file and to the log. If the file takes no more, the log says so once.
+// tee writes to a file and to the task log. The first write error of the file is noted in the log.
 type tee struct {
 	file   io.Writer
 	log    io.Writer

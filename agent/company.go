@@ -12,8 +12,9 @@ import (
 	"github.com/weir-ml/weir/serve/feedback"
 )
 
-// openCompany takes over what earlier agents have left in the folder for it, and looks after the gateway. end lets the gateway go on, or
-// ends it if the agent is to end all.
+// startServing locks the serving directory, adopts the processes that earlier agents left running, and starts
+// supervising the gateway. stop ends the supervision. It leaves the gateway running unless Config.StopServingOnExit is
+// set.
 func (a *Agent) openCompany() (end func(), err error) {
 	keeper, ok := a.launcher.(Keeper)
 	if a.cfg.Serving == "" || !ok {
@@ -40,7 +41,7 @@ func (a *Agent) openCompany() (end func(), err error) {
 	return sync.OnceFunc(func() {
 		stop()
 		company.Wait()
-		if a.cfg.EndsAll || !a.routes.exist() { // A node that never joined has nothing to answer, and would only keep the address.
+		if a.cfg.EndsAll || !a.routes.exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
 			a.gateway.end()
 		} else {
 			a.gateway.leave()
@@ -48,7 +49,8 @@ func (a *Agent) openCompany() (end func(), err error) {
 	}), nil
 }
 
-// storeFeedback moves what gateways have learned of trials to the blob store, until ctx ends and then a last time.
+// uploadFeedback periodically moves the gateway's rollout feedback to the blob store, and a last time when ctx is
+// canceled.
 func (a *Agent) storeFeedback(ctx context.Context) {
 	const lastTry = 3 * time.Second
 	folder, level := filepath.Join(a.serving.path, feedback.Folder), slog.LevelWarn
@@ -67,19 +69,20 @@ func (a *Agent) storeFeedback(ctx context.Context) {
 			continue
 		}
 		a.logger.Log(ctx, level, "buffering rollout feedback locally until it can be stored", "error", err)
-		level = slog.LevelDebug // said once is enough
+		level = slog.LevelDebug // warn only once per outage
 	}
 }
 
-// takeLoad notes what the gateway has seen in the last second. The leader hears of it with the next heartbeat; what it misses is not
-// told again.
+// setLoad records the gateway's load over the last second, to be sent in place of the next heartbeat. A report that has
+// not been sent by then is dropped.
 func (a *Agent) takeLoad(load *weirv1.ServingLoad) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.load = load
 }
 
-// sign returns what the leader is told each second: the load of the gateway if there is one, else that the agent lives.
+// heartbeat returns the report that is sent every second: the gateway's load if there is a new one, or else a plain
+// heartbeat.
 func (a *Agent) sign() *weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,12 +17,12 @@ import (
 
 const (
 	heartbeatInterval = time.Second
-	// Pause before the next try to reach a leader: doubled after each failure, the first one again after a success.
+	// The reconnection backoff doubles after each failure and is reset by a success.
 	firstPause = 50 * time.Millisecond
 	maxPause   = time.Second
 )
 
-// keepConnected holds a stream to whoever leads, until ctx ends or the last exit has been told.
+// maintainStream keeps a stream open to the current leader until ctx is canceled or the last exit has been reported.
 func (a *Agent) keepConnected(ctx context.Context) {
 	pause := firstPause
 	var quiet complaint
@@ -45,10 +45,11 @@ func (a *Agent) keepConnected(ctx context.Context) {
 	}
 }
 
-// refusalInterval is how often an agent says that the coordinators refuse it: only a person can change that.
+// rejectionLogInterval is how often a rejection by the coordinators is logged. It repeats because only an operator can
+// fix it.
 const refusalInterval = time.Minute
 
-// complaint says why no leader answers: once, and a refusal again and again.
+// connectLogger rate-limits the logging of connection errors. An outage is logged once, a rejection periodically.
 type complaint struct {
 	said    bool
 	refused time.Time
@@ -74,7 +75,7 @@ func (c *complaint) say(logger *slog.Logger, err error) {
 	}
 }
 
-// converse opens one stream and uses it until it breaks. introduced is true if the leader answered on it.
+// runStream opens one stream and serves it until it fails. registered reports whether the leader responded on it.
 func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -91,7 +92,7 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 	if a.routes != nil {
 		a.routes.begin()
 	}
-	if err := stream.Send(a.hello()); err != nil && !errors.Is(err, io.EOF) { // the reason of an EOF comes from Recv
+	if err := stream.Send(a.hello()); err != nil && !errors.Is(err, io.EOF) { // Recv returns the cause of an EOF
 		return false, fmt.Errorf("register the node: %w", err)
 	}
 	a.cfg.Faults.At(fault.AgentJoined, fault.Whenever)
@@ -107,11 +108,11 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 				a.logger.Info("connected to the leader", "tasks", len(order.GetTasks()))
 			}
 			if question := order.GetFilesSought(); question != nil {
-				go a.look(question) // not waited for: a folder of another machine may hang, which must keep nobody from ending
+				go a.look(question) // not awaited: a hung network file system must not block shutdown
 				continue
 			}
 			if question := order.GetExamine(); question != nil {
-				go a.examine(ctx, question) // as above
+				go a.examine(ctx, question) // not awaited, for the same reason
 				continue
 			}
 			if news := order.GetRoutes(); news != nil {
@@ -119,7 +120,7 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 					continue
 				}
 				if err := a.routes.take(news); err != nil {
-					return err // on the next stream all of them come
+					return err // the next stream starts with the full table
 				}
 				continue
 			}
@@ -138,7 +139,7 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 	return introduced, err
 }
 
-// report sends changes and heartbeats until ctx ends or, when the agent ends, nothing is left to say.
+// sendReports sends changes and heartbeats until ctx is canceled or, at shutdown, everything has been sent.
 func (a *Agent) report(ctx context.Context, stream weirv1.NodeService_ConnectClient) error {
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
@@ -171,7 +172,7 @@ func (a *Agent) report(ctx context.Context, stream weirv1.NodeService_ConnectCli
 			}
 		}
 		if leaving {
-			return stream.CloseSend() // the leader ends the stream when it has read everything
+			return stream.CloseSend() // the leader closes the stream once it has read everything
 		}
 	}
 }

@@ -17,19 +17,20 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// copies keeps files from the blob store on this machine, so that they travel once. Each lies under its name in a folder that is called by
-// its digest. Whoever uses one holds a shared lock on that folder, so agents of one machine can share them. The least recently used ones go
-// when there is no more room. Commands never get the path of one: they would change what others read.
+// Cache is a node-local LRU cache of files from the blob store. Each entry is a directory named after the digest, which
+// contains the file under its own name. Readers hold a shared flock on that directory, so the agents of one machine can
+// share a cache. Commands get copies, never cache paths, because they could modify what others read.
 type copies struct {
 	folder string
-	// maxBytes is how much they may take together; 0 for half of the space that is free without them.
+	// MaxBytes limits the total size. 0 means half of the space that would be free without the cache.
 	maxBytes int64
 	objects  cas.Store
 
-	mu sync.Mutex // held while a copy is made: one after the other has the whole line
+	mu sync.Mutex // serializes downloads, so that each gets the full bandwidth
 }
 
-// take returns the path of a copy, which stays until release is called. Nobody may change it.
+// acquire returns the path of a cached file, and downloads the file if necessary. The entry is pinned until release is
+// called, and must not be modified.
 func (c *copies) take(ctx context.Context, f cas.File) (path string, release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,7 +39,7 @@ func (c *copies) take(ctx context.Context, f cas.File) (path string, release fun
 	if err != nil {
 		return "", nil, err
 	}
-	release = func() { _ = lock.Close() } // was only locked
+	release = func() { _ = lock.Close() } // only releases the lock
 	path = filepath.Join(folder, f.Name)
 	if !isIntact(path, f) {
 		if err := c.make(ctx, f, path); err != nil {
@@ -47,11 +48,11 @@ func (c *copies) take(ctx context.Context, f cas.File) (path string, release fun
 		}
 	}
 	now := time.Now()
-	_ = os.Chtimes(folder, now, now) // The order in which they were used matters for speed alone.
+	_ = os.Chtimes(folder, now, now) // LRU order affects only performance
 	return path, release, nil
 }
 
-// lock returns the folder of a copy with a shared lock on it.
+// lock creates and opens an entry's directory and takes a shared lock on it.
 func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
 	for {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
@@ -59,7 +60,7 @@ func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
 		}
 		file, err := os.Open(folder)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // It was removed in between.
+			continue // it was evicted in the meantime
 		}
 		if err != nil {
 			return nil, err
@@ -71,16 +72,16 @@ func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
 				return file, nil
 			}
 		}
-		_ = file.Close() // was only locked, if at all
+		_ = file.Close() // only releases the lock
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(10 * time.Millisecond): // somebody removes it
+		case <-time.After(10 * time.Millisecond): // another process is evicting the entry
 		}
 	}
 }
 
-// isIntact reports whether a copy is there, and nobody has written into it.
+// isIntact reports whether a cached file exists and is unmodified.
 func isIntact(path string, f cas.File) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.IsDir() != f.Folder {
@@ -101,6 +102,7 @@ func isIntact(path string, f cas.File) bool {
 	}) == nil
 }
 
+// download fetches a file into a temporary directory and renames it to path.
 func (c *copies) make(ctx context.Context, f cas.File, path string) error {
 	if err := c.makeRoom(f); err != nil {
 		return err
@@ -109,18 +111,18 @@ func (c *copies) make(ctx context.Context, f cas.File, path string) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(unfinished) // goes at the latest with the copy
+	defer os.RemoveAll(unfinished) // leftovers are evicted with the entry
 	made := filepath.Join(unfinished, f.Name)
 	if err := c.objects.Fetch(ctx, f, made); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(path); err != nil { // one that was changed
+	if err := os.RemoveAll(path); err != nil { // a modified copy
 		return err
 	}
 	return os.Rename(made, path)
 }
 
-// makeRoom removes copies that nobody uses, those first that were used longest ago, until another one fits.
+// evictFor evicts unpinned entries, least recently used first, until f fits.
 func (c *copies) makeRoom(f cas.File) error {
 	type entry struct {
 		path  string
@@ -140,7 +142,7 @@ func (c *copies) makeRoom(f cas.File) error {
 		}
 		e := entry{path: filepath.Join(c.folder, folder.Name()), used: info.ModTime()}
 		_ = filepath.WalkDir(e.path, func(_ string, found fs.DirEntry, err error) error {
-			if err == nil { // else it goes just now
+			if err == nil { // otherwise it is being deleted
 				if info, err := found.Info(); err == nil {
 					e.bytes += info.Size()
 				}
@@ -173,11 +175,12 @@ func (c *copies) makeRoom(f cas.File) error {
 	return nil
 }
 
+// removeUnused deletes an entry unless it is locked, and reports whether the entry is gone.
 func removeUnused(folder string) bool {
 	file, err := os.Open(folder)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	defer file.Close() // was only locked
+	defer file.Close() // only releases the lock
 	return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && os.RemoveAll(folder) == nil
 }

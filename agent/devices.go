@@ -15,24 +15,24 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// KindGPU is the kind of the devices that resources.gpus asks for.
+// KindGPU is the kind of the devices that resources.gpus requests.
 const KindGPU = "gpu"
 
-// Device is something of this machine that one task has at a time.
+// Device is an accelerator or other device that is allocated to one task at a time.
 type Device struct {
-	// Kind is KindGPU, or a name by which steps ask for it, such as "fpga".
+	// Kind is KindGPU, or the name by which steps request the device, such as "fpga".
 	Kind string `json:"kind"`
-	// ID is what programs know it by: the UUID of a GPU, or its number.
+	// ID identifies the device to programs: a GPU's UUID, or an index.
 	ID string `json:"id"`
-	// Model is the name of its maker for it; it may be empty.
+	// Model is the vendor's product name. It may be empty.
 	Model string `json:"model,omitempty"`
-	// AMD says that it is a GPU that programs find by the variables of ROCm.
+	// AMD is set for a GPU that is selected through ROCm's environment variables.
 	AMD bool `json:"amd,omitempty"`
 	// MIG is the profile of a MIG instance, such as "1g.5gb", or "mig" if that is unknown. It is empty for a whole GPU.
 	MIG string `json:"mig,omitempty"`
 }
 
-// offer adds devices to what a node offers.
+// SetCapacity sets the device counts in a node's capacity.
 func offer(r *weirv1.Resources, devices []Device) {
 	r.Gpus, r.Devices = 0, nil
 	for _, d := range devices {
@@ -47,22 +47,24 @@ func offer(r *weirv1.Resources, devices []Device) {
 	}
 }
 
-// devices knows who has which device of this machine. The leader counts, and this chooses: what a task had is given away again only when
-// its processes are gone, whatever the leader thinks. A nil one has nothing to give, and hides nothing.
+// Allocator assigns a machine's devices to tasks. The leader only counts devices; the Allocator picks them, and reuses
+// a device only after the processes of its previous owner have exited, whatever the leader's view (GA1). It is safe for
+// concurrent use. A nil Allocator allocates nothing and hides no devices.
 type devices struct {
 	all []Device
 
 	mu     sync.Mutex        // guards the fields below
-	grants map[string]*grant // by holder
-	freed  chan struct{}     // closed when somebody has given something back
+	grants map[string]*grant // by task id or round id
+	freed  chan struct{}     // closed and replaced whenever a grant is released
 }
 
-// grant is what a task has, or what the processes of a gang on this machine have together.
+// grant holds the devices of one task, or those that a gang's processes on this machine share.
 type grant struct {
 	devices []Device
 	users   int
 }
 
+// NewAllocator returns an allocator for the given devices, or nil if there are none.
 func newDevices(all []Device) *devices {
 	if len(all) == 0 {
 		return nil
@@ -70,7 +72,7 @@ func newDevices(all []Device) *devices {
 	return &devices{all: all, grants: make(map[string]*grant), freed: make(chan struct{})}
 }
 
-// take waits until what a task needs is free. It keeps it until release is called.
+// Acquire blocks until the devices that a task requests are free, and holds them until release is called.
 func (d *devices) take(ctx context.Context, spec *weirv1.TaskSpec) (found allotment, release func(), err error) {
 	needs := needsOf(spec.GetResources())
 	if d == nil || len(needs) == 0 {
@@ -106,7 +108,7 @@ func (d *devices) take(ctx context.Context, spec *weirv1.TaskSpec) (found allotm
 	}
 }
 
-// claim notes what a process has that an earlier agent has started.
+// Claim reserves the devices of a process that an earlier agent started.
 func (d *devices) claim(holder string, had []Device) (release func()) {
 	if d == nil || len(had) == 0 {
 		return func() {}
@@ -128,8 +130,8 @@ func (d *devices) release(holder string) {
 	}
 }
 
-// choose returns free devices for so many tasks with these needs, kind by kind and in the order of the machine; nil if there are not enough.
-// The caller holds d.mu.
+// pickFree returns free devices for the given number of tasks with these needs, grouped by kind and in machine order.
+// It returns nil if there are not enough. The caller holds d.mu.
 func (d *devices) choose(needs []need, tasks int) (found []Device) {
 	taken := make(map[string]bool)
 	for _, g := range d.grants {
@@ -152,7 +154,7 @@ func (d *devices) choose(needs []need, tasks int) (found []Device) {
 	return found
 }
 
-// need is how many devices of a kind a task has.
+// need is the number of devices of one kind that a task requests.
 type need struct {
 	kind  string
 	count int
@@ -171,7 +173,8 @@ func needsOf(r *weirv1.Resources) (needs []need) {
 	return needs
 }
 
-// roundOf returns what the ids of all processes have in common that begin together: run, step, attempt, role and incarnation.
+// RoundID returns the part of a task id that all processes of one round of a gang share: run, step, attempt, role and
+// incarnation.
 func roundOf(taskID string) string {
 	parts := strings.Split(taskID, "/")
 	if len(parts) != 6 {
@@ -180,18 +183,18 @@ func roundOf(taskID string) string {
 	return strings.Join(slices.Delete(parts, 4, 5), "/")
 }
 
-// allotment is what a process finds of the devices.
+// Allocation is the set of devices that one process can see.
 type allotment struct {
-	// managed says that the agent gives out devices, so whoever got none sees none.
+	// managed is set if the agent allocates devices, in which case a task without devices sees none.
 	managed bool
 	devices []Device
-	// shared says that the GPUs are those of all processes of the gang on this machine, in the order of their local ranks.
+	// Shared is set if Devices includes the GPUs of all the gang's processes on this machine, in local rank order.
 	shared bool
 }
 
-// choose takes the part of one process from what its gang has on this machine. With one GPU for each process all of them see all, and take that of
-// their LOCAL_RANK: so scripts for torch.distributed do it, and the libraries below need it to pass data from one GPU to the other.
-// MIG instances are never shared: CUDA would show every process the first one.
+// selectForRank selects one process's devices from its gang's grant. With one GPU per process, every process sees all
+// of them and picks one by LOCAL_RANK: torch.distributed scripts expect that, and peer-to-peer transfers between GPUs
+// require it. MIG instances are never shared, because CUDA would give every process the first one.
 func (a *allotment) choose(all []Device, needs []need, gang *weirv1.GangPlace) {
 	from, tasks := 0, max(int(gang.GetLocalSize()), 1)
 	for _, n := range needs {
@@ -209,7 +212,7 @@ func (a *allotment) choose(all []Device, needs []need, gang *weirv1.GangPlace) {
 
 func (d Device) isMIG() bool { return d.MIG != "" }
 
-// warning returns a line for the task's log if CUDA may hide some of its GPUs, or else nothing.
+// Warning returns a line for the task's log if CUDA may hide some of its GPUs, or else "".
 func (a allotment) warning() string {
 	gpus := slices.DeleteFunc(slices.Clone(a.devices), func(d Device) bool { return d.Kind != KindGPU })
 	if len(gpus) < 2 || !slices.ContainsFunc(gpus, Device.isMIG) {
@@ -218,11 +221,11 @@ func (a allotment) warning() string {
 	return fmt.Sprintf("weir: the %d GPUs of this task include MIG instances, and CUDA may expose only one of them to each process; "+"use one process per GPU, or select whole GPUs with the 'where.gpu' setting\n", len(gpus))
 }
 
-// gpuVariables say which GPUs a program sees: the first one is for NVIDIA's, the second one for AMD's.
+// GPUVariables select the GPUs that a program sees: the first for NVIDIA, the second for AMD.
 var gpuVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"}
 
-// in returns an environment with the variables by which programs find devices. One that has no GPUs of its own sees none, unless its step states the
-// variable.
+// Environment adds the variables that select the allocated devices to environment. A task without GPUs sees none,
+// unless its step sets the variable explicitly.
 func (a allotment) in(environment []string, spec *weirv1.TaskSpec) []string {
 	if !a.managed {
 		return environment
@@ -249,7 +252,7 @@ func (a allotment) in(environment []string, spec *weirv1.TaskSpec) []string {
 		}
 	}
 	if ids[gpuVariables[1]] != nil && ids[gpuVariables[1]][0] != "" {
-		delete(ids, gpuVariables[0]) // ROCm reads it, too, as numbers among those that the other one leaves
+		delete(ids, gpuVariables[0]) // ROCm also reads it, as indexes into the GPUs that its own variable selects
 	}
 	for name, values := range ids {
 		environment = append(environment, name+"="+strings.Join(values, ","))
@@ -257,12 +260,12 @@ func (a allotment) in(environment []string, spec *weirv1.TaskSpec) []string {
 	return environment
 }
 
-// has reports whether an environment sets a variable.
+// Has reports whether environment sets the named variable.
 func has(environment []string, name string) bool {
 	return slices.ContainsFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, name+"=") })
 }
 
-// keepDevices writes down what a process has that outlives the agent, before it begins.
+// saveDevices records the devices of a serving process for the next agent. It is called before the process starts.
 func (r residence) keepDevices(had []Device) error {
 	if len(had) == 0 {
 		return nil
@@ -274,7 +277,7 @@ func (r residence) keepDevices(had []Device) error {
 	return os.WriteFile(r.devices(), content, 0o600)
 }
 
-// hadDevices returns that; nothing if the process had none.
+// loadDevices returns the devices that saveDevices recorded, if any.
 func (r residence) hadDevices() (had []Device, err error) {
 	content, err := os.ReadFile(r.devices())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -286,7 +289,7 @@ func (r residence) hadDevices() (had []Device, err error) {
 	return had, err
 }
 
-// StatedDevices returns count devices of a kind whose driver tells nothing of them. Programs know them by their numbers.
+// Numbered returns count devices of a kind that cannot be discovered. Their ids are their indexes.
 func StatedDevices(kind string, count int) (stated []Device) {
 	for i := range count {
 		stated = append(stated, Device{Kind: kind, ID: strconv.Itoa(i)})
@@ -294,7 +297,7 @@ func StatedDevices(kind string, count int) (stated []Device) {
 	return stated
 }
 
-// ParseDevices reads how many devices of other kinds a node offers: "fpga=2".
+// Parse parses a declaration of devices other than GPUs, such as "fpga=2".
 func ParseDevices(text string) ([]Device, error) {
 	kind, number, _ := strings.Cut(text, "=")
 	count, err := strconv.Atoi(number)

@@ -18,7 +18,7 @@ func gpuSpec(id string, gpus uint32) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{TaskId: id, Resources: &weirv1.Resources{Gpus: gpus}}
 }
 
-// variables returns some variables of an environment, as "A=1 B=2".
+// variables returns the variables that have one of the prefixes, sorted and joined as "A=1 B=2".
 func variables(environment []string, prefixes ...string) string {
 	var found []string
 	for _, variable := range environment {
@@ -59,7 +59,7 @@ func TestNoDeviceIsGivenTwice(t *testing.T) {
 			}
 			mu.Unlock()
 			release()
-			release() // has no second effect
+			release() // release is idempotent
 		})
 	}
 	tasks.Wait()
@@ -70,16 +70,16 @@ func TestDevicesOfEarlierProcessesAreTaken(t *testing.T) {
 	release := d.claim("deployment/x/1/serve/0/1", StatedDevices(KindGPU, 1))
 	found, _, err := d.take(t.Context(), gpuSpec("a", 1))
 	if err != nil || found.devices[0].ID != "1" {
-		t.Fatalf("beside a process of an earlier agent: %v, %v", found.devices, err)
+		t.Fatalf("with one GPU claimed by an adopted process: %v, %v", found.devices, err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(errNotWished)
 	if _, _, err := d.take(ctx, gpuSpec("b", 1)); !errors.Is(err, errNotWished) {
-		t.Errorf("a task that is not wanted any more: %v", err)
+		t.Errorf("Acquire with a canceled context: %v", err)
 	}
 	release()
 	if found, _, err = d.take(t.Context(), gpuSpec("b", 1)); err != nil || found.devices[0].ID != "0" {
-		t.Errorf("after the end of that process: %v, %v", found.devices, err)
+		t.Errorf("after the adopted process has exited: %v, %v", found.devices, err)
 	}
 }
 
@@ -102,13 +102,13 @@ func TestProgramsSeeTheirDevicesAlone(t *testing.T) {
 	}{
 		{"none", many, gpuSpec("a", 0), "CUDA_VISIBLE_DEVICES=0,1", "CUDA_VISIBLE_DEVICES= ROCR_VISIBLE_DEVICES="},
 		{"two", many, gpuSpec("b", 2), "CUDA_VISIBLE_DEVICES=7", "CUDA_VISIBLE_DEVICES=0,1 ROCR_VISIBLE_DEVICES="},
-		{"what its step states", many, stated, "CUDA_VISIBLE_DEVICES=3", "CUDA_VISIBLE_DEVICES=3 ROCR_VISIBLE_DEVICES="},
+		{"set by the step", many, stated, "CUDA_VISIBLE_DEVICES=3", "CUDA_VISIBLE_DEVICES=3 ROCR_VISIBLE_DEVICES="},
 		{"another kind", many, fpga, "", "CUDA_VISIBLE_DEVICES= ROCR_VISIBLE_DEVICES= WEIR_DEVICES_FPGA=0"},
-		{"one of AMD", amd, gpuSpec("e", 1), "", "ROCR_VISIBLE_DEVICES=GPU-00ab"},
-		{"one each, which they choose by their rank", many, gang(1, 1), "", "CUDA_VISIBLE_DEVICES=0,1 ROCR_VISIBLE_DEVICES="},
+		{"AMD", amd, gpuSpec("e", 1), "", "ROCR_VISIBLE_DEVICES=GPU-00ab"},
+		{"one per rank, all visible", many, gang(1, 1), "", "CUDA_VISIBLE_DEVICES=0,1 ROCR_VISIBLE_DEVICES="},
 		{"two each", many, gang(1, 2), "", "CUDA_VISIBLE_DEVICES=2,3 ROCR_VISIBLE_DEVICES="},
-		{"a node that offers none hides none", nil, gpuSpec("f", 0), "CUDA_VISIBLE_DEVICES=0", "CUDA_VISIBLE_DEVICES=0"},
-		{"nor does it change what Slurm has chosen", nil, gpuSpec("g", 1), "CUDA_VISIBLE_DEVICES=5", "CUDA_VISIBLE_DEVICES=5"},
+		{"a node without devices hides none", nil, gpuSpec("f", 0), "CUDA_VISIBLE_DEVICES=0", "CUDA_VISIBLE_DEVICES=0"},
+		{"a node without devices keeps Slurm's selection", nil, gpuSpec("g", 1), "CUDA_VISIBLE_DEVICES=5", "CUDA_VISIBLE_DEVICES=5"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			found, _, err := newDevices(test.devices).take(t.Context(), test.spec)
@@ -144,7 +144,7 @@ func TestProcessesOfAGangShareWhatTheyHave(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, err := d.take(ctx, gpuSpec("y", 1)); err == nil {
-		t.Error("a GPU is given away that a process of the gang may still use")
+		t.Error("a GPU was reallocated while a process of the gang may still use it")
 	}
 	endSecond()
 	if _, _, err := d.take(t.Context(), gpuSpec("y", 2)); err != nil {
@@ -182,12 +182,12 @@ func TestFindsGPUsByTheFilesOfTheirDrivers(t *testing.T) {
 		label   string
 	}{
 		{"none", fstest.MapFS{}, "", false, "[]", ""},
-		{"two of NVIDIA", nvidia, "", false, "[GPU-aaaa GPU-bbbb]", "h100"},
+		{"two NVIDIA GPUs", nvidia, "", false, "[GPU-aaaa GPU-bbbb]", "h100"},
 		{"the agent may use the second one", nvidia, "1", true, "[GPU-bbbb]", "h100"},
-		{"by a part of its name", nvidia, "GPU-bb", true, "[GPU-bbbb]", "h100"},
+		{"selected by UUID prefix", nvidia, "GPU-bb", true, "[GPU-bbbb]", "h100"},
 		{"the agent may use none", nvidia, "", true, "[]", ""},
-		{"parts of one", divided, "", false, "[MIG-GPU-aaaa/1/0 MIG-GPU-aaaa/2/0 GPU-cccc]", ""},
-		{"of AMD", amd, "", false, "[GPU-0000000000000abc]", ""},
+		{"MIG instances", divided, "", false, "[MIG-GPU-aaaa/1/0 MIG-GPU-aaaa/2/0 GPU-cccc]", ""},
+		{"AMD", amd, "", false, "[GPU-0000000000000abc]", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			found, _ := FindGPUs(test.root, noSMI, test.visible, test.limited)
@@ -199,7 +199,7 @@ func TestFindsGPUsByTheFilesOfTheirDrivers(t *testing.T) {
 				t.Errorf("found %v, want %v", ids, test.want)
 			}
 			if label := NodeLabels("linux", "amd64", found)["gpu"]; label != test.label {
-				t.Errorf("the node is labelled gpu=%s, want %s", label, test.label)
+				t.Errorf("got label gpu=%s, want %s", label, test.label)
 			}
 		})
 	}
@@ -211,7 +211,7 @@ func TestGPUsHaveShortNames(t *testing.T) {
 		"NVIDIA GH200 480GB": "gh200", "GeForce GTX 1080 Ti": "gtx1080", "AMD Instinct MI300X": "mi300x", "NVIDIA TITAN V": "titanv", "": "",
 	} {
 		if got := gpuLabel(model); got != want {
-			t.Errorf("%q is called %q, want %q", model, got, want)
+			t.Errorf("gpuLabel(%q) = %q, want %q", model, got, want)
 		}
 	}
 }
@@ -219,6 +219,6 @@ func TestGPUsHaveShortNames(t *testing.T) {
 func TestCommandsComputeWithTheirCores(t *testing.T) {
 	got := variables(withThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
 	if got != "MKL_NUM_THREADS=9 OMP_NUM_THREADS=3" {
-		t.Errorf("a command with 2.5 cores has %s", got)
+		t.Errorf("environment for 2.5 CPUs = %s", got)
 	}
 }

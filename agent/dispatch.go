@@ -16,94 +16,99 @@ import (
 )
 
 const (
-	// gatherPause is how long a gang waits for more of its tasks: those that replace a lost gang come one after the other.
+	// gatherDelay is how long a gang's submission waits for more of its tasks. The replacements for a lost gang arrive
+	// one by one.
 	gatherPause = 500 * time.Millisecond
-	// enginePause is the time before something is tried again that an engine or the store did not do.
+	// RetryInterval is the delay before a failed call to the engine or the blob store is retried.
 	enginePause = 5 * time.Second
-	// maxSubmitPause bounds the exponential backoff between rejected submissions of a gang.
+	// maxSubmitBackoff bounds the exponential backoff between rejected submissions of a gang.
 	maxSubmitPause = 2 * time.Minute
-	// reportsEvery is the time between two looks at what tasks say. After a look that took long it is reportsShare times as long as that.
+	// pollInterval is the time between polls of the stored task statuses. After a slow poll, the delay is pollFactor
+	// times the poll's duration.
 	reportsEvery = time.Second
 	reportsShare = 10
-	// missingAfter is how long after it was submitted a task that the engine does not know counts as gone.
+	// missingAfter is how long after its submission a task that the engine does not list counts as lost.
 	missingAfter = 15 * time.Second
-	// successorWithin is how long the place of an ended task stays free for another one.
+	// replacementGrace is how long the slot of a finished task is kept for a replacement.
 	successorWithin = 5 * time.Second
-	// silentAfter is how long a task may have a machine and say nothing.
+	// silentAfter is how long a task may run on a machine without storing a status.
 	silentAfter = 10 * time.Minute
-	// wordsWithin is how long the end of a task waits for the engine's reason.
+	// reasonTimeout is how long the report of a task's exit waits for the engine's reason.
 	wordsWithin = 10 * time.Second
 )
 
-// dispatcher hands the tasks of this node to an engine, and finds out what becomes of them. What they say of themselves lies in the store; the
-// engine knows the rest. One goroutine, that of run, does all of it and alone changes what it knows of tasks.
+// Dispatcher submits a node's tasks to an engine and tracks them. Tasks write their own statuses to the blob store, and
+// the engine supplies the rest. The goroutine that calls Run owns the task state; other goroutines queue changes for it
+// under mu.
 type dispatcher struct {
 	engine engine.Engine
 	store  blob.Store
 	logger *slog.Logger
-	// reports is where tasks leave their statuses.
+	// statusRoot is the blob key prefix of the tasks' statuses.
 	reports string
 	order   func(spec *weirv1.TaskSpec) ([]byte, error)
-	// tell takes the statuses of tasks for the leader, and waits why they have no process yet.
+	// onStatus receives the statuses for the leader, and onWait the reason why a task has not started.
 	tell  func(*weirv1.TaskStatus)
 	waits func(taskID, reason string)
-	// led reports whether a leader talks to this agent. If not, another one of the same name may have given the engine tasks that are unknown here.
+	// hasLeader reports whether this agent is connected to a leader. If it is not, another agent with the same name may
+	// have submitted tasks that are unknown here.
 	led func() bool
 
-	news  chan struct{} // holds a value while there is something to do
+	news  chan struct{} // signaled when Run has work
 	calls sync.WaitGroup
-	// charges are the tasks that the engine has, or shall get.
+	// tasks holds the tasks that have been or will be submitted, by id.
 	charges map[string]*charge
-	// leaving are tasks whose end the leader has recorded, and when engine and store may forget them.
+	// cleanupAt holds, for each task whose exit the leader has recorded, when to remove it from the engine and the blob
+	// store.
 	leaving map[string]time.Time
-	// looked is when what tasks say was read last, and lookAgain when it is worth another look.
+	// polledAt is the start of the last successful status poll, and nextPoll is when the next is due.
 	looked, lookAgain time.Time
 
-	mu sync.Mutex // guards the fields below, which others fill and run empties
-	// taken are new tasks, and forgotten those whose end the leader has recorded.
+	mu sync.Mutex // guards the fields below, which other goroutines fill and Run drains
+	// added are new tasks, and forgotten are the ids of tasks whose exit the leader has recorded.
 	taken     []*charge
 	forgotten []string
-	// seen is all that the engine knew at seenAt; nil before it has answered.
+	// listed is the engine's task list as of listedAt; nil before its first response.
 	seen   map[string]engine.Seen
 	seenAt time.Time
-	// answers change what is known of tasks after a call of the engine.
+	// callbacks apply the results of asynchronous engine calls on Run's goroutine.
 	answers []func()
 }
 
-// charge is a task that an engine carries.
+// task is the dispatcher's state for one task.
 type charge struct {
 	spec *weirv1.TaskSpec
-	// ctx ends when the task shall.
+	// ctx is canceled when the task must stop.
 	ctx context.Context
-	// due is when it is submitted; zero if it was.
+	// due is when to submit the task; zero once it has been submitted.
 	due time.Time
-	// backoff is the pause that followed the last rejected submission.
+	// backoff is the delay that followed the last rejected submission.
 	backoff time.Duration
-	// calling is set while the engine is asked to take it.
+	// submitting is set while a Submit call for the task is in flight.
 	calling   bool
 	submitted time.Time
-	// placed is when it was seen to have a machine.
+	// placed is when the task was first seen on a machine.
 	placed time.Time
-	// removeAt is when the engine is asked to end it, again.
+	// removeAt is the earliest time for the next request to stop the task.
 	removeAt time.Time
-	// read is the key of the newest status, and status what it says.
+	// statusKey is the blob key of the latest status, which was read at readAt.
 	read   string
 	status *weirv1.TaskStatus
 	readAt time.Time
-	// gone is when the engine was first seen not to have it any more.
+	// gone is when the engine was first seen to have lost or finished the task.
 	gone time.Time
-	said string // why it waits
-	// ended is set when the leader was told of its end.
+	said string // as last reported
+	// ended is set once the task's exit has been reported.
 	ended bool
 }
 
-// gangOf names the gang of a task: run, step and attempt.
+// GangID returns the part of a task id that identifies its gang: run, step and attempt.
 func gangOf(taskID string) string {
 	parts := strings.SplitN(taskID, "/", 4)
 	return strings.Join(parts[:min(3, len(parts))], "/")
 }
 
-// take hands over a new task. The end of ctx ends it.
+// Add queues a new task for submission. Canceling ctx stops the task.
 func (d *dispatcher) take(ctx context.Context, spec *weirv1.TaskSpec) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -112,7 +117,7 @@ func (d *dispatcher) take(ctx context.Context, spec *weirv1.TaskSpec) {
 	wake(d.news)
 }
 
-// forget drops tasks whose end the leader has recorded.
+// Forget drops a task whose exit the leader has recorded.
 func (d *dispatcher) forget(taskID string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,7 +125,7 @@ func (d *dispatcher) forget(taskID string) {
 	wake(d.news)
 }
 
-// watch keeps what the engine knows current, until ctx ends.
+// Watch keeps the dispatcher's copy of the engine's task list current until ctx is canceled.
 func (d *dispatcher) watch(ctx context.Context) {
 	for said := false; ; {
 		err := d.engine.Watch(ctx, func(all []engine.Seen) {
@@ -149,7 +154,8 @@ func (d *dispatcher) watch(ctx context.Context) {
 	}
 }
 
-// find returns the tasks that an earlier agent has left to the engine, or whose end it has told nobody. It waits for engine and store.
+// Discover returns the ids of the tasks that an earlier agent left in the engine, or whose exit it did not report. It
+// blocks until Watch has the first task list.
 func (d *dispatcher) find(ctx context.Context) (ids []string, err error) {
 	for {
 		d.mu.Lock()
@@ -178,13 +184,13 @@ func (d *dispatcher) find(ctx context.Context) (ids []string, err error) {
 	return slices.Compact(ids), nil
 }
 
-// resume takes over a task that was found.
+// Adopt starts tracking a task that Discover returned. It must be called before Run.
 func (d *dispatcher) resume(ctx context.Context, spec *weirv1.TaskSpec) {
 	d.charges[spec.GetTaskId()] = &charge{spec: spec, ctx: ctx, submitted: time.Now()}
 	context.AfterFunc(ctx, func() { wake(d.news) })
 }
 
-// run works until ctx ends. The tasks go on.
+// Run submits, tracks and stops tasks until ctx is canceled. The tasks keep running after it returns.
 func (d *dispatcher) run(ctx context.Context) {
 	defer d.calls.Wait()
 	for {
@@ -201,7 +207,7 @@ func (d *dispatcher) run(ctx context.Context) {
 	}
 }
 
-// step does what is due, and returns when there is more.
+// step performs the work that is due and returns when to run again.
 func (d *dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 	next = now.Add(time.Minute)
 	sooner := func(at time.Time) {
@@ -238,7 +244,7 @@ func (d *dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 	return next
 }
 
-// busy reports whether a task may say something.
+// hasActiveTasks reports whether any submitted task may still store a status.
 func (d *dispatcher) busy() bool {
 	for _, c := range d.charges {
 		if !c.ended && c.due.IsZero() {
@@ -248,7 +254,8 @@ func (d *dispatcher) busy() bool {
 	return false
 }
 
-// catchUp takes over what others have left for run, and returns what the engine knew last, and when.
+// applyQueued applies the changes that other goroutines have queued. It returns the engine's latest task list and its
+// time.
 func (d *dispatcher) catchUp() (seen map[string]engine.Seen, seenAt time.Time) {
 	d.mu.Lock()
 	taken, forgotten, answers := d.taken, d.forgotten, d.answers
@@ -260,8 +267,8 @@ func (d *dispatcher) catchUp() (seen map[string]engine.Seen, seenAt time.Time) {
 	}
 	for _, c := range taken {
 		d.charges[c.spec.GetTaskId()] = c
-		delete(d.leaving, c.spec.GetTaskId()) // it was unknown here until now
-		for _, other := range d.charges {     // the gang is as late as the last of its tasks
+		delete(d.leaving, c.spec.GetTaskId()) // a poll may have taken it for a stray
+		for _, other := range d.charges {     // a gang is due when its last task is
 			if !other.due.IsZero() && gangOf(other.spec.GetTaskId()) == gangOf(c.spec.GetTaskId()) {
 				other.due = c.due
 			}

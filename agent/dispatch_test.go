@@ -17,17 +17,17 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// lender is an engine that starts tasks in the process of the test.
+// fakeEngine is an engine that runs tasks in the test process.
 type lender struct {
 	store blob.Store
 	place Place
-	// refuses is returned for gangs of this name.
+	// rejections has the error that Submit returns for each gang name.
 	refuses map[string]error
 
 	mu     sync.Mutex // guards the fields below
 	seen   map[string]engine.Seen
 	ends   map[string]context.CancelFunc
-	gangs  []string // each as the ids of its tasks
+	gangs  []string // the task ids of each submitted gang
 	news   chan struct{}
 	places sync.WaitGroup
 }
@@ -127,7 +127,7 @@ func (l *lender) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 	}
 }
 
-// startLent runs an agent whose tasks an engine carries. The next one with the same engine finds them again.
+// startEngineAgent runs an agent that submits its tasks to an engine.
 func startLent(t *testing.T, e engine.Engine, store blob.Store) (l *leader, stop func()) {
 	t.Helper()
 	l = newLeader()
@@ -148,7 +148,7 @@ func startLent(t *testing.T, e engine.Engine, store blob.Store) (l *leader, stop
 	return l, stop
 }
 
-// exits returns those of several tasks, in whatever order they come.
+// exits waits for the exits of several tasks, in any order.
 func (s *stream) exits(t *testing.T, ids ...string) map[string]*weirv1.TaskStatus {
 	t.Helper()
 	found := make(map[string]*weirv1.TaskStatus)
@@ -171,16 +171,16 @@ func TestEngineCarriesTasks(t *testing.T) {
 	}
 	const first, second = "r/pair/1/command/0/1", "r/pair/1/command/1/1"
 	s.order(t, nil, cmd(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
-	s.order(t, nil, cmd(first), cmd(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang comes in two orders
+	s.order(t, nil, cmd(first), cmd(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
 	exits := s.exits(t, first, second)
 	if exit := exits[first]; exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" {
-		t.Errorf("the first one ended with %v", exit)
+		t.Errorf("exit of the first task = %v", exit)
 	}
 	if exit := exits[second]; exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetExit().GetCode() != 3 || exit.GetExit().GetMessage() != "no luck" {
-		t.Errorf("the second one ended with %v", exit)
+		t.Errorf("exit of the second task = %v", exit)
 	}
 	if log, err := store.Get(t.Context(), "logs/"+first+"/00000001.jsonl", 1<<20); err != nil || !strings.Contains(string(log), `"m":"hi"`) {
-		t.Errorf("its log is %s, %v", log, err)
+		t.Errorf("log = %s, %v", log, err)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -198,12 +198,12 @@ func TestEngineSaysWhyTasksWaitOrFail(t *testing.T) {
 	const waits, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
 	s.order(t, nil, cmd(refused, "true"))
 	if exit := s.exit(t, refused).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
-		t.Errorf("one that was refused ended with %v", exit)
+		t.Errorf("exit of the rejected task = %v", exit)
 	}
 	s.order(t, nil, cmd(waits, "true"))
 	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waits })
 	if report.GetWaits().GetReason() != "the queue is long" {
-		t.Errorf("it waits because %q", report.GetWaits().GetReason())
+		t.Errorf("wait reason = %q", report.GetWaits().GetReason())
 	}
 	s.order(t, nil, cmd(waits, "true"), cmd(taken, "sleep", "1000"))
 	s.runs(t, taken)
@@ -212,7 +212,7 @@ func TestEngineSaysWhyTasksWaitOrFail(t *testing.T) {
 	e.mu.Unlock()
 	end()
 	if exit := s.exit(t, taken).GetExit(); !exit.GetWithNode() || !strings.HasPrefix(exit.GetMessage(), "was taken") {
-		t.Errorf("one whose machine was taken ended with %v", exit)
+		t.Errorf("exit of the task whose machine was reclaimed = %v", exit)
 	}
 }
 
@@ -229,11 +229,11 @@ func TestNextAgentFindsTheTasksOfAnEngine(t *testing.T) {
 	l, _ = startLent(t, e, store)
 	s, hello := l.accept(t)
 	if tasks := hello.GetTasks(); len(tasks) != 1 || tasks[0].GetTaskId() != id {
-		t.Fatalf("the next agent knows %v", tasks)
+		t.Fatalf("tasks in the next agent's hello = %v", tasks)
 	}
-	s.order(t, nil) // nobody wishes it any more
+	s.order(t, nil) // the task is no longer desired
 	if exit := s.exit(t, id); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
-		t.Errorf("it ended with %v", exit)
+		t.Errorf("exit = %v", exit)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestMachineWithoutRoomSaysSo(t *testing.T) {
 	const id = "r/work/1/command/0/1"
 	s.order(t, nil, cmd(id, "true"))
 	if exit := s.exit(t, id).GetExit(); exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "create the task directory") {
-		t.Errorf("it ended with %v", exit)
+		t.Errorf("exit = %v", exit)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestAgentWithoutLeaderLeavesTasksOfOthers(t *testing.T) {
 		d.step(t.Context(), now.Add(time.Minute))
 		d.calls.Wait()
 		if _, there := e.seen[unknown]; there == led {
-			t.Errorf("with a leader: %v; the engine still has a task that this agent does not know: %v", led, there)
+			t.Errorf("has leader = %v, but unknown task still in the engine = %v", led, there)
 		}
 	}
 }
@@ -279,7 +279,7 @@ func TestAgentWithoutLeaderLeavesTasksOfOthers(t *testing.T) {
 func TestSilenceOfAnEngineEndsNoTask(t *testing.T) {
 	submitted := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
-		answered time.Duration // after the task was submitted
+		answered time.Duration // time of the engine's last list, after the submission
 		lost     bool
 	}{{-time.Second, false}, {missingAfter, false}, {missingAfter + time.Second, true}} {
 		lost := false
@@ -290,10 +290,10 @@ func TestSilenceOfAnEngineEndsNoTask(t *testing.T) {
 		task := &charge{spec: cmd("r/work/1/command/0/1"), ctx: t.Context(), submitted: submitted}
 		for _, now := range []time.Time{submitted.Add(time.Hour), submitted.Add(2 * time.Hour)} {
 			d.judge(task, engine.Seen{}, false, submitted.Add(c.answered), now)
-			d.looked = now.Add(time.Second) // and the task has said nothing
+			d.looked = now.Add(time.Second) // the poll found no status
 		}
 		if lost != c.lost {
-			t.Errorf("the engine did not know it %v after it was submitted, and it is lost: %v", c.answered, lost)
+			t.Errorf("task missing from the list %v after submission: lost = %v", c.answered, lost)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// newDispatcher lets an engine carry the tasks of this agent.
+// newDispatcher returns a dispatcher that runs this agent's tasks on an engine.
 func (a *Agent) newDispatcher(e engine.Engine) *dispatcher {
 	root := reportsRoot(a.cfg.Node)
 	return &dispatcher{
@@ -29,7 +29,7 @@ func (a *Agent) newDispatcher(e engine.Engine) *dispatcher {
 	}
 }
 
-// tellDistant notes what became of a task that the engine has.
+// setEngineStatus records the status of a task that runs on the engine.
 func (a *Agent) tellDistant(status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	t := a.tasks[status.GetTaskId()]
@@ -42,6 +42,7 @@ func (a *Agent) tellDistant(status *weirv1.TaskStatus) {
 	}
 }
 
+// setWaitReason queues a report of why a task is waiting in the engine. An empty reason clears it.
 func (a *Agent) tellWaiting(taskID, reason string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -52,10 +53,11 @@ func (a *Agent) tellWaiting(taskID, reason string) {
 	wake(a.news)
 }
 
-// roomEvery is how often an engine is asked for its room.
+// capacityInterval is how often the engine's capacity is polled.
 const roomEvery = 30 * time.Second
 
-// runEngine is Run for a node that stands for the machines of an engine. No task ends with it: the next agent finds all of them.
+// runEngine implements Run for a node that represents an engine. It stops no task when it returns; the next agent
+// adopts them all.
 func (a *Agent) runEngine(ctx context.Context) error {
 	connected, disconnect := context.WithCancel(ctx)
 	defer disconnect()
@@ -88,7 +90,7 @@ func (a *Agent) runEngine(ctx context.Context) error {
 	return nil
 }
 
-// findAgain takes over a task of an earlier agent. The caller holds a.mu.
+// adoptEngineTask adopts a task that an earlier agent submitted. The caller holds a.mu.
 func (a *Agent) findAgain(id string) {
 	spec := &weirv1.TaskSpec{TaskId: id}
 	if parts := strings.Split(id, "/"); len(parts) == 6 {
@@ -100,8 +102,8 @@ func (a *Agent) findAgain(id string) {
 	a.logger.Info("reattached to task", "task", id)
 }
 
-// askRoom learns what the engine could give, and returns false when ctx has ended. If it is not what the leader knows, the node introduces
-// itself again.
+// refreshCapacity fetches the engine's capacity, with retries, and returns false if ctx is canceled. A change makes the
+// node register again.
 func (a *Agent) askRoom(ctx context.Context) bool {
 	for said := false; ; {
 		room, err := a.dispatcher.engine.Room(ctx)
@@ -129,24 +131,24 @@ func (a *Agent) askRoom(ctx context.Context) bool {
 	}
 }
 
-// introduceEngine adds what the engine could give. The caller holds a.mu.
+// addEngineInfo adds the engine's capacity and labels to hello. The caller holds a.mu.
 func (a *Agent) introduceEngine(hello *weirv1.NodeHello) {
 	hello.Node.Capacity = a.room.Capacity
-	hello.LooksForFiles = false // what is here may not be there
+	hello.LooksForFiles = false // the engine's machines may have other files than this one
 	hello.Node.Engine, hello.Node.Largest = a.dispatcher.engine.Name(), a.room.Largest
 	hello.Node.Labels = make(map[string]string)
 	maps.Copy(hello.Node.Labels, a.room.Labels)
-	maps.Copy(hello.Node.Labels, a.cfg.Labels) // what people state wins
+	maps.Copy(hello.Node.Labels, a.cfg.Labels) // configured labels take precedence
 	a.toldRoom = a.room
 	for id := range a.reasons {
 		a.waiting[id] = true
 	}
 }
 
-// errNewRoom ends a stream on which the leader has heard of another room.
+// errCapacityChanged ends a stream whose hello has an outdated capacity.
 var errNewRoom = errors.New("the engine's capacity changed")
 
-// checkRoom returns errNewRoom if the node has to introduce itself again.
+// checkCapacity returns errCapacityChanged if the node must register again.
 func (a *Agent) checkRoom() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -156,7 +158,7 @@ func (a *Agent) checkRoom() error {
 	return nil
 }
 
-// capacity is what this node offers to tasks.
+// capacity returns the resources that this node offers to tasks.
 func (a *Agent) capacity() *weirv1.Resources {
 	a.mu.Lock()
 	defer a.mu.Unlock()

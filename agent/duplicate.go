@@ -10,14 +10,14 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// duplicate copies a file or folder from the store to a path where nothing is. Whoever writes into one of them changes nothing of the other.
-// File systems that can do so, such as XFS and Btrfs, let both share their blocks: io.Copy asks for that.
+// copyTree copies a cached file or directory to a path that does not exist. The copy is independent of the original. On
+// file systems with reflinks, such as XFS and Btrfs, io.Copy makes the two share their blocks.
 func duplicate(from, to string) error {
 	type permission struct {
 		path string
 		mode fs.FileMode
 	}
-	var folders []permission // get theirs last: it may forbid to write into them
+	var folders []permission // applied last, since a mode may forbid writing
 	err := filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -51,12 +51,13 @@ func duplicate(from, to string) error {
 	return err
 }
 
+// CopyFile copies a regular file to a new file with the given mode and the modification time cas.ArchiveTime.
 func duplicateFile(from, to string, mode fs.FileMode) error {
 	source, err := os.Open(from)
 	if err != nil {
 		return err
 	}
-	defer source.Close() // was only read
+	defer source.Close()
 	file, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -12,10 +12,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/enroll"
 )
 
-// openTime is how long a door of this machine stays open for others that try to reach it.
+// probeListenTime is how long the node listens for connectivity probes from other machines.
 const openTime = 30 * time.Second
 
-// examine looks at this machine, or at the ways to others, and tells the leader.
+// diagnose serves a request of 'weir doctor --cluster'. It either probes the connectivity to other machines or checks
+// this one, and queues the result for the leader.
 func (a *Agent) examine(ctx context.Context, question *weirv1.Examination) {
 	answer := &weirv1.ExaminationAnswer{Number: question.GetNumber()}
 	if len(question.GetKnock()) > 0 {

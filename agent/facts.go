@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// read returns the trimmed content of a small file, or nothing if it cannot be read.
+// Read returns the trimmed contents of a small file, or "" if it cannot be read.
 func read(root fs.FS, name string) string {
 	content, _ := fs.ReadFile(root, name)
 	return string(bytes.TrimSpace(content))
 }
 
-// field returns the number after a name in a file with a name and a number on each line.
+// Field returns the number that follows name in a file of "name number" lines.
 func field(root fs.FS, file, name string) (uint64, error) {
 	content, err := fs.ReadFile(root, file)
 	if err != nil {

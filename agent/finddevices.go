@@ -16,10 +16,9 @@ var deviceKind = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
 })
 
-// FindGPUs returns the GPUs of this machine, by what their drivers say in files: no library of theirs is needed. visible is the value of
-// CUDA_VISIBLE_DEVICES with which the agent was started, if there is one: it offers no others.
-// list is ListNVIDIA; it is called only if the files are not enough. The warnings name GPUs that are left out or may
-// not work.
+// FindGPUs discovers the machine's GPUs from their drivers' files, without vendor libraries. If limited is set, visible
+// is the agent's CUDA_VISIBLE_DEVICES, and only those GPUs are returned. list is normally ListNVIDIA, and is called
+// only if the files are insufficient. The warnings name GPUs that are omitted or may not work.
 func FindGPUs(root fs.FS, list func() (string, error), visible string, limited bool) (found []Device, warnings []string) {
 	found, warnings = findNVIDIA(root, list)
 	found = append(found, findAMD(root)...)
@@ -46,7 +45,7 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, limited b
 	return chosen, warnings
 }
 
-// findAMD reads the nodes of /sys/class/kfd/kfd/topology: those with SIMD units are GPUs.
+// findAMD returns the GPUs in /sys/class/kfd/kfd/topology, which are the nodes with SIMD units.
 func findAMD(root fs.FS) (found []Device) {
 	const topology = "sys/class/kfd/kfd/topology/nodes"
 	entries, _ := fs.ReadDir(root, topology)
@@ -67,11 +66,11 @@ func findAMD(root fs.FS) (found []Device) {
 	return found
 }
 
-// makers are words that the names of GPUs begin with, and that nobody writes who asks for one.
+// brandWords are the vendor and brand names that are dropped from a GPU's label.
 var makers = []string{"nvidia", "amd", "tesla", "quadro", "geforce", "radeon", "instinct", "graphics", "device"}
 
-// gpuLabel returns a short name for a model: "h100" for "NVIDIA H100 80GB HBM3", "v100" for "Tesla V100-SXM2-16GB", "rtx4090" for "NVIDIA GeForce
-// RTX 4090"; "" if there is none.
+// gpuLabel returns a short name for a GPU model, or "": "h100" for "NVIDIA H100 80GB HBM3", "v100" for "Tesla
+// V100-SXM2-16GB", "rtx4090" for "NVIDIA GeForce RTX 4090".
 func gpuLabel(model string) string {
 	words := strings.FieldsFunc(strings.ToLower(model), func(r rune) bool { return r == ' ' || r == '-' || r == '_' || r == '/' })
 	words = slices.DeleteFunc(words, func(word string) bool { return slices.Contains(makers, word) })
@@ -84,7 +83,8 @@ func gpuLabel(model string) string {
 	return words[0] + words[1] // RTX 4090, TITAN V
 }
 
-// NodeLabels returns the labels that a machine has by itself: its system, and the model of its GPUs if all are alike.
+// NodeLabels returns a machine's automatic labels: its OS, its architecture, and its GPU model if all its GPUs are the
+// same.
 func NodeLabels(system, architecture string, devices []Device) map[string]string {
 	labels := map[string]string{"os": system, "arch": architecture}
 	gpu, mixed := "", false
@@ -93,7 +93,7 @@ func NodeLabels(system, architecture string, devices []Device) map[string]string
 			continue
 		}
 		label := gpuLabel(d.Model)
-		if label != "" && d.isMIG() { // A step that asks for the model expects the whole GPU.
+		if label != "" && d.isMIG() { // A step that selects the model expects a whole GPU.
 			label += "-" + d.MIG
 		}
 		mixed = mixed || gpu != "" && label != gpu

@@ -12,15 +12,16 @@ import (
 	"time"
 )
 
-// maxNamed is how many forgotten files a note names.
+// maxListedFiles is how many deleted files a note lists by name.
 const maxNamed = 3
 
-// forgotten returns what a person should know of files that go with the folder of the command: those that outputs name, or else all, if the
-// command hands none on. It is a list of sentences as JSON, or nil.
+// deletionNotes returns the output "notes", a JSON list of strings, extended by warnings about files that are deleted
+// with the work directory. These are the files that an output refers to or, if the step declares no files, all that the
+// command wrote. It returns nil if there is nothing to add.
 func (w *workplace) forgotten(values map[string]string) json.RawMessage {
 	var notes []string
 	if values["notes"] != "" && json.Unmarshal([]byte(values["notes"]), &notes) != nil {
-		return nil // The command means something else by this name.
+		return nil // the command uses this output for something else
 	}
 	told := len(notes)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -57,23 +58,24 @@ func (w *workplace) forgotten(values map[string]string) json.RawMessage {
 	}
 	encoded, err := json.Marshal(notes)
 	if err != nil {
-		return nil // texts always marshal
+		return nil // strings always marshal
 	}
 	return encoded
 }
 
-// stamp tells whether a file was written to.
+// fileStamp detects whether a file was modified.
 type stamp struct {
 	size    int64
 	written time.Time
 }
 
-// stamps returns the files of a folder by their paths in it, without what programs keep for themselves.
+// stampFiles returns the stamps of the files below dir by relative path. It skips hidden files and Python's bytecode
+// cache.
 func stamps(folder string) map[string]stamp {
 	found := make(map[string]stamp)
 	_ = filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
 		switch {
-		case err != nil || path == folder: // What cannot be read is not missed either.
+		case err != nil || path == folder: // unreadable files are not reported
 			return nil
 		case entry.IsDir() && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__"):
 			return fs.SkipDir
@@ -89,7 +91,7 @@ func stamps(folder string) map[string]stamp {
 	return found
 }
 
-// left returns what the command has written into its folder.
+// writtenFiles returns the files that the command created or modified in its working directory.
 func (w *workplace) left() (names []string) {
 	if w.folder == "" {
 		return nil

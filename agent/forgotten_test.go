@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A command may count on its folder, as one of the first release could: then it must hear that the folder is gone.
+// A command written for the first release may expect its directory to persist, so the user must be warned that it is
+// deleted.
 func TestFilesThatNobodyHandsOnAreNamed(t *testing.T) {
 	a := newFurnisher(t)
 	for _, c := range []struct {

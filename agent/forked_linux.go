@@ -8,21 +8,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forkedPrograms are the programs of a task that were forked from a process outside of it, with the CPU time that each took when it was last
-// seen, in ticks.
+// forkedPrograms tracks the programs that the fork server started for a task. They are not descendants of the task's
+// process. It maps each PID to its CPU time, in clock ticks, at the last sample.
 type forkedPrograms map[int]uint64
 
-// ticksPerSecond is what Linux tells programs on all machines.
+// ticksPerSecond is USER_HZ, which Linux fixes at 100.
 const ticksPerSecond = 100
 
-// look returns how much memory those in a process group have for themselves. What they share with the process that they were forked from
-// belongs to nobody. Either number may be 0.
+// sample records the CPU time of the children of parent that are in the process group, and returns their private memory
+// in bytes. Memory inherited from the fork server is not charged. parent is 0 if there is no fork server.
 func (f forkedPrograms) look(parent, group int) (bytesUsed uint64) {
 	if parent == 0 {
 		return 0
 	}
-	var children []byte                                                 // Each belongs to the thread that forked it.
-	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(parent) + "/task") // nothing after its end, here and below
+	var children []byte                                                 // the kernel lists children per thread
+	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(parent) + "/task") // empty after the process exits, here and below
 	for _, thread := range threads {
 		of, _ := os.ReadFile("/proc/" + strconv.Itoa(parent) + "/task/" + thread.Name() + "/children")
 		children = append(append(children, of...), ' ')
@@ -48,7 +48,7 @@ func (f forkedPrograms) look(parent, group int) (bytesUsed uint64) {
 	return bytesUsed
 }
 
-// seconds is the CPU time of all that were seen.
+// cpuSeconds returns the total CPU time of all programs that were ever sampled.
 func (f forkedPrograms) seconds() float64 {
 	var sum uint64
 	for _, t := range f {
@@ -57,10 +57,10 @@ func (f forkedPrograms) seconds() float64 {
 	return float64(sum) / ticksPerSecond
 }
 
-// ticks returns the CPU time of a process.
+// cpuTicks returns the user and system CPU time of a process.
 func ticks(pid int) uint64 {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // from the state on, the third one
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // starts at field 3, the state
 	if len(fields) < 13 {
 		return 0
 	}

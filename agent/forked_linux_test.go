@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Programs that are forked elsewhere count for the task in whose process group they are, and for no other.
+// Programs from the fork server are charged only to the task whose process group they are in.
 func TestForkedProgramsCountForTheirTask(t *testing.T) {
 	command := exec.Command("sh", "-c", "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; echo done; read end")
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -30,13 +30,13 @@ func TestForkedProgramsCountForTheirTask(t *testing.T) {
 	mine.look(os.Getpid(), command.Process.Pid)
 	others.look(os.Getpid(), command.Process.Pid+1)
 	if mine.seconds() <= 0 || others.seconds() != 0 {
-		t.Errorf("%g s count for its task, and %g s for another one", mine.seconds(), others.seconds())
+		t.Errorf("charged %g s to its task and %g s to another", mine.seconds(), others.seconds())
 	}
 	if err := input.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_ = command.Wait() // The shell has read nothing.
+	_ = command.Wait() // the shell's read fails at EOF
 	if took := command.ProcessState.UserTime() + command.ProcessState.SystemTime(); mine.seconds() > took.Seconds()+0.02 {
-		t.Errorf("%g s count, and it took %s", mine.seconds(), took)
+		t.Errorf("charged %g s, but the program used %s", mine.seconds(), took)
 	}
 }

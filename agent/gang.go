@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// firstLook and lastLook are the pauses between two looks for the address of a gang.
+	// minPollInterval and maxPollInterval bound the backoff between polls for an address.
 	firstLook, lastLook = 20 * time.Millisecond, time.Second
-	// maxAddressBytes is more than an address has.
+	// maxAddressBytes bounds the size of a stored address.
 	maxAddressBytes = 1 << 10
 )
 
-// meet tells the process of a gang of commands with whom it runs, in the variables that libraries look for. Process 0 gets a port to listen
-// on, and the others find its address in the store: so machines need to know nothing of each other, whoever starts the processes there.
-// stated is the environment that the process has so far.
+// Join performs the rendezvous for one process of a command gang, and returns the variables that distributed training
+// libraries expect. Rank 0 picks a port and publishes its address; the other ranks wait for it. shared is
+// device.Allocation.Shared, and base is the process's environment so far.
 func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool, stated []string) (environment []string, err error) {
 	gang := spec.GetGang()
-	if gang == nil || spec.GetJob() != nil { // The nodes of a job meet by themselves.
+	if gang == nil || spec.GetJob() != nil { // The nodes of a Slurm job exchange addresses in package job.
 		return nil, nil
 	}
 	key := addressKey(spec.GetTaskId())
@@ -52,12 +52,13 @@ func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool, s
 	return append(environment, interfaceEnvironment(interfaceOf(r.cfg.Host), stated, read(os.DirFS("/"), "etc/nccl.conf"))...), nil
 }
 
-// addressKey is where process 0 leaves its address for those that begin with it. It goes with the checkpoints of the run.
+// AddressKey returns the blob key at which rank 0 publishes its address for its round. The object is deleted with the
+// run's checkpoints.
 func addressKey(taskID string) string {
 	return "checkpoints/" + roundOf(taskID) + ".address"
 }
 
-// findAddress waits until process 0 has an address.
+// AwaitAddress polls the blob store until an address is published at key.
 func (r *runner) findAddress(ctx context.Context, key string) (string, error) {
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
 		content, err := r.store.Get(ctx, key, maxAddressBytes)
@@ -75,8 +76,8 @@ func (r *runner) findAddress(ctx context.Context, key string) (string, error) {
 	}
 }
 
-// gangEnvironment returns the variables of a process: those of torch.distributed, by which DeepSpeed, Accelerate and Lightning go, too; the defaults of
-// torchrun, for which each process is a node; and those of JAX.
+// gangEnvironment returns a process's rank variables: those of torch.distributed, which DeepSpeed, Accelerate and
+// Lightning also use; the defaults of torchrun, which treats each process as a node; and those of JAX.
 func gangEnvironment(gang *weirv1.GangPlace, host, port string, gpus uint32, shared bool) []string {
 	number := func(n uint32) string { return strconv.FormatUint(uint64(n), 10) }
 	rank, size, local := number(gang.GetRank()), number(gang.GetSize()), number(gang.GetLocalRank())
@@ -90,7 +91,7 @@ func gangEnvironment(gang *weirv1.GangPlace, host, port string, gpus uint32, sha
 	if gpus > 1 {
 		environment = append(environment, "PET_NPROC_PER_NODE="+number(gpus))
 	}
-	if shared { // JAX would take all GPUs that it sees.
+	if shared { // JAX would otherwise use every visible GPU.
 		environment = append(environment, "JAX_LOCAL_DEVICE_IDS="+local)
 	}
 	return environment
@@ -113,7 +114,7 @@ func elasticEnvironment(spec *weirv1.TaskSpec) []string {
 
 // interfaceEnvironment points the communication libraries to the network interface of this node. By default Gloo uses
 // the address of the host name, which is often a loopback address, and NCCL the first interface, which may be a bridge.
-// A choice in the stated environment or in the text of /etc/nccl.conf takes precedence.
+// A choice in the base environment or in ncclConf, the contents of /etc/nccl.conf, takes precedence.
 func interfaceEnvironment(device string, stated []string, ncclConf string) (environment []string) {
 	if device == "" {
 		return nil
@@ -130,13 +131,13 @@ func interfaceEnvironment(device string, stated []string, ncclConf string) (envi
 	return environment
 }
 
-// interfaceOf returns the name of the network interface with the address of this node, "" if none has it.
+// interfaceOf returns the name of the network interface that has the host's address, or "".
 func interfaceOf(host string) string {
 	addresses, err := net.LookupHost(host)
 	if err != nil {
 		return ""
 	}
-	interfaces, _ := net.Interfaces() // without them, libraries choose by themselves
+	interfaces, _ := net.Interfaces() // on failure, the libraries use their defaults
 	for _, device := range interfaces {
 		own, _ := device.Addrs()
 		for _, address := range own {
@@ -148,11 +149,11 @@ func interfaceOf(host string) string {
 	return ""
 }
 
-// threadVariables are those by which the libraries below programs decide how many threads compute.
+// ThreadVariables set the thread pool sizes of the common numerical libraries.
 var threadVariables = []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"}
 
-// withThreads lets a command compute with as many threads as it has cores, unless it says itself how many. Without that each would take those
-// of the whole machine.
+// WithThreads sets each unset variable of ThreadVariables to the task's CPU request, rounded up. By default, every
+// library would start one thread per CPU of the machine.
 func withThreads(environment []string, cpuMillis uint32) []string {
 	if cpuMillis == 0 {
 		return environment

@@ -23,47 +23,48 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
-// gateway is the companion of an agent: the process that answers for all deployments at the address of the node. It outlives the agent,
-// which asks it every second for its load, and starts another one if it is gone.
+// Supervisor keeps a node's gateway process running. It polls the gateway's load every second, and restarts the gateway
+// if it has exited. The gateway outlives the agent, and the next agent's Supervisor adopts it.
 type gateway struct {
 	folder  string
 	listen  string // host:port
 	version string
-	// keeper starts it, with this environment; nil if somebody else does, a unit of systemd for example.
+	// launcher starts the gateway with this environment. It is nil if the gateway has an external supervisor, such as
+	// systemd.
 	keeper      Keeper
 	environment []string
 	logger      *slog.Logger
 	client      *http.Client
-	// certificate returns that of the node, see Config.
+	// certificate is Config.Certificate.
 	certificate func() *tls.Certificate
 
-	// Only open, run and end use the fields below, one after the other.
-	child Lasting       // what this agent or an earlier one has started, or nil
-	ended chan struct{} // closed when child has ended or was left
-	told  int           // pid that was told of a newer program
-	past  int           // pid of one that ends since it listens elsewhere
+	// The fields below are used only by Open, Run, Detach and Stop, which do not run concurrently.
+	child Lasting       // started by this or an earlier agent, or nil
+	ended chan struct{} // closed when child has exited or was detached
+	told  int           // the last process that was signaled to upgrade
+	past  int           // a process that is draining because the address changed
 	pause time.Duration
-	next  time.Time        // before it nothing is started
-	shown *tls.Certificate // what its folder has
+	next  time.Time        // earliest time for the next start
+	shown *tls.Certificate // the certificate that was last written to dir
 }
 
 const (
 	loadInterval = time.Second
-	// A gateway that ends at once is started again after a pause, which doubles.
+	// The restart backoff for a gateway that keeps exiting doubles between these bounds.
 	firstGatewayPause = 100 * time.Millisecond
 	lastGatewayPause  = 10 * time.Second
-	// gatewayGrace is how long it may take to answer what is under way when all ends.
+	// stopGrace is how long a stopping gateway may take to finish its requests.
 	gatewayGrace = 2 * time.Second
 )
 
-// place returns what the gateway has said of itself last; nothing if there was none.
+// info returns what the most recent gateway published about itself, or the zero value.
 func (g *gateway) place() discovery.Place {
-	found, _ := discovery.Find(g.folder) // A damaged one is as good as none.
+	found, _ := discovery.Find(g.folder) // a corrupt file counts as absent
 	return found
 }
 
-// openGateway finds the gateway that an earlier agent has started, and chooses the address at which the node answers: at the port given, or
-// else at the one that it had before.
+// Open adopts the gateway that an earlier agent started, if any, and chooses the node's serving address: the configured
+// port, or else the previous one. If the address has changed, the old gateway is drained.
 func (a *Agent) openGateway(keeper Keeper) (*gateway, error) {
 	var found gatewayRecord
 	g := &gateway{
@@ -73,7 +74,7 @@ func (a *Agent) openGateway(keeper Keeper) (*gateway, error) {
 	g.certify()
 	g.client = &http.Client{Timeout: loadInterval, Transport: &http.Transport{DialContext: g.dial}}
 	if a.cfg.GatewayApart {
-		_ = os.Remove(filepath.Join(g.folder, discovery.ProgramFile)) // Whoever starts it knows which program it is.
+		_ = os.Remove(filepath.Join(g.folder, discovery.ProgramFile)) // the external supervisor chooses the binary
 	} else {
 		g.keeper = keeper
 		if content, err := os.ReadFile(g.childFile()); err == nil && json.Unmarshal(content, &found) == nil {
@@ -82,7 +83,7 @@ func (a *Agent) openGateway(keeper Keeper) (*gateway, error) {
 	}
 	port := a.cfg.ServePorts.First
 	if port == 0 {
-		_, text, _ := net.SplitHostPort(g.place().Address) // "" if there was none
+		_, text, _ := net.SplitHostPort(g.place().Address) // "" if there was no gateway
 		if before, err := strconv.Atoi(text); err == nil && (g.lives() || a.ports.free(before)) {
 			port = before
 		} else if port, err = freePort(a.ports.free); err != nil {
@@ -93,28 +94,28 @@ func (a *Agent) openGateway(keeper Keeper) (*gateway, error) {
 	if g.lives() && found.Listen != "" && found.Listen != g.listen {
 		g.logger.Info("moving the gateway to a new address", "from", found.Listen, "to", g.listen)
 		g.past = found.PID
-		g.child.Signal(syscall.SIGTERM) // It answers what it has, beside the next one.
+		g.child.Signal(syscall.SIGTERM) // it finishes its requests while the new gateway starts
 		g.leave()
 		g.child = nil
 	}
 	return g, nil
 }
 
-// gatewayRecord is what an agent notes of the gateway that it has started.
+// childRecord is the saved state from which the next agent adopts the gateway.
 type gatewayRecord struct {
 	Trace
 	Listen string `json:"listen"`
 }
 
-// gatewaySpec is what control groups know of it. It competes like a thread.
+// gatewaySpec sizes the gateway's cgroup, which gets the CPU weight of one thread.
 var gatewaySpec = &weirv1.TaskSpec{TaskId: "gateway", Role: weirv1.Role_ROLE_SERVE, Resources: &weirv1.Resources{CpuMillis: 1000}}
 
 func (g *gateway) childFile() string { return filepath.Join(g.folder, "gateway.child") }
 
-// adopt stays with a gateway to its end.
+// adopt makes child the supervised process, and waits for it in the background.
 func (g *gateway) adopt(child Lasting) {
 	g.child, g.ended = child, make(chan struct{})
-	go func(ended chan struct{}) { // ends with the gateway, or when it is left
+	go func(ended chan struct{}) { // returns when the gateway exits or is detached
 		child.Wait()
 		close(ended)
 	}(g.ended)
@@ -132,7 +133,7 @@ func (g *gateway) lives() bool {
 	}
 }
 
-// dial reaches the gateway by its socket.
+// dial connects to the gateway's Unix socket.
 func (g *gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	address, release, err := discovery.Socket(g.folder, discovery.SocketFile)
 	if err != nil {
@@ -142,7 +143,7 @@ func (g *gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", address)
 }
 
-// run looks after the gateway until ctx ends. take gets its load.
+// Run supervises the gateway until ctx is canceled, and passes each load report to onLoad.
 func (g *gateway) run(ctx context.Context, take func(*weirv1.ServingLoad)) {
 	log := g.launch().Output
 	ticker := time.NewTicker(loadInterval)
@@ -154,7 +155,8 @@ func (g *gateway) run(ctx context.Context, take func(*weirv1.ServingLoad)) {
 		if err == nil {
 			take(load)
 		}
-		// The process that answers goes on for a while after that which keeps the address has died.
+		// A response does not prove that the gateway is alive: its serving child keeps running for a while after the
+		// process that owns the port has died.
 		if pid := g.place().PID; err == nil && pid != g.past && traceOf(pid).lives() {
 			g.pause = firstGatewayPause
 			g.renew()
@@ -174,7 +176,7 @@ func (g *gateway) run(ctx context.Context, take func(*weirv1.ServingLoad)) {
 	}
 }
 
-// certify lets the gateway show the newest certificate of the node.
+// updateCertificate writes the node's certificate for the gateway if it has changed.
 func (g *gateway) certify() {
 	if g.certificate == nil {
 		return
@@ -194,7 +196,7 @@ func (g *gateway) certify() {
 	g.shown = newest
 }
 
-// death returns a channel that is closed when the gateway ends, if it lives.
+// exitChan returns a channel that is closed when the gateway exits, or nil if it is not running.
 func (g *gateway) death() <-chan struct{} {
 	if !g.lives() {
 		return nil
@@ -202,7 +204,7 @@ func (g *gateway) death() <-chan struct{} {
 	return g.ended
 }
 
-// wait returns after a time, or when ctx ends.
+// Sleep waits for d. It returns false if ctx is canceled first.
 func wait(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -210,13 +212,13 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// ask returns what the gateway has seen since the last question.
+// fetchLoad returns the gateway's load since the previous call.
 func (g *gateway) ask(ctx context.Context) (*weirv1.ServingLoad, error) {
 	load := new(weirv1.ServingLoad)
 	return load, g.get(ctx, "/load", load)
 }
 
-// reloadRoutes makes the gateway read the routing table, and returns the index of the one that it uses.
+// ReloadRoutes makes the gateway read the routing table, and returns the index of the table that it uses.
 func (g *gateway) reloadRoutes(ctx context.Context) (uint64, error) {
 	applied := new(weirv1.RoutesApplied)
 	err := g.get(ctx, "/routes", applied)
@@ -233,7 +235,7 @@ func (g *gateway) get(ctx context.Context, path string, into proto.Message) erro
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close() // was only read
+	defer response.Body.Close()
 	content, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err
@@ -244,7 +246,8 @@ func (g *gateway) get(ctx context.Context, path string, into proto.Message) erro
 	return proto.Unmarshal(content, into)
 }
 
-// renew lets a gateway of another release take the program that is there now. It keeps its port, and answers what is under way.
+// upgrade makes a gateway of another release switch to the agent's binary. The gateway keeps its port and finishes its
+// requests (Q5).
 func (g *gateway) renew() {
 	found := g.place()
 	if !g.lives() || found.PID != g.child.PID() || found.PID == g.told || found.Version == g.version {
@@ -259,17 +262,18 @@ func (g *gateway) renew() {
 		g.logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
 	}
 	g.logger.Info("upgrading the gateway to the new binary", "from", found.Version, "to", g.version)
-	_ = syscall.Kill(found.PID, syscall.SIGHUP) // alone, not its children; it has ended in this moment if that fails
+	_ = syscall.Kill(found.PID, syscall.SIGHUP) // only the parent, not its process group; fails only if it has just exited
 }
 
 func (g *gateway) launch() Launch {
 	return Launch{
 		Spec: gatewaySpec, Environment: g.environment, Output: filepath.Join(g.folder, "gateway.log"),
 		Arguments:    []string{"gateway", "--dir", g.folder, "--listen", g.listen},
-		SparesOthers: true, // the process that answers does so until the next gateway is there
+		SparesOthers: true, // the serving child keeps responding until the next gateway is up
 	}
 }
 
+// start starts a gateway, unless the restart backoff has not elapsed.
 func (g *gateway) start() {
 	if time.Now().Before(g.next) {
 		return
@@ -286,14 +290,14 @@ func (g *gateway) start() {
 		g.logger.Warn("cannot start the gateway", "error", err)
 		return
 	}
-	g.adopt(process.(Lasting)) // since its Launch has an Output
+	g.adopt(process.(Lasting)) // because the launch has an Output
 	if content, err := json.Marshal(gatewayRecord{Trace: g.child.Trace(), Listen: g.listen}); err == nil {
-		_ = atomicfile.Replace(g.childFile(), content) // without it, another one is started later, finds the port taken and ends
+		_ = atomicfile.Replace(g.childFile(), content) // without the record, the next agent starts a second gateway, which finds the port in use and exits
 	}
 	g.logger.Info("gateway started", "pid", g.child.PID(), "address", g.listen, "log", log)
 }
 
-// leave lets the gateway go on without this agent. run has returned.
+// Detach leaves the gateway running without supervision. Run must have returned.
 func (g *gateway) leave() {
 	if g.lives() {
 		g.child.Leave()
@@ -301,7 +305,7 @@ func (g *gateway) leave() {
 	}
 }
 
-// end ends the gateway if it was started here. run has returned.
+// Stop terminates the gateway, unless it is supervised externally. Run must have returned.
 func (g *gateway) end() {
 	if !g.lives() {
 		return

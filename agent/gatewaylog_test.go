@@ -31,7 +31,7 @@ func TestLogsOfGatewaysAreShortened(t *testing.T) {
 		t.Errorf("the last line of a full log has %d bytes", len(got))
 	}
 	say("too much\n")
-	say("goes on\n") // by the file that it has had open all the time
+	say("goes on\n") // through the descriptor that was open during the rotation
 	if content, err := os.ReadFile(path); err != nil || string(content) != "goes on\n" {
 		t.Errorf("%d bytes, %v", len(content), err)
 	}
@@ -39,6 +39,6 @@ func TestLogsOfGatewaysAreShortened(t *testing.T) {
 		t.Errorf("the old log ends with %q", got)
 	}
 	if lastLine(path) != "goes on" || lastLine(path+".none") != "" {
-		t.Error("the last line is another one")
+		t.Error("lastLine returned the wrong line")
 	}
 }

@@ -17,11 +17,14 @@ import (
 	"github.com/weir-ml/weir/internal/glob"
 )
 
-// Groups gives every task of an agent a control group of the kernel. The group bounds what all processes of the task take
-// together, and none of them can leave it to outlive the task.
+// Manager creates a cgroup for each task of an agent. The cgroup limits the total resources of the task's processes,
+// and keeps them from outliving the task.
 //
-// The groups of an agent lie in one of its own, "weir-*", below the group that the agent runs in: whatever bounds the agent
-// bounds its tasks too. The agent holds a lock on it, so that the next agent can tell a group that was left behind.
+// The tasks' cgroups are children of one named "weir-*", which is below the agent's own cgroup, so limits on the agent
+// also apply to its tasks. The agent holds a flock on that parent, by which the next agent can tell whether it was
+// abandoned.
+//
+// A nil Manager creates no cgroups.
 type Groups struct {
 	hierarchy hierarchy
 	name      string
@@ -30,47 +33,49 @@ type Groups struct {
 	quota     bool
 }
 
-// hierarchy is a version of control groups.
+// hierarchy abstracts over cgroup v1 and v2.
 type hierarchy interface {
-	// home is the folder of the group below which others are made.
+	// baseDir returns the directory of the cgroup below which new ones are created.
 	home() string
-	// open returns the group of a name below home. It makes one if there is none.
+	// open returns the named cgroup below baseDir, and creates it if necessary.
 	open(name string, b bounds) (group, error)
-	// lasting returns where groups outlive that of the agent.
+	// detached returns the hierarchy for cgroups that must outlive the agent's.
 	lasting() hierarchy
-	// of returns the group of a process, and its name.
+	// groupOf returns the cgroup of a process, and its name.
 	of(pid int) (group, string, error)
 }
 
-// bounds are what the processes of a group may take. A zero value leaves it to the kernel.
+// limits are the resource limits of a cgroup. A zero field keeps the kernel's default.
 type bounds struct {
 	cpuMillis   uint64
-	quota       bool   // cpuMillis holds even if processors idle
-	memoryBytes uint64 // nothing of it can be swapped out
+	quota       bool   // enforce cpuMillis even if CPUs are idle
+	memoryBytes uint64 // swapping is disabled too
 }
 
-// group holds the processes of one task.
+// Group is the cgroup of one task.
 type group interface {
-	// start starts a command that belongs to the group from its first moment. The calling goroutine has its thread to
-	// itself, and it is not the first thread of the process.
+	// Start starts a command inside the cgroup, so that it never runs outside it. The calling goroutine must be locked
+	// to a thread other than the main thread.
 	start(command *exec.Cmd) error
 	processes() ([]int, error)
-	// resize changes what its processes may take.
+	// Resize changes the limits.
 	resize(b bounds) error
-	// outOfMemory says whether the kernel killed a process of the group, and whether the group ever was at its limit.
+	// OutOfMemory reports whether the OOM killer has killed a process of the cgroup, and whether the cgroup has ever
+	// reached its memory limit.
 	outOfMemory() (killed, limited bool)
-	// remove deletes a group without processes, and those below it.
+	// Remove deletes an empty cgroup and its descendants.
 	remove() error
 }
 
 const groupPrefix = "weir-"
 
-// lastingPrefix begins the names of the groups of tasks that outlive the agent. The number of the agent and the task follow.
+// detachedPrefix starts the names of the cgroups of tasks that outlive the agent. The agent's random suffix and the
+// task id follow.
 const lastingPrefix = "serving-"
 
-// OpenGroups makes room for the control groups of an agent's tasks, and ends what was left behind by agents that were
-// killed. The error says why that is not possible here. With quota, no task gets more CPU than it asked for; otherwise tasks
-// share in proportion what they compete for.
+// Open creates the parent cgroup for an agent's tasks, and kills the tasks that crashed agents left behind. It fails if
+// cgroups are unusable. With quota, a task's CPU request is a hard limit; otherwise it is a weight that applies under
+// contention.
 func OpenGroups(quota bool) (*Groups, error) {
 	h, err := detectHierarchy()
 	if err != nil {
@@ -80,7 +85,7 @@ func OpenGroups(quota bool) (*Groups, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer home.Close() // was only locked
+	defer home.Close() // only releases the lock
 
 	folder, err := os.MkdirTemp(h.home(), groupPrefix)
 	if err != nil {
@@ -88,12 +93,12 @@ func OpenGroups(quota bool) (*Groups, error) {
 	}
 	g := &Groups{hierarchy: h, name: filepath.Base(folder), quota: quota}
 	if g.lock, err = lock(folder, 0); err == nil {
-		// All tasks together weigh as much as one ordinary thread on each processor. So coordinators on the same machine get
-		// their turn however many tasks there are.
+		// Together, the tasks have the weight of one ordinary thread per CPU, so that no number of tasks can starve a
+		// coordinator on the same machine.
 		g.all, err = h.open(g.name, bounds{cpuMillis: uint64(runtime.NumCPU()) * 1000})
 	}
 	if err != nil {
-		_ = g.lock.Close() // was only locked, if at all
+		_ = g.lock.Close() // only releases the lock
 		return nil, errors.Join(err, os.Remove(folder))
 	}
 	return g, nil
@@ -110,8 +115,8 @@ func detectHierarchy() (hierarchy, error) {
 	}
 }
 
-// lock opens a folder and takes the lock on it, which ends when the file is closed or the process dies. It waits no longer than that
-// for somebody else who has it.
+// lockDir opens a directory and takes an exclusive flock on it, waiting at most timeout. The lock is released when the
+// file is closed or the process dies.
 func lock(folder string, patience time.Duration) (*os.File, error) {
 	file, err := os.Open(folder)
 	if err != nil {
@@ -129,21 +134,22 @@ func lock(folder string, patience time.Duration) (*os.File, error) {
 	}
 }
 
-// startPatience is how long an agent waits for others that start on the same machine at the same time. Each of them may have to end what
-// dead ones have left behind, and one that hangs must not keep the others from starting.
+// startupLockTimeout is how long an agent waits for others that are starting on the same machine. Each may have
+// abandoned tasks to kill, but one that hangs must not block the others indefinitely.
 const startPatience = 30 * time.Second
 
-// EndAbandoned ends the tasks of agents that were killed on this machine, as the next agent would.
+// KillAbandoned kills the tasks of crashed agents on this machine, as the next agent would.
 func EndAbandoned() {
 	if h, err := detectHierarchy(); err == nil {
 		if home, err := endAbandoned(h); err == nil {
-			_ = home.Close() // was only locked
+			_ = home.Close() // only releases the lock
 		}
 	}
 }
 
-// endAbandoned ends the tasks of agents that are dead and removes their groups. What does not go stays for the next time. It
-// returns the locked home: another agent that starts now could take a new group for an abandoned one before that is locked.
+// killAbandoned kills the tasks of crashed agents and removes their cgroups. Whatever fails is left for the next call.
+// It returns the locked base directory: until the caller has locked its new cgroup, another starting agent could
+// mistake it for an abandoned one.
 func endAbandoned(h hierarchy) (home *os.File, err error) {
 	if home, err = lock(h.home(), startPatience); err != nil {
 		return nil, err
@@ -151,23 +157,23 @@ func endAbandoned(h hierarchy) (home *os.File, err error) {
 	for _, folder := range glob.In(h.home(), groupPrefix+"*") {
 		file, err := lock(folder, 0)
 		if err != nil {
-			continue // its agent lives
+			continue // its agent is alive
 		}
 		if group, err := h.open(filepath.Base(folder), bounds{}); err == nil {
-			_ = end(group) // see above
+			_ = end(group) // retried by the next agent
 		}
-		_ = file.Close() // was only locked
+		_ = file.Close() // only releases the lock
 	}
 	sweepLasting(h.lasting())
 	return home, nil
 }
 
-// lasting makes the group of a task that outlives the agent. Without Groups there is none.
+// CreateDetached creates the cgroup of a task that outlives the agent.
 func (g *Groups) lasting(spec *weirv1.TaskSpec) (group, error) {
 	if g == nil {
 		return nil, nil
 	}
-	// Other agents on this machine may have tasks of the same names.
+	// Other agents on this machine may have tasks with the same ids.
 	name := lastingPrefix + strings.TrimPrefix(g.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
 	made, err := g.hierarchy.lasting().open(name, g.boundsOf(spec))
 	if err != nil {
@@ -176,7 +182,7 @@ func (g *Groups) lasting(spec *weirv1.TaskSpec) (group, error) {
 	return made, nil
 }
 
-// of returns the group of a process that outlived another agent, or nil if it has none.
+// FindDetached returns the cgroup of a process that outlived an earlier agent, or nil if it has none.
 func (g *Groups) of(pid int) group {
 	if g == nil {
 		return nil
@@ -188,36 +194,36 @@ func (g *Groups) of(pid int) group {
 	return found
 }
 
-// resize bounds the group of a task as its spec says now.
+// Resize applies the resources of spec to a task's cgroup.
 func (g *Groups) resize(made group, spec *weirv1.TaskSpec) error {
 	return made.resize(g.boundsOf(spec))
 }
 
-// sweepLasting removes the groups of tasks that have outlived their agent and ended before the next one.
+// sweepDetached removes the empty cgroups of tasks that exited while no agent was running.
 func sweepLasting(h hierarchy) {
-	const young = time.Minute // another agent may be about to start a process in it
+	const young = time.Minute // another agent may be about to start a process in a new cgroup
 	for _, folder := range glob.In(h.home(), lastingPrefix+"*") {
 		if info, err := os.Stat(folder); err != nil || time.Since(info.ModTime()) < young {
 			continue
 		}
 		if group, err := h.open(filepath.Base(folder), bounds{}); err == nil {
 			if processes, err := group.processes(); err == nil && len(processes) == 0 {
-				_ = group.remove() // stays for the next time if it fails
+				_ = group.remove() // retried by the next agent
 			}
 		}
 	}
 }
 
-// Close removes the groups. All tasks must have ended.
+// Close removes the manager's cgroups. All tasks must have exited.
 func (g *Groups) Close() error {
-	defer g.lock.Close() // was only locked
+	defer g.lock.Close() // only releases the lock
 	return end(g.all)
 }
 
-// String says where the groups are.
+// String returns the directory of the parent cgroup.
 func (g *Groups) String() string { return filepath.Join(g.hierarchy.home(), g.name) }
 
-// group makes the group of a task. Without Groups there is none.
+// Create creates the cgroup of a task that exits with the agent.
 func (g *Groups) group(spec *weirv1.TaskSpec) (group, error) {
 	if g == nil {
 		return nil, nil
@@ -233,17 +239,17 @@ func (g *Groups) boundsOf(spec *weirv1.TaskSpec) bounds {
 	return bounds{cpuMillis: uint64(shareOf(spec)), quota: g.quota, memoryBytes: spec.GetResources().GetMemoryBytes()}
 }
 
-// vacate removes a group if nothing lives in it.
-func vacate(g group) { _ = g.remove() } // else a later agent finds it empty
+// RemoveIfEmpty removes a cgroup that has no processes.
+func vacate(g group) { _ = g.remove() } // otherwise a later agent removes it
 
-// end kills all processes of a group, and those that they start in the meantime, and removes it.
+// Destroy kills all processes of a cgroup, including any that they fork meanwhile, and removes the cgroup.
 func end(g group) error {
 	const longestPause = 100 * time.Millisecond
-	deadline := time.Now().Add(10 * time.Second) // a process can hang in the kernel, on a dead disk for example
+	deadline := time.Now().Add(10 * time.Second) // a process can be stuck in the kernel, for example on a dead disk
 	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
 		processes, err := g.processes()
 		if errors.Is(err, os.ErrNotExist) {
-			return nil // somebody was faster
+			return nil // already removed
 		}
 		if err != nil {
 			return err
@@ -256,7 +262,7 @@ func end(g group) error {
 		}
 		for _, pid := range processes {
 			if pid != os.Getpid() {
-				_ = unix.Kill(pid, unix.SIGKILL) // fails if it has ended by itself
+				_ = unix.Kill(pid, unix.SIGKILL) // fails only if it has already exited
 			}
 		}
 		time.Sleep(pause)

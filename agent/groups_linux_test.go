@@ -20,7 +20,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// openGroups makes real control groups, and checks at the end of the test that nothing is left of them.
+// openGroups creates real cgroups, and checks at the end of the test that none are left.
 func openGroups(t *testing.T, quota bool) *Groups {
 	t.Helper()
 	groups, err := OpenGroups(quota)
@@ -42,7 +42,7 @@ func openGroups(t *testing.T, quota bool) *Groups {
 	return groups
 }
 
-// ownGroups returns the folders of the groups in which the tests run.
+// ownGroups returns the directories of the test's cgroup and its ancestors.
 func ownGroups(controller string) []string {
 	folders := groups(os.DirFS("/"), controller)
 	for i := range folders {
@@ -86,14 +86,14 @@ func TestNothingEscapesItsGroup(t *testing.T) {
 	s, _ := l.accept(t)
 	w := newWitness(t)
 	const id = "r/a/1/command/0/1"
-	// The child has a session of its own, so that no signal to the process group reaches it. It holds the pipe of the output too.
+	// The child has its own session, so signals to the process group miss it. It also keeps the output pipe open.
 	spec := cmd(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
 	spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 64 << 20}
 	s.order(t, nil, spec)
 	if status := s.exit(t, id); status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", status)
 	}
-	happens(t, w.gone, "a child of the command lives on")
+	happens(t, w.gone, "a child of the command is still running")
 	stop()
 	if left, _ := filepath.Glob(filepath.Join(groups.String(), "*:*")); len(left) > 0 {
 		t.Errorf("groups of ended tasks are left over: %v", left)
@@ -118,9 +118,9 @@ func TestTasksOfAKilledAgentAreEnded(t *testing.T) {
 		t.Errorf("the group has the processes %v, %v, want %d", pids, err, p.PID())
 	}
 
-	living := openGroups(t, false) // must leave the first ones alone, whose lock is held
+	living := openGroups(t, false) // must spare the first manager's cgroups, which are locked
 	if err := unix.Kill(p.PID(), 0); err != nil {
-		t.Errorf("the task of a living agent was ended: %v", err)
+		t.Errorf("the task of a running agent was killed: %v", err)
 	}
 	if err := killed.lock.Close(); err != nil { // as the kernel does when the agent dies
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestTasksOfAKilledAgentAreEnded(t *testing.T) {
 		t.Errorf("exit of the stray = %v", exit)
 	}
 	if _, err := os.Stat(living.String()); err != nil || living.String() == next.String() {
-		t.Errorf("the groups of a living agent: %v", err)
+		t.Errorf("the cgroup of a running agent: %v", err)
 	}
 }
 
@@ -143,18 +143,18 @@ func TestLockIsNotAwaitedForEver(t *testing.T) {
 		}
 		began := time.Now()
 		if _, err := lock(folder, startPatience); !errors.Is(err, unix.EWOULDBLOCK) || time.Since(began) < startPatience {
-			t.Errorf("a lock that another one keeps: %v after %v", err, time.Since(began))
+			t.Errorf("lockDir of a held lock: %v after %v", err, time.Since(began))
 		}
 		time.AfterFunc(startPatience/2, func() { _ = first.Close() })
 		second, err := lock(folder, startPatience)
 		if err != nil {
-			t.Fatalf("a lock that became free: %v", err)
+			t.Fatalf("lockDir of a lock that is released in time: %v", err)
 		}
 		_ = second.Close()
 	})
 }
 
-// Machines with version 1 often have a hierarchy of version 2 too, without CPU and memory. It shows the rest.
+// Hosts with cgroup v1 often also mount v2 without the cpu and memory controllers, which suffices for this test.
 func TestVersion2HoldsProcesses(t *testing.T) {
 	mount := groupMount
 	if cgroups.Mode() == cgroups.Hybrid {
@@ -162,11 +162,11 @@ func TestVersion2HoldsProcesses(t *testing.T) {
 	}
 	own, err := cgroup2.NestedGroupPath(fmt.Sprintf("test-%d.weir", os.Getpid()))
 	if err != nil {
-		t.Skipf("no version 2 here: %v", err)
+		t.Skipf("cgroup v2 is unavailable: %v", err)
 	}
 	control, err := cgroup2.NewManager(mount, own, &cgroup2.Resources{})
 	if err != nil {
-		t.Skipf("no version 2 here: %v", err)
+		t.Skipf("cgroup v2 is unavailable: %v", err)
 	}
 	group := groupVersion2{control, filepath.Join(mount, own)}
 	command := exec.Command("sh", "-c", "setsid sleep 1000 & wait")
@@ -189,7 +189,7 @@ func TestVersion2HoldsProcesses(t *testing.T) {
 	}
 }
 
-// The kernel's files are plain ones here.
+// Regular files stand in for the kernel's.
 func TestVersion2WritesBounds(t *testing.T) {
 	v := version2{mount: t.TempDir(), own: "/agent.service"}
 	for _, folder := range []string{"", "agent.service", "agent.service/weir-1"} {
@@ -238,7 +238,7 @@ func TestVersion1Bounds(t *testing.T) {
 		t.Errorf("resources = %+v, %+v", r.CPU, r.Memory)
 	}
 	if r := resourcesVersion1(bounds{cpuMillis: 1}); *r.CPU.Shares != 2 || r.CPU.Quota != nil || r.Memory.Limit != nil {
-		t.Errorf("resources of little = %+v, %+v", r.CPU, r.Memory)
+		t.Errorf("resources for a tiny request = %+v, %+v", r.CPU, r.Memory)
 	}
 }
 
@@ -252,9 +252,9 @@ func TestLivingServingProcessTakesAnotherSize(t *testing.T) {
 	pid := s.runs(t, spec.TaskId)
 	size := &weirv1.TaskSize{TaskId: spec.TaskId, Resources: &weirv1.Resources{CpuMillis: 250, MemoryBytes: 128 << 20}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true, Sizes: []*weirv1.TaskSize{size}}
-	s.orders <- &weirv1.NodeOrder{OnlyChanges: true} // is taken after the one before has had its effect
+	s.orders <- &weirv1.NodeOrder{OnlyChanges: true} // received only after the previous order has been applied
 	if got := memoryLimit(t, groups.of(int(pid))); got != 128<<20 {
-		t.Errorf("the process may take %d bytes, want 128 MiB", got)
+		t.Errorf("memory limit = %d bytes, want 128 MiB", got)
 	}
 	if !lives(pid) {
 		t.Error("the process has ended")
@@ -278,6 +278,6 @@ func memoryLimit(t *testing.T, g group) uint64 {
 		}
 		return metrics.GetMemory().GetUsageLimit()
 	}
-	t.Fatalf("the process is in no group of its own: %v", g)
+	t.Fatalf("the process has no cgroup: %v", g)
 	return 0
 }

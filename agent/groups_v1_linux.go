@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// version1 has a hierarchy for each kind of resource. The folders of a group have the same name in all of them.
+// hierarchyV1 implements cgroup v1, which has one tree per controller. A cgroup has the same name in each.
 type version1 struct {
-	// own is the group that the agent runs in.
+	// own is the agent's cgroup.
 	own     cgroup1.Cgroup
 	folders folders
 }
@@ -35,8 +35,8 @@ func openVersion1() (hierarchy, error) {
 	return version1{own, folders}, nil
 }
 
-// cpuAndMemory returns these two kinds of resources, in this order, as far as they are mounted. Groups are deleted in the
-// same order, and found by their folder for memory; so nothing is forgotten when the agent is killed in between.
+// cpuAndMemory returns the cpu and memory controllers, in this order, if they are mounted. Cgroups are deleted in the
+// same order and discovered by their memory directory, so a crash between the two deletions leaks nothing.
 func cpuAndMemory() ([]cgroup1.Subsystem, error) {
 	mounted, err := cgroup1.Default()
 	var found []cgroup1.Subsystem
@@ -50,7 +50,7 @@ func cpuAndMemory() ([]cgroup1.Subsystem, error) {
 
 func (v version1) home() string { return v.folders.memory() }
 
-// lasting returns the same place: systemd knows the processes of a unit by another hierarchy.
+// detached returns v itself, because systemd tracks a unit's processes in a separate tree.
 func (v version1) lasting() hierarchy { return v }
 
 func (v version1) of(pid int) (group, string, error) {
@@ -74,7 +74,7 @@ func (v version1) open(name string, b bounds) (group, error) {
 func resourcesVersion1(b bounds) *specs.LinuxResources {
 	resources := &specs.LinuxResources{CPU: &specs.LinuxCPU{}, Memory: &specs.LinuxMemory{}}
 	if b.cpuMillis > 0 {
-		shares := max(b.cpuMillis*1024/1000, 2) // a thread outside of groups weighs 1024; the kernel wants 2 at least
+		shares := max(b.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
 		resources.CPU.Shares = &shares
 	}
 	if b.quota && b.cpuMillis > 0 {
@@ -88,20 +88,20 @@ func resourcesVersion1(b bounds) *specs.LinuxResources {
 	return resources
 }
 
-// The kernel gives a quota of CPU time for each of these periods.
+// periodMicros is the CFS period to which a CPU quota applies.
 const periodMicros = 100_000
 
-// quotaMicros returns the CPU time in a period. The kernel wants a millisecond at least.
+// quotaMicros returns the CPU time per period. The kernel's minimum is one millisecond.
 func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicros/1000, 1000)) }
 
-// groupVersion1 reads and writes the kernel's files itself where every task does so. The library looks at each file of a group to find one,
-// which takes longer than a short task.
+// groupV1 is a v1 cgroup. The operations that every task needs access the kernel's files directly, because the library
+// examines every file of a cgroup to find one, which takes longer than a short task.
 type groupVersion1 struct {
 	cgroup1.Cgroup
 	folders, own folders
 }
 
-// folders are those of one group: for CPU, then for memory.
+// controllerDirs are the cpu and memory directories of one cgroup.
 type folders [2]string
 
 func foldersOf(control cgroup1.Cgroup, path cgroup1.Path) (f folders, err error) {
@@ -113,15 +113,15 @@ func foldersOf(control cgroup1.Cgroup, path cgroup1.Path) (f folders, err error)
 		if err != nil {
 			return f, fmt.Errorf("find a cgroup: %w", err)
 		}
-		f[i] = resource.(interface{ Path(string) string }).Path(below) // all kinds of resources have a path
+		f[i] = resource.(interface{ Path(string) string }).Path(below) // every controller has a Path method
 	}
 	return f, nil
 }
 
 func (f folders) memory() string { return f[1] }
 
-// join moves the calling thread into the group. The thread is named as 0: for any other number the kernel locks all processes of the machine,
-// and waits some milliseconds for that lock.
+// join moves the calling thread into the cgroup. It writes 0 instead of the thread id, for which the kernel would take
+// a global lock that costs several milliseconds.
 func (f folders) join() error {
 	for _, folder := range f {
 		if err := os.WriteFile(filepath.Join(folder, "tasks"), []byte("0"), 0); err != nil {
@@ -131,10 +131,11 @@ func (f folders) join() error {
 	return nil
 }
 
-// start visits the group with the calling thread, since a process begins in the groups of the thread that starts it.
+// Start temporarily moves the calling thread into the cgroup, since a child inherits the cgroups of the thread that
+// forks it.
 func (g groupVersion1) start(command *exec.Cmd) error {
-	// Memory belongs to the group of a process's first thread, so that of the agent stays where it is.
-	defer func() { _ = g.own.join() }() // a thread that cannot return ends with the task
+	// Memory is charged to the cgroup of a process's main thread, so the agent's memory does not move.
+	defer func() { _ = g.own.join() }() // a thread that cannot move back exits with the task
 	if err := g.folders.join(); err != nil {
 		return fmt.Errorf("join the task's cgroup: %w", err)
 	}
@@ -149,7 +150,7 @@ func (g groupVersion1) processes() (pids []int, err error) {
 			}
 			list, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
 			for number := range strings.FieldsSeq(string(list)) {
-				if pid, _ := strconv.Atoi(number); pid > 0 { // 0 is one of another namespace
+				if pid, _ := strconv.Atoi(number); pid > 0 { // 0 is a process in another PID namespace
 					pids = append(pids, pid)
 				}
 			}
@@ -161,7 +162,7 @@ func (g groupVersion1) processes() (pids []int, err error) {
 
 func (g groupVersion1) outOfMemory() (killed, limited bool) {
 	counts := func(file, key string) bool {
-		content, _ := os.ReadFile(filepath.Join(g.folders.memory(), file)) // a group that is gone has counted nothing
+		content, _ := os.ReadFile(filepath.Join(g.folders.memory(), file)) // a deleted cgroup counts as zero
 		_, count, found := strings.Cut(string(content), key)
 		return found && count != "" && count[0] != '0'
 	}
@@ -174,5 +175,5 @@ func (g groupVersion1) remove() error {
 	if unix.Rmdir(g.folders[0]) == nil && unix.Rmdir(g.folders[1]) == nil {
 		return nil
 	}
-	return g.Delete() // It has groups below it, or is still busy.
+	return g.Delete() // it has children or is still busy
 }

@@ -14,14 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// version2 has one hierarchy for all kinds of resources.
+// hierarchyV2 implements cgroup v2, which has one tree for all controllers.
 type version2 struct {
 	mount string
-	// own is the path of the group that the agent was started in.
+	// own is the path of the cgroup in which the agent was started.
 	own string
 }
 
-// agentGroup is where the agent goes, see makeRoom.
+// agentGroup is the leaf cgroup into which the agent moves; see delegate.
 const agentGroup = "agent.weir"
 
 func openVersion2() (hierarchy, error) {
@@ -29,7 +29,7 @@ func openVersion2() (hierarchy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	if path.Base(own) == agentGroup { // an earlier agent moved the process that started this one
+	if path.Base(own) == agentGroup { // an earlier agent moved this process's parent
 		own = path.Dir(own)
 	}
 	v := version2{groupMount, own}
@@ -38,8 +38,9 @@ func openVersion2() (hierarchy, error) {
 
 const groupMount = "/" + groupRoot
 
-// makeRoom lets groups below that of the agent have resources of their own. A group of version 2 either has processes or
-// divides its resources, so its processes move to a group below it, if all of them are Weir's.
+// delegate enables the cpu and memory controllers for the children of the agent's cgroup. A v2 cgroup cannot both
+// contain processes and have controllers enabled for its children, so its processes move to a leaf first, provided that
+// they all belong to Weir.
 func (v version2) makeRoom() error {
 	err := v.divide()
 	if errors.Is(err, unix.EBUSY) {
@@ -85,7 +86,7 @@ func (v version2) moveProcesses() error {
 	return nil
 }
 
-// isWeir reports whether a process runs the same program as this one.
+// isWeir reports whether a process runs the same executable as this one.
 func isWeir(pid uint64) bool {
 	self, err := os.Stat("/proc/self/exe")
 	other, otherErr := os.Stat("/proc/" + strconv.FormatUint(pid, 10) + "/exe")
@@ -94,8 +95,8 @@ func isWeir(pid uint64) bool {
 
 func (v version2) home() string { return filepath.Join(v.mount, v.own) }
 
-// lasting returns the group around that of the agent if this is a unit of systemd, which ends with all that is in its group, and cannot
-// be started again while something is left below it.
+// detached returns the parent cgroup if the agent is a systemd service. Stopping a unit kills everything in its cgroup,
+// and the unit cannot restart while anything remains below it (Q1).
 func (v version2) lasting() hierarchy {
 	around := path.Dir(v.own)
 	if path.Ext(v.own) != ".service" || unix.Access(filepath.Join(v.mount, around), unix.W_OK) != nil {
@@ -128,7 +129,7 @@ func (v version2) open(name string, b bounds) (group, error) {
 func resourcesVersion2(b bounds) *cgroup2.Resources {
 	resources := &cgroup2.Resources{CPU: &cgroup2.CPU{}, Memory: &cgroup2.Memory{}}
 	if b.cpuMillis > 0 {
-		weight := min(max(b.cpuMillis/10, 1), 10_000) // 100 is what a group weighs by default, for the kernel as much as a thread
+		weight := min(max(b.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
 		resources.CPU.Weight = &weight
 	}
 	if b.quota && b.cpuMillis > 0 {
@@ -137,7 +138,7 @@ func resourcesVersion2(b bounds) *cgroup2.Resources {
 	}
 	if b.memoryBytes > 0 {
 		limit, whole := int64(min(b.memoryBytes, 1<<62)), true
-		resources.Memory.Max, resources.Memory.OOMGroup = &limit, &whole // kills all processes or none
+		resources.Memory.Max, resources.Memory.OOMGroup = &limit, &whole // the OOM killer kills all processes together
 	}
 	return resources
 }
@@ -147,13 +148,13 @@ type groupVersion2 struct {
 	folder string
 }
 
-// start lets the kernel put the new process into the group, which Linux can do since 5.7.
+// Start creates the process directly in the cgroup (CLONE_INTO_CGROUP, Linux 5.7).
 func (g groupVersion2) start(command *exec.Cmd) error {
 	folder, err := os.Open(g.folder)
 	if err != nil {
 		return fmt.Errorf("open the task's cgroup: %w", err)
 	}
-	defer folder.Close() // was only named
+	defer folder.Close()
 	command.SysProcAttr.UseCgroupFD, command.SysProcAttr.CgroupFD = true, int(folder.Fd())
 	return command.Start()
 }

@@ -13,9 +13,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// What a dispatcher asks of its engine. Answers may take long, so nobody waits for them.
+// This file has the dispatcher's calls to the engine. They can be slow, so they run asynchronously.
 
-// submit hands over the gangs that are complete.
+// submit submits the gangs that are due. It passes the time of any later work to wakeAt.
 func (d *dispatcher) submit(ctx context.Context, now time.Time, sooner func(time.Time)) {
 	gangs := make(map[string][]*charge)
 	for _, id := range slices.Sorted(maps.Keys(d.charges)) {
@@ -50,7 +50,7 @@ func (d *dispatcher) submit(ctx context.Context, now time.Time, sooner func(time
 	}
 }
 
-// answer lets run change what it knows.
+// enqueue schedules a change of the task state on Run's goroutine.
 func (d *dispatcher) answer(change func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,7 +58,7 @@ func (d *dispatcher) answer(change func()) {
 	wake(d.news)
 }
 
-// submitted notes what the engine has answered for a gang.
+// finishSubmit records the result of a gang's submission.
 func (d *dispatcher) submitted(ctx context.Context, charges []*charge, err error) {
 	now := time.Now()
 	if err != nil && ctx.Err() == nil {
@@ -85,7 +85,7 @@ func (d *dispatcher) submitted(ctx context.Context, charges []*charge, err error
 	}
 }
 
-// remove asks the engine to end what nobody wishes any more.
+// stopCanceled requests that the engine stop the canceled tasks, and repeats the request after their grace period.
 func (d *dispatcher) remove(ctx context.Context, now time.Time, sooner func(time.Time)) {
 	var ids []string
 	for _, id := range slices.Sorted(maps.Keys(d.charges)) {
@@ -111,7 +111,7 @@ func (d *dispatcher) remove(ctx context.Context, now time.Time, sooner func(time
 	})
 }
 
-// clean lets engine and store forget tasks. What is left is found by the next agent.
+// cleanUp removes finished tasks from the engine and the blob store. The next agent discovers any leftovers.
 func (d *dispatcher) clean(ctx context.Context, ids []string) {
 	if err := d.engine.Remove(ctx, ids...); err != nil && ctx.Err() == nil {
 		d.logger.Warn("cannot remove finished tasks from the engine", "tasks", len(ids), "error", err)
@@ -127,10 +127,10 @@ func (d *dispatcher) clean(ctx context.Context, ids []string) {
 	}
 }
 
-// maxJobName bounds the names that people see in the lists of an engine.
+// maxJobName bounds the length of the names in an engine's job list.
 const maxJobName = 40
 
-// jobName says what a gang is, in lower-case letters, digits and dashes: digits-7-train.
+// jobName returns a readable name for a gang, in lower-case letters, digits and dashes, such as digits-7-train.
 func jobName(spec *weirv1.TaskSpec) string {
 	parts := strings.Split(spec.GetTaskId(), "/")
 	words := []string{spec.GetWorkflow()}

@@ -39,7 +39,7 @@ func (a *Agent) probes() []nodehealth.Probe {
 	if a.cfg.Serving != "" {
 		probes = append(probes, nodehealth.Probe{Name: "serving", Partial: true, Run: nodehealth.WritableOnDemand(a.cfg.Serving)})
 	}
-	self, _ := os.Executable() // If it is unknown, the probe never passes and so never counts.
+	self, _ := os.Executable() // if the path is unknown, the probe never passes and so never counts
 	python := ""
 	for _, variable := range a.cfg.Environment {
 		if value, ok := strings.CutPrefix(variable, "WEIR_PYTHON="); ok {
@@ -71,7 +71,7 @@ func (a *Agent) awaitDisk(ctx context.Context, prepare func() error) error {
 	}
 }
 
-// examineHealth runs the probes for 'weir doctor --cluster'.
+// diagnoseHealth runs the probes for 'weir doctor --cluster'.
 func (a *Agent) examineHealth() *weirv1.Examined {
 	switch fault := a.health.Check(); {
 	case fault == nil:
@@ -115,6 +115,7 @@ func (a *Agent) watchHealth() (stop func()) {
 	}
 }
 
+// evict kills the task that uses the most scratch space, if tasks are what fills the disk.
 func (a *Agent) evict() {
 	space, err := nodehealth.SpaceOf(a.cfg.Directory)
 	if err == nil && a.scratch.Evict(space.Size-space.Free) {
@@ -168,8 +169,8 @@ func (r *runner) requireHealthy(spec *weirv1.TaskSpec) error {
 	return nil
 }
 
-// attributeRefusal records in an exit why a task was not started. Only a failed probe blames the node. Any other error
-// may be the fault of either, which the leader finds out by trying other nodes.
+// attributeRejection records in an exit why a task was not started. Only a failed probe blames the node. Any other
+// error may be the fault of the node or the task, which the leader determines by trying other nodes.
 func (r *runner) attributeRefusal(spec *weirv1.TaskSpec, err error, exit *weirv1.Exit) {
 	if errors.Is(err, errNoSecret) {
 		return
@@ -236,8 +237,8 @@ func (r *runner) trackScratch(task scratch.Task, process Process) (finish func(*
 	}
 }
 
-// emptyDirectory deletes the contents of a directory and keeps the directory, which may be a mount point or a symbolic
-// link. lost+found belongs to the file system.
+// Clear deletes the contents of a directory but keeps the directory, which may be a mount point or a symbolic link. It
+// keeps lost+found, which belongs to the file system.
 func emptyDirectory(path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, os.ErrNotExist) {

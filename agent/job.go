@@ -23,67 +23,68 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
-// job is the part of a batch job or an allocation on this node. Its first process is the script, or a shell that holds the room. The tasks
-// of its steps share the bounds of that process. To the runner it is both the launcher and the process, which stands for them all.
+// Job is this node's part of a Slurm batch job or allocation. Its main process is the batch script, or an idle shell
+// that holds the resources. The tasks of its steps share that process's cgroup. Job implements both process.Launcher
+// and process.Process, so the agent supervises all of them as one process.
 type job struct {
 	weirv1.UnimplementedJobNodeServiceServer
 	r     *runner
 	spec  *weirv1.TaskSpec
 	place *weirv1.JobPlace
 	w     *workplace
-	// tools and python are the folders of Slurm's commands and of Weir's package.
+	// tools and python are the directories of the Slurm commands and of Weir's Python package.
 	tools, python string
 
-	// What follows is set before the first process starts, and then read only.
+	// The fields below are read-only once the main process has started.
 
-	// plain has the variables that every command has here, and launched those of the first process.
+	// baseEnv has the variables that every command gets on this node, and mainEnv those of the main process.
 	plain, launched batch.Environment
-	// secrets are exported values that stay out of the log.
+	// secrets are the exported values that are redacted from the log.
 	secrets [][]byte
-	// sharesFiles is set if the node has the folder of the submitter.
+	// sharesFiles is set if the submitter's working directory is accessible on this node.
 	sharesFiles bool
 	server      *grpc.Server
 	serve       func()
 	address     string
 	first       Process
-	// log is the job's own; errors is where the errors of its script go.
+	// log is the task log, and errors is the script's standard error.
 	log    struct{ stdout, stderr io.Writer }
 	errors io.Writer
-	// release ends a first process that only holds the room; nil for a script.
+	// Closing release ends the idle shell. It is nil for a script.
 	release *os.File
-	// finish is called in order when the first process has ended.
+	// cleanups are called in order after the main process has exited.
 	finish []func()
 
 	serving sync.WaitGroup
-	// ended is closed when the job is told to end, or its first process has.
+	// ended is closed when the job is asked to stop or its main process exits.
 	ended   chan struct{}
 	endOnce sync.Once
-	// killed is closed when the job has no grace left: see outputFile.
+	// killed is closed when the job's grace period is over; see outputFile.
 	killed     chan struct{}
 	killedOnce sync.Once
-	// announcing waits for the line that tells of the job's end.
+	// announcing tracks the write of the cancellation message.
 	announcing sync.WaitGroup
 
-	mu sync.Mutex // guards what follows
-	// tasks are those of steps that live; tasksGone waits for them.
+	mu sync.Mutex // guards the fields below
+	// tasks are the running step tasks, and tasksExited waits for them.
 	tasks     map[*stepTask]bool
 	tasksGone sync.WaitGroup
-	// closed is set when no more tasks start, and terminating if those that live have been given their grace.
+	// closed is set when no more tasks may start, and terminating once the running ones are in their grace period.
 	closed, terminating bool
 	order               *weirv1.JobOrder
-	signalled           uint32 // number of the last signal that was sent
+	signalled           uint32 // sequence number of the last signal that was delivered
 	warning             *time.Timer
 	warned              bool
 	// delayedTerm sends SIGTERM to a preempted job that has received its warning signal.
 	delayedTerm *time.Timer
-	// kill ends the grace of a job that has lost a node.
+	// kill ends the grace period of a job that has lost a node.
 	kill *time.Timer
-	// exit takes the place of that of the first process, if that only holds the room or the job has lost a node.
+	// exit, if set, overrides the main process's exit: for an allocation, or when the job has lost a node.
 	exit  *weirv1.Exit
 	steps jobSteps
 
-	// reporting guards what follows, and keeps statuses in order. tell takes the lock of the agent, and orders come with that lock and take
-	// mu: so mu is never held for tell.
+	// reportMu guards the fields below and keeps statuses in order. onStatus takes the agent's lock, and orders arrive
+	// under that lock and take mu, so calling onStatus with mu held would deadlock.
 	reporting sync.Mutex
 	report    *weirv1.JobReport
 	status    *weirv1.TaskStatus
@@ -103,7 +104,7 @@ func (j *job) runsScript() bool {
 	return j.place.Node == 0 && j.place.Spec.GetKind() == weirv1.JobKind_JOB_KIND_BATCH
 }
 
-// notef adds to what the owner is told of the job. It is called before the job starts.
+// notef adds a note for the job's owner. It must be called before the job starts.
 func (j *job) notef(format string, args ...any) {
 	if j.report.Note != "" {
 		j.report.Note += "; "
@@ -111,16 +112,16 @@ func (j *job) notef(format string, args ...any) {
 	j.report.Note += fmt.Sprintf(format, args...)
 }
 
-// names returns what the patterns of files stand for here.
+// names returns this node's values for the placeholders in file name patterns.
 func (j *job) names() batch.Names {
 	return batch.Names{Job: j.place.Id, Name: j.place.Spec.Name, User: j.place.User, Array: j.place.Task, Node: j.node(), NodeID: j.place.Node}
 }
 
-// Start starts the first process.
+// Start starts the main process and the server for job steps.
 func (j *job) Start(l Launch) (_ Process, err error) {
 	j.launched, j.errors, l.Linger = batch.ParseEnvironment(l.Environment), io.Discard, j.linger
 	j.log.stdout, j.log.stderr = l.Stdout, l.Stderr
-	var inherited []*os.File // The process has its own.
+	var inherited []*os.File // closed here once the child has its own descriptors
 	if j.runsScript() {
 		inherited, err = j.connect(&l)
 	} else {
@@ -145,11 +146,11 @@ func (j *job) Start(l Launch) (_ Process, err error) {
 	return j, nil
 }
 
-// connect gives the script its input, and lets its output go to its files and to the log.
+// redirectIO opens the script's input, and sends its output to its output files and the task log.
 func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
 	spec := j.place.Spec
 	input, output, errors := j.names().Files(spec)
-	if spec.Directory == "" { // A step of a workflow has its log.
+	if spec.Directory == "" { // A workflow step has only the task log.
 		input, output, errors = os.DevNull, os.DevNull, os.DevNull
 	}
 	if input != os.DevNull {
@@ -177,12 +178,12 @@ func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
 	return inherited, nil
 }
 
-// folderPatience is how long a job waits for the folder of its output. Clients such as submitit make one that is named after the job when
-// sbatch has returned, and a job can start before that.
+// outputDirTimeout is how long a job waits for the directory of its output file. Clients such as submitit create a
+// directory named after the job id once sbatch has returned, and the job may start before that.
 const folderPatience = 2 * time.Second
 
-// outlet returns what writes to a file of the script and to the log. A job fails without its file, as in Slurm, unless the reason is that
-// the node or the user is not the submitter's.
+// outputWriter returns a writer to one of the script's output files and to the log. As in Slurm, the job fails if the
+// file cannot be opened, unless the cause is that it runs on another file system or as another user than the submitter.
 func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
 	if !j.sharesFiles && !filepath.IsAbs(pattern) {
 		if path != os.DevNull {
@@ -214,17 +215,17 @@ func (j *job) runFinish() {
 	closeAll(j.release)
 }
 
-// close gives up the port of the job.
+// Close unregisters the job and stops its server.
 func (j *job) close() {
 	j.r.jobs.leave(j)
 	j.end()
 	j.markKilled()
-	// Those who wait for a last word get it. One that reads no more keeps nothing from ending.
+	// Let clients receive their final messages, but do not let one that has stopped reading block the shutdown.
 	impatient := time.AfterFunc(time.Second, j.server.Stop)
 	defer impatient.Stop()
 	j.server.GracefulStop()
 	if j.first == nil {
-		j.serve() // It closes the port and returns.
+		j.serve() // closes the listener and returns immediately
 	}
 	j.serving.Wait()
 }
@@ -233,9 +234,10 @@ func (j *job) end() { j.endOnce.Do(func() { close(j.ended) }) }
 
 func (j *job) markKilled() { j.killedOnce.Do(func() { close(j.killed) }) }
 
+// PID returns the id of the main process.
 func (j *job) PID() int { return j.first.PID() }
 
-// Signal reaches all processes of the job on this node. With SIGTERM it begins to end.
+// Signal sends a signal to all processes of the job on this node. SIGTERM also starts the job's shutdown.
 func (j *job) Signal(signal syscall.Signal) {
 	if signal == syscall.SIGKILL {
 		j.markKilled()
@@ -265,7 +267,7 @@ func (j *job) Signal(signal syscall.Signal) {
 	if warned {
 		return
 	}
-	select { // The line comes before what the script's traps print, unless its file takes nothing.
+	select { // The message precedes the output of the script's traps, unless the output file blocks.
 	case <-announced:
 	case <-time.After(outputDelay):
 	}
@@ -296,7 +298,7 @@ func (j *job) warnOfPreemption() bool {
 	return true
 }
 
-// ending returns why the job ends, if that is known. The caller holds j.mu.
+// endState returns why the job is ending, if that is known. The caller holds j.mu.
 func (j *job) ending() weirv1.JobState {
 	if j.exit.GetWithNode() {
 		return weirv1.JobState_JOB_STATE_NODE_FAIL
@@ -304,13 +306,14 @@ func (j *job) ending() weirv1.JobState {
 	return j.order.GetEnding()
 }
 
-// dueTo has Slurm's words for why a job ends.
+// dueTo has Slurm's wording for the reasons why a job is canceled.
 var dueTo = map[weirv1.JobState]string{
 	weirv1.JobState_JOB_STATE_TIMEOUT: " DUE TO TIME LIMIT", weirv1.JobState_JOB_STATE_PENDING: " DUE TO JOB REQUEUE",
 	weirv1.JobState_JOB_STATE_NODE_FAIL: " DUE TO NODE FAILURE",
 }
 
-// linger waits for the tasks of steps after the end of the first process. They have their grace if the job was told to end, and none otherwise.
+// awaitTasks waits for the step tasks after the main process has exited. They get their grace period if the job is
+// being terminated, and are killed otherwise.
 func (j *job) linger() {
 	j.mu.Lock()
 	j.closed = true
@@ -323,7 +326,7 @@ func (j *job) linger() {
 	j.tasksGone.Wait()
 }
 
-// Wait returns how the job ended on this node.
+// Wait blocks until the job has ended on this node, and returns its exit.
 func (j *job) Wait() *weirv1.Exit {
 	exit := j.first.Wait()
 	j.announcing.Wait()
@@ -345,7 +348,7 @@ func (j *job) Wait() *weirv1.Exit {
 	return exit
 }
 
-// telling returns a tell that adds the report of the job to each status.
+// WrapStatus returns a status callback that adds the job's report to each status before it calls onStatus.
 func (j *job) telling(tell func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
 	j.tell = tell
 	return func(status *weirv1.TaskStatus) {
@@ -356,7 +359,8 @@ func (j *job) telling(tell func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
 	}
 }
 
-// retell sends the status of a job that runs again, with what is known of its steps now. The caller does not hold j.mu.
+// resendStatus reports a running job's status again, with the current state of its steps. The caller must not hold
+// j.mu.
 func (j *job) retell() {
 	j.reporting.Lock()
 	defer j.reporting.Unlock()
@@ -365,20 +369,20 @@ func (j *job) retell() {
 	}
 }
 
-// tellStatus is called with j.reporting.
+// sendStatus reports the current status. The caller holds j.reportMu.
 func (j *job) tellStatus() {
 	status := proto.CloneOf(j.status)
 	if j.place.Node == 0 {
 		j.report.Number++
 		status.Job = proto.CloneOf(j.report)
 		j.mu.Lock()
-		status.Job.Address, status.Job.Steps = j.address, slices.Clone(j.steps.recent) // A step is replaced and never changed.
+		status.Job.Address, status.Job.Steps = j.address, slices.Clone(j.steps.recent) // steps are immutable, so a shallow copy suffices
 		j.mu.Unlock()
 	}
 	j.tell(status)
 }
 
-// obey carries out what is new in an order.
+// applyOrder applies the changes in an order from the leader: new signals, suspension and the time limit.
 func (j *job) obey(order receivedOrder) {
 	j.mu.Lock()
 	before := j.order
@@ -405,7 +409,7 @@ func (j *job) obey(order receivedOrder) {
 	}
 }
 
-// leastBeforeWarning lets a script set its traps if the whole limit is shorter than the warning.
+// minWarningDelay gives a script time to install its traps if its time limit is shorter than the warning's lead time.
 const leastBeforeWarning = time.Second
 
 // warn sends the warning signal, at most once.
@@ -419,11 +423,11 @@ func (j *job) warn() {
 	}
 }
 
-// send gives a signal to those whom it is for.
+// deliverSignal sends a signal to the processes that it targets.
 func (j *job) send(signal *weirv1.JobSignal) {
 	number := unix.SignalNum(signal.GetName())
 	if number == 0 {
-		return // This system has no such signal.
+		return // this OS has no such signal
 	}
 	if number == syscall.SIGKILL && signal.Target == weirv1.JobSignal_TARGET_ALL && signal.Step == nil {
 		j.markKilled()
@@ -440,13 +444,13 @@ func (j *job) send(signal *weirv1.JobSignal) {
 	case weirv1.JobSignal_TARGET_BATCH:
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if !j.closed { // Its number is still its own.
-			_ = unix.Kill(j.first.PID(), number) // fails only if it has ended
+		if !j.closed { // the PID has not been reused
+			_ = unix.Kill(j.first.PID(), number) // fails only if it has exited
 		}
 	}
 }
 
-// signalTasks signals the tasks of one step, or of all.
+// signalTasks signals the tasks of one step, or of all steps if step is nil.
 func (j *job) signalTasks(signal syscall.Signal, step *uint32) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -457,23 +461,25 @@ func (j *job) signalTasks(signal syscall.Signal, step *uint32) {
 	}
 }
 
-// receivedOrder is an order with the time from which its remaining time counts.
+// receivedOrder is an order and its arrival time, from which its remaining time counts.
 type receivedOrder struct {
 	*weirv1.JobOrder
 	at time.Time
 }
 
-// jobs hands the orders of the leader to the jobs of a node, also to those that have not started yet. The zero value has none.
+// Manager holds the state that the jobs of a node share. It routes the leader's orders to them, and keeps the orders of
+// jobs that have not started yet. The zero value is ready for concurrent use.
 type jobs struct {
-	// numTasks counts the tasks of their steps.
+	// numTasks counts the step tasks of all jobs.
 	numTasks atomic.Int32
 
-	mu      sync.Mutex // guards what follows, and keeps the orders of a job in their sequence
+	mu      sync.Mutex // guards the fields below, and serializes the delivery of orders
 	orders  map[string]receivedOrder
 	running map[string]*job
 }
 
-// follow takes the orders for the tasks that the agent knows. In a whole list, a job without an order has nothing special.
+// Apply records and delivers the job orders for the tasks for which known returns true. In a full update, a job without
+// an order gets an empty one.
 func (s *jobs) follow(order *weirv1.NodeOrder, known func(taskID string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -499,6 +505,7 @@ func (s *jobs) follow(order *weirv1.NodeOrder, known func(taskID string) bool) {
 	}
 }
 
+// register adds a started job and delivers its pending order.
 func (s *jobs) enter(j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -517,6 +524,7 @@ func (s *jobs) leave(j *job) {
 	delete(s.running, j.spec.TaskId)
 }
 
+// Forget drops the order of a task whose exit the leader has recorded.
 func (s *jobs) forget(taskID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

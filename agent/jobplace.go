@@ -23,22 +23,22 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
-// What a job finds on a node before it starts: its script, its variables, its folder and Slurm's commands.
+// This file prepares a job on a node: its script, environment and working directory, and the Slurm commands.
 
-// maxVariablesBytes is more than coordinators take.
+// maxVariablesBytes bounds a job's exported environment. It exceeds the coordinators' limit.
 const maxVariablesBytes = 4 << 20
 
-// slurmNames are those under which jobs find Weir's program.
+// slurmCommands are the names under which the Weir binary is linked for jobs.
 var slurmNames = []string{"sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
 
-// slurmTools is the folder with Slurm's commands, which comes first in the PATH of jobs.
+// slurmTools is the directory of the Slurm commands, which comes first in a job's PATH.
 type slurmTools struct {
 	layout
-	// umask is that of the agent.
+	// umask is the agent's umask.
 	umask uint32
 }
 
-// in returns the folder, below that of the agent's files. The first job that asks makes it.
+// ensure returns the directory, and creates it below the agent's task directory on first use.
 func (t *slurmTools) in(directory string, ownUsers bool) (string, error) {
 	if err := t.ensure(filepath.Join(directory, "slurm"), func() error { return t.lay(ownUsers) }); err != nil {
 		return "", fmt.Errorf("install the Slurm commands for jobs: %w", err)
@@ -69,7 +69,8 @@ func (t *slurmTools) lay(ownUsers bool) error {
 	return err
 }
 
-// prepareJob says how the first process of a job starts on this node: its script, or one that only holds the room.
+// Prepare sets up a job in the work directory w. It returns the job and the launch of its main process, which is the
+// script or an idle shell. The caller passes the launch to Job.Start, and must close the job.
 func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workplace, python string) (Launch, error) {
 	place := spec.GetJob()
 	if nodes := len(place.GetLayout().GetNodes()); place.Problem != "" || int(place.Node) >= nodes {
@@ -87,7 +88,7 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 	if spec.Directory, err = j.chooseFolder(); err != nil {
 		return Launch{}, err
 	}
-	perTask := proto.CloneOf(spec) // Its libraries get as many threads as one task has CPUs.
+	perTask := proto.CloneOf(spec) // size thread pools for one task's CPUs
 	perTask.Resources.CpuMillis = 1000 * max(place.Layout.Cpus[place.Node]/max(place.Layout.Tasks[place.Node], 1), 1)
 	j.plain = batch.ParseEnvironment(r.commandEnvironment(perTask, w))
 	j.plain[batch.ThreadsVariable] = fmt.Sprint(perTask.Resources.CpuMillis / 1000)
@@ -103,7 +104,7 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 		maps.Copy(exported, batch.ScriptVariables(place.Spec))
 		exported["HOSTNAME"] = place.Layout.Nodes[place.Node]
 	}
-	if place.Spec.SubmitDirectory == "" { // Scripts go there first.
+	if place.Spec.SubmitDirectory == "" { // Scripts often begin by changing to this directory.
 		exported["SLURM_SUBMIT_DIR"] = spec.Directory
 	}
 	maps.Copy(exported, batch.Variables(place, spec.GetResources().GetMemoryBytes()))
@@ -114,16 +115,16 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 	return Launch{Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.user}, nil
 }
 
-// canEnter reports why the job cannot work in a folder, or nil.
+// checkDir returns an error if the job's user cannot enter dir.
 func (j *job) canEnter(folder string) error {
 	return j.w.user.Do(func() error {
-		_, err := os.Stat(folder + "/.") // That takes the right to enter it.
+		_, err := os.Stat(folder + "/.") // requires search permission
 		return errors.Unwrap(err)
 	})
 }
 
-// chooseFolder returns where the job works. A node that does not have the folder in which the job was submitted shares no files with the
-// submitter: then the job gets an empty one. A step of a workflow has its own.
+// chooseDir returns the job's working directory. If the submission directory is not accessible, the node shares no file
+// system with the submitter, and the job gets an empty directory. A workflow step uses its work directory.
 func (j *job) chooseFolder() (string, error) {
 	spec := j.place.Spec
 	if spec.Directory == "" && j.w.folder != "" {
@@ -144,7 +145,7 @@ func (j *job) chooseFolder() (string, error) {
 	return folder, os.Mkdir(folder, 0o700)
 }
 
-// who names whoever the processes of the job are, for notes.
+// principal describes the node and user that run the job, for use in notes.
 func (j *job) who() string {
 	if j.w.user != nil {
 		return "the run's user on node " + j.node()
@@ -152,10 +153,10 @@ func (j *job) who() string {
 	return "node " + j.node()
 }
 
-// secretName finds the variables whose values stay out of the log, which all viewers of the team can read.
+// secretName matches the variables whose values are redacted from the log, which every viewer in the team can read.
 var secretName = regexp.MustCompile(`(?i)TOKEN|SECRET|PASSW|PASSPHRASE|CREDENTIAL|(^|_)(API)?KEY($|_)|(^|_)(AUTH|PASS|PAT|JWT)$`)
 
-// shortestSecret is the length below which such a value is taken for a setting, such as TOKENIZERS_PARALLELISM=false.
+// minSecretLength is the length below which a value is assumed to be a setting, such as TOKENIZERS_PARALLELISM=false.
 const shortestSecret = 8
 
 // secretsIn returns the values of the variables that look like secrets.
@@ -168,7 +169,7 @@ func secretsIn(variables batch.Environment) (values [][]byte) {
 	return values
 }
 
-// exported returns the variables that were submitted with the job.
+// loadExported returns the environment that was submitted with the job.
 func (j *job) exported(ctx context.Context) (batch.Environment, error) {
 	digest := j.place.Spec.EnvironmentDigest
 	if digest == "" {
@@ -186,8 +187,8 @@ func (j *job) exported(ctx context.Context) (batch.Environment, error) {
 	return variables, nil
 }
 
-// layScript writes the script, and returns the command that runs it. That names the interpreter, as the kernel would: a file that was just
-// written cannot be run while another fork of the agent still has it open.
+// writeScript writes the batch script and returns the command that runs it. The command names the interpreter
+// explicitly, because executing a new file fails with ETXTBSY while a concurrent fork of the agent still has it open.
 func (j *job) layScript(ctx context.Context) (command []string, err error) {
 	script := j.place.Spec.Script
 	if digest := j.place.Spec.ScriptDigest; digest != "" {
@@ -205,8 +206,8 @@ func (j *job) layScript(ctx context.Context) (command []string, err error) {
 	return append(append(command, path), j.spec.Command[min(1, len(j.spec.Command)):]...), nil
 }
 
-// umaskOf returns the umask of a process of the job, nil for the agent's. A user of the run's own keeps that: else the submitter might not
-// read what the job writes.
+// umaskOf returns the umask for a process of the job, or nil for the agent's. A job with a per-run user keeps the
+// agent's, since the submitter might otherwise be unable to read its files.
 func (j *job) umaskOf(submitted *uint32) *uint32 {
 	if submitted == nil || *submitted == j.r.tools.umask || j.w.user != nil {
 		return nil
@@ -214,7 +215,8 @@ func (j *job) umaskOf(submitted *uint32) *uint32 {
 	return submitted
 }
 
-// environment returns all variables of a process of the job: the plain ones of the node, those that it was given, and what only the node can say.
+// environment returns the complete environment of a process of the job: the node's base variables, the given ones, and
+// those that depend on the node.
 func (j *job) environment(given batch.Environment, folder string) []string {
 	e := maps.Clone(j.plain)
 	for name, value := range given {
@@ -228,7 +230,7 @@ func (j *job) environment(given batch.Environment, folder string) []string {
 	if len(path) == 0 || path[0] != j.tools {
 		path = append([]string{j.tools}, path...)
 	}
-	if own := j.plain["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's may name nothing that is here.
+	if own := j.plain["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's PATH may be useless on this node.
 		path = append(path, own)
 	}
 	e["PATH"], e["PWD"], e["TMPDIR"] = strings.Join(path, string(filepath.ListSeparator)), folder, cmp.Or(e["TMPDIR"], "/tmp")
@@ -243,12 +245,13 @@ func (j *job) environment(given batch.Environment, folder string) []string {
 	return withPackage(list, j.python)
 }
 
-// openOutput opens a file for output with the rights of the job. It returns nil for one that stands for nothing, or for the log.
+// openOutput opens an output file with the job's permissions. It returns nil for /dev/null, /dev/stdout and
+// /dev/stderr.
 func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile, error) {
 	if path == os.DevNull || path == "/dev/stdout" || path == "/dev/stderr" {
 		return nil, nil
 	}
-	// The open of a pipe without a reader would wait for ever.
+	// Without O_NONBLOCK, opening a FIFO that has no reader would block forever.
 	flags, mode := os.O_WRONLY|os.O_CREATE|os.O_APPEND|unix.O_NONBLOCK, fs.FileMode(0o644)
 	if !appends {
 		flags |= os.O_TRUNC
@@ -260,7 +263,7 @@ func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile,
 	err := j.w.user.Do(func() (err error) {
 		_, absent := os.Lstat(path)
 		if file, err = os.OpenFile(path, flags, mode); err == nil && absent != nil {
-			_ = file.Chmod(mode) // The umask of the agent does not count. Some file systems keep no modes.
+			_ = file.Chmod(mode) // overrides the agent's umask; some file systems have no modes
 		}
 		return err
 	})
@@ -270,7 +273,7 @@ func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile,
 	return &outputFile{file: file, killed: j.killed}, nil
 }
 
-// lookPath finds a program as a shell of the job would.
+// lookPath searches for a program as the job's shell would.
 func (j *job) lookPath(name, path, folder string) (found string, err error) {
 	candidates := []string{name}
 	if !strings.Contains(name, "/") {

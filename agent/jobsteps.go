@@ -23,29 +23,31 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
-// The first node of a job numbers its steps, keeps their CPUs apart and reports them. For srun and salloc it also holds the allocation.
+// The first node of a job numbers the job's steps, allocates their CPUs and reports them. For srun and salloc, it also
+// ties the allocation to the client that holds it.
 
 const (
-	// reportedSteps is how many steps a report has, those that have changed last. The leader keeps what it was told before.
+	// maxReportedSteps is how many of the most recently changed steps a report includes. The leader remembers the
+	// earlier ones.
 	reportedSteps = 100
-	// holderPatience is how long an allocation waits for the srun or salloc that has asked for it.
+	// holderTimeout is how long an allocation waits for the srun or salloc that requested it.
 	holderPatience = 30 * time.Second
-	// nodePatience is how long the first node waits for another one that srun has lost.
+	// nodeDialTimeout is how long the first node tries to reach a node that srun has lost.
 	nodePatience = 5 * time.Second
-	// maxStepName bounds what is reported.
+	// maxStepName bounds the length of a reported step name.
 	maxStepName = 128
 )
 
-// jobSteps is what the first node knows of the steps of its job. job.mu guards it.
+// stepTable is the first node's state for the steps of its job. It is guarded by Job.mu.
 type jobSteps struct {
 	usage *batch.Usage
 	next  uint32
-	// freed is closed when a step has given its CPUs back.
+	// freed is closed and replaced whenever a step releases its CPUs.
 	freed  chan struct{}
 	recent []*weirv1.JobStep
-	// addresses are those of the job's nodes as far as they are known, by name.
+	// addresses caches the addresses of the job's nodes by name.
 	addresses map[string]string
-	// held is set once an allocation has its holder.
+	// held is set once a client holds the allocation.
 	held bool
 }
 
@@ -53,7 +55,8 @@ func newJobSteps(place *weirv1.JobPlace) jobSteps {
 	return jobSteps{usage: batch.NewUsage(place.Spec, place.Layout), freed: make(chan struct{}), addresses: make(map[string]string)}
 }
 
-// listen opens the port of the job on this node, and lays out its ticket. The nodes of a job leave their addresses in the store.
+// listen opens the job's port on this node, publishes its address in the blob store, and writes the ticket file with
+// which srun connects.
 func (j *job) listen(ctx context.Context) error {
 	listener, err := j.r.cfg.TaskPorts.Listen(j.r.cfg.Host, portrange.ListenTCP)
 	if err != nil {
@@ -72,12 +75,12 @@ func (j *job) listen(ctx context.Context) error {
 		err = ticket.Write(j.plain[launch.TicketVariable])
 	}
 	if err != nil {
-		_ = listener.Close() // It was never used.
+		_ = listener.Close() // it was never used
 		return fmt.Errorf("exchange the addresses of the job's nodes: %w", err)
 	}
 	j.server = grpc.NewServer(grpc.Creds(launch.Credentials(j.place.Key)), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(10*time.Second))
 	weirv1.RegisterJobNodeServiceServer(j.server, j)
-	j.serve = func() { _ = j.server.Serve(listener) } // srun says so if nothing answers.
+	j.serve = func() { _ = j.server.Serve(listener) } // srun reports a failure to connect
 	return nil
 }
 
@@ -85,7 +88,7 @@ func (j *job) addressKey(node int) string {
 	return addressKey(j.spec.TaskId) + "." + strconv.Itoa(node)
 }
 
-// addressOf waits until a node of the job has an address.
+// addressOf returns the address of one of the job's nodes, and blocks until that node has published it.
 func (j *job) addressOf(ctx context.Context, node string) (address string, err error) {
 	j.mu.Lock()
 	address = j.steps.addresses[node]
@@ -107,7 +110,7 @@ var (
 	errJobEnds  = status.Error(codes.FailedPrecondition, "Job/step already completing or completed")
 )
 
-// OpenStep gives a step its CPUs for as long as the stream lasts.
+// OpenStep allocates CPUs to a step for the lifetime of the stream.
 func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 	if j.place.Node != 0 {
 		return errNotFirst
@@ -120,7 +123,7 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 	if err != nil {
 		return err
 	}
-	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_CANCELLED, Signal: int32(slurm.SignalNumber("SIGKILL"))} // unless srun says otherwise
+	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_CANCELLED, Signal: int32(slurm.SignalNumber("SIGKILL"))} // unless srun reports the result
 	j.retell()
 	defer j.retell()
 	defer func() { j.closeStep(grant, step, end) }()
@@ -139,8 +142,9 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 	return err
 }
 
-// checkNodes ends the job if it has lost a node, before its script goes on as after an ordinary failure: the coordinators need longer to
-// notice. leaving are nodes that have said so themselves. The others are asked, since it may be srun alone that does not reach them.
+// checkNodes terminates the job if it has lost a node. The coordinators take longer to notice, and the script would
+// continue meanwhile as after an ordinary step failure. leaving lists the nodes that have announced their shutdown. The
+// others are probed, since they may be unreachable only from srun.
 func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving []string) {
 	at := slices.IndexFunc(nodes, func(node *weirv1.StepNode) bool {
 		if slices.Contains(leaving, node.Name) {
@@ -148,7 +152,7 @@ func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving 
 		}
 		connection, err := (&net.Dialer{Timeout: nodePatience}).DialContext(ctx, "tcp", node.Address)
 		if err == nil {
-			_ = connection.Close() // Nothing was sent.
+			_ = connection.Close() // nothing was sent
 		}
 		return err != nil && ctx.Err() == nil
 	})
@@ -164,7 +168,8 @@ func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving 
 	}
 }
 
-// awaitRoom returns when the job has room for a step, which has begun then.
+// awaitResources blocks until the job has resources for a step, and starts the step. If it has to wait, it first sends
+// srun an empty grant.
 func (j *job) awaitRoom(stream weirv1.JobNodeService_OpenStepServer, request *weirv1.StepRequest) (*batch.Grant, *weirv1.JobStep, error) {
 	for told := false; ; told = true {
 		grant, step, freed, err := j.tryStep(request)
@@ -185,6 +190,7 @@ func (j *job) awaitRoom(stream weirv1.JobNodeService_OpenStepServer, request *we
 	}
 }
 
+// tryStartStep starts a step if it fits. Otherwise it returns a channel that is closed when resources are released.
 func (j *job) tryStep(request *weirv1.StepRequest) (grant *batch.Grant, step *weirv1.JobStep, freed <-chan struct{}, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -208,7 +214,7 @@ func (j *job) tryStep(request *weirv1.StepRequest) (grant *batch.Grant, step *we
 	return grant, step, nil, nil
 }
 
-// closeStep takes back what a step had, and reports its end.
+// closeStep releases a step's resources and records its result.
 func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -221,13 +227,13 @@ func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.reportStep(step)
 }
 
-// reportStep keeps a step for the next report. The caller holds j.mu.
+// recordStep adds a step to the next report. The caller holds j.mu.
 func (j *job) reportStep(step *weirv1.JobStep) {
 	recent := append(slices.DeleteFunc(j.steps.recent, func(s *weirv1.JobStep) bool { return s.Number == step.Number }), step)
 	j.steps.recent = slices.Delete(recent, 0, max(len(recent)-reportedSteps, 0))
 }
 
-// awaitHolder ends an allocation for which no srun or salloc comes.
+// awaitHolder starts a timer that ends the allocation if no srun or salloc claims it.
 func (j *job) awaitHolder() {
 	timer := time.AfterFunc(holderPatience, func() {
 		if j.claim() {
@@ -237,7 +243,7 @@ func (j *job) awaitHolder() {
 	j.finish = append(j.finish, func() { timer.Stop() })
 }
 
-// claim reports whether the caller is the first to hold the allocation.
+// claim reports whether the caller is the first to claim the allocation.
 func (j *job) claim() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -246,7 +252,7 @@ func (j *job) claim() bool {
 	return first
 }
 
-// giveBack ends an allocation.
+// releaseAllocation ends the allocation with the given exit.
 func (j *job) giveBack(exit *weirv1.Exit) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -256,7 +262,7 @@ func (j *job) giveBack(exit *weirv1.Exit) {
 	}
 }
 
-// Hold keeps an allocation until its holder gives it back or is gone.
+// Hold keeps the allocation until the client releases it or disconnects.
 func (j *job) Hold(stream weirv1.JobNodeService_HoldServer) error {
 	if j.place.Node != 0 || j.runsScript() || !j.claim() {
 		return status.Error(codes.FailedPrecondition, "the job's allocation is held by another process")
@@ -268,8 +274,8 @@ func (j *job) Hold(stream weirv1.JobNodeService_HoldServer) error {
 		return err
 	}
 	given := make(chan *weirv1.HoldRequest, 1)
-	go func() { // ends with the stream
-		request, _ := stream.Recv() // Without one, the holder is gone.
+	go func() { // exits with the stream
+		request, _ := stream.Recv() // nil if the client has disconnected
 		given <- request
 	}()
 	select {

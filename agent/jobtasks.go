@@ -30,23 +30,25 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/launch"
 )
 
-// maxStepTasks bounds the tasks of all jobs on a node. Each takes a thread of the agent, and Go ends a program at 10,000 threads.
+// maxStepTasks bounds the step tasks of all jobs on a node. Each occupies a thread of the agent, and the Go runtime
+// aborts at 10,000 threads.
 const maxStepTasks = 4096
 
-// stepTask is a process that srun has started.
+// stepTask is a process that srun started.
 type stepTask struct {
 	step, rank uint32
 	process    Process
-	// input takes what srun reads; nil if the task gets none of it. With terminal it is the other side of the task's own.
+	// input is the write end of the task's standard input, or nil if srun does not feed it. If terminal is set, it is
+	// the master side of the task's pseudo-terminal.
 	input    *os.File
 	terminal bool
-	// finish is called in order after its end.
+	// cleanups are called in order after the task has exited.
 	finish []func()
-	// terminated is set once it has got SIGTERM, which comes both from its node and from srun. job.mu guards it.
+	// terminated deduplicates SIGTERM, which both the node and srun send. It is guarded by Job.mu.
 	terminated bool
 }
 
-// signal is called with job.mu.
+// signal sends a signal to the task, but SIGTERM only once. The caller holds Job.mu.
 func (t *stepTask) signal(signal syscall.Signal) {
 	if signal != syscall.SIGTERM || !t.terminated {
 		t.process.Signal(signal)
@@ -54,25 +56,25 @@ func (t *stepTask) signal(signal syscall.Signal) {
 	t.terminated = t.terminated || signal == syscall.SIGTERM
 }
 
-// stepPart is the part of a step on this node.
+// localStep is the part of a job step that runs on this node.
 type stepPart struct {
 	*job
 	start *weirv1.TasksStart
-	// at is the position of the node in the step.
+	// nodeIndex is this node's index among the step's nodes.
 	at     int
 	folder string
 	hidden secrets
-	// files are those of output, by path: tasks may share one.
+	// files are the open output files by path, since tasks may share one.
 	files map[string]*outputFile
 	tasks []*stepTask
-	// feeding is full while a piece of input is on its way to the tasks.
+	// feeding is a semaphore that is held while a chunk of input is written to the tasks.
 	feeding chan struct{}
 
 	sending sync.Mutex // guards stream.Send
 	stream  weirv1.JobNodeService_RunTasksServer
 }
 
-// RunTasks runs the tasks that a step has on this node, and returns after the last.
+// RunTasks runs a step's tasks on this node, and returns when all have exited.
 func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -106,7 +108,7 @@ func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 		p.tasks = append(p.tasks, task)
 		running.Go(func() { p.await(task) })
 	}
-	go p.listen() // ends with the stream
+	go p.listen() // exits with the stream
 	running.Wait()
 	return nil
 }
@@ -114,10 +116,10 @@ func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 func (p *stepPart) send(output *weirv1.TasksOutput) {
 	p.sending.Lock()
 	defer p.sending.Unlock()
-	_ = p.stream.Send(output) // listen learns that srun is gone.
+	_ = p.stream.Send(output) // receiveInput handles a broken stream
 }
 
-// refuse tells of a task that could not start. Its code is the number of the error, as in Slurm.
+// reportStartError reports a task that could not start. As in Slurm, its exit code is the errno.
 func (p *stepPart) refuse(rank uint32, err error) {
 	code, message := unix.EPERM, status.Convert(err).Message()
 	if errors.As(err, &code) {
@@ -128,10 +130,10 @@ func (p *stepPart) refuse(rank uint32, err error) {
 	p.send(&weirv1.TasksOutput{Rank: rank, End: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_FAILED, ExitCode: int32(code)}})
 }
 
-// variables returns those of a task.
+// variables returns the environment of the task with the given local index.
 func (p *stepPart) variables(local int) batch.Environment {
 	given := batch.ParseEnvironment(p.start.Environment)
-	own := given["SLURM_JOB_ID"] == strconv.FormatUint(p.place.Id, 10) // Then the script may have changed some on purpose.
+	own := given["SLURM_JOB_ID"] == strconv.FormatUint(p.place.Id, 10) // if so, the script may have changed some variables on purpose
 	for name, value := range batch.Variables(p.place, p.spec.GetResources().GetMemoryBytes()) {
 		if _, set := given[name]; !set || !own {
 			given[name] = value
@@ -153,7 +155,7 @@ func (p *stepPart) variables(local int) batch.Environment {
 		}
 	}
 	if from, ok := peer.FromContext(p.stream.Context()); ok {
-		e["SLURM_LAUNCH_NODE_IPADDR"], _, _ = net.SplitHostPort(from.Addr.String()) // It is one of TCP.
+		e["SLURM_LAUNCH_NODE_IPADDR"], _, _ = net.SplitHostPort(from.Addr.String()) // a TCP address always splits
 	}
 	gpus := p.start.Step.Nodes[p.at].Gpus
 	if each := int(p.start.GpusPerTask); each > 0 && len(gpus) >= (local+1)*each {
@@ -167,7 +169,8 @@ func (p *stepPart) variables(local int) batch.Environment {
 	return e
 }
 
-// someOf returns the items of a list at some positions, or all of them without any.
+// selectItems returns the items of a comma-separated list at the given indexes, or the whole list if there are no
+// indexes.
 func someOf(list string, positions []uint32) string {
 	if len(positions) == 0 || list == "" {
 		return list
@@ -181,7 +184,7 @@ func someOf(list string, positions []uint32) string {
 	return strings.Join(some, ",")
 }
 
-// begin starts a task.
+// startTask starts one task of the step.
 func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
 	variables, name := p.variables(local), string(p.start.Command[0])
 	program, err := p.lookPath(name, variables["PATH"], p.folder)
@@ -210,7 +213,7 @@ func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
 	return task, nil
 }
 
-// admit starts a task, unless the job ends or there are too many.
+// admit launches a task unless the job is ending or a limit on the number of tasks is reached.
 func (p *stepPart) admit(task *stepTask, l Launch) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,7 +247,7 @@ func (t *stepTask) end() {
 	closeAll(t.input)
 }
 
-// path returns the file that a pattern means for a task.
+// expandPath expands a file name pattern for a task.
 func (p *stepPart) path(pattern string, rank uint32) string {
 	if pattern == "none" {
 		return os.DevNull
@@ -254,7 +257,7 @@ func (p *stepPart) path(pattern string, rank uint32) string {
 	return names.Expand(pattern, p.folder)
 }
 
-// connect gives a task its input and its output: files, or the stream.
+// redirectIO connects a task's standard streams to files or to srun.
 func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err error) {
 	switch {
 	case p.start.Input != "":
@@ -286,7 +289,7 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 	return inherited, nil
 }
 
-// receiver returns what takes the output or the errors of a task.
+// outputWriter returns the destination of a task's standard output or standard error.
 func (p *stepPart) receiver(task *stepTask, pattern string, isErrors bool) (io.Writer, error) {
 	if pattern == "" {
 		return p.streamed(task, isErrors), nil
@@ -313,7 +316,8 @@ func (p *stepPart) receiver(task *stepTask, pattern string, isErrors bool) (io.W
 	return lines, nil
 }
 
-// streamed returns what sends to srun. The log of an allocation gets it too; that of a script has it from srun.
+// streamWriter returns a writer that sends to srun. For an allocation it also writes to the task log; in a batch job
+// the output reaches the log through srun.
 func (p *stepPart) streamed(task *stepTask, isErrors bool) io.Writer {
 	stream := writerFunc(func(data []byte) {
 		output := &weirv1.TasksOutput{Rank: task.rank, Stdout: slices.Clone(data)}
@@ -327,7 +331,7 @@ func (p *stepPart) streamed(task *stepTask, isErrors bool) io.Writer {
 	}
 	lines := launch.NewLines(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isErrors], "")
 	log := p.hidden.Writer(lines)
-	task.finish = append(task.finish, func() { _ = log.Close(); lines.Flush() }) // The log never fails.
+	task.finish = append(task.finish, func() { _ = log.Close(); lines.Flush() }) // the log never fails
 	return io.MultiWriter(stream, log)
 }
 
@@ -338,14 +342,14 @@ func (f writerFunc) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// connectTerminal gives a task a terminal, whose other side is the stream.
+// attachTerminal gives a task a pseudo-terminal that is connected to srun.
 func (p *stepPart) connectTerminal(task *stepTask, l *Launch) (inherited []*os.File, err error) {
 	outer, inner, err := pty.Open()
 	if err != nil {
 		return nil, fmt.Errorf("open a terminal: %w", err)
 	}
 	defer closeAll(outer)
-	// The copy is known to Go's poller, so that reads from it can be ended.
+	// The nonblocking duplicate is registered with Go's poller, so reads from it can be interrupted.
 	copied, err := unix.FcntlInt(outer.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return []*os.File{inner}, err
@@ -360,21 +364,21 @@ func (p *stepPart) connectTerminal(task *stepTask, l *Launch) (inherited []*os.F
 
 func (t *stepTask) resize(size *weirv1.TerminalSize) {
 	if raw, err := t.input.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // A terminal that has gone needs no size.
+		_ = raw.Control(func(fd uintptr) { // a closed terminal needs no size
 			_ = unix.IoctlSetWinsize(int(fd), unix.TIOCSWINSZ, &unix.Winsize{Row: uint16(size.GetRows()), Col: uint16(size.GetColumns())})
 		})
 	}
 }
 
-// await tells srun how a task has ended, after all its output.
+// await waits for a task and sends srun its result, after all of its output.
 func (p *stepPart) await(task *stepTask) {
 	exit := task.process.Wait()
 	p.r.jobs.numTasks.Add(-1)
 	p.mu.Lock()
 	delete(p.job.tasks, task)
-	withNode := p.terminating && p.ending() == 0 // No order says why, so it is the agent that ends.
+	withNode := p.terminating && p.ending() == 0 // no order gave a reason, so the agent is shutting down
 	p.mu.Unlock()
-	// The job ends after the last words of its tasks, unless srun takes none.
+	// The job waits for the task's remaining output, unless srun has stopped reading.
 	gone := sync.OnceFunc(p.tasksGone.Done)
 	impatient := time.AfterFunc(outputDelay, gone)
 	defer impatient.Stop()
@@ -394,7 +398,8 @@ func (p *stepPart) await(task *stepTask) {
 	p.send(&weirv1.TasksOutput{Rank: task.rank, End: end})
 }
 
-// listen passes on what srun sends. Without srun the tasks are killed, unless they are using their grace.
+// receiveInput forwards signals and input from srun. If srun disconnects, the tasks are killed, unless they are in
+// their grace period.
 func (p *stepPart) listen() {
 	for {
 		input, err := p.stream.Recv()
@@ -418,7 +423,8 @@ func (p *stepPart) listen() {
 	}
 }
 
-// feed gives input to the tasks that take it. srun sends the next piece when it hears that this one is taken, so signals never wait behind it.
+// feed writes a chunk of input to the tasks asynchronously. srun sends the next chunk only after this one is
+// acknowledged, so signals never queue behind input.
 func (p *stepPart) feed(input *weirv1.TasksInput) {
 	if input.Size != nil {
 		for _, task := range p.tasks {
@@ -433,15 +439,15 @@ func (p *stepPart) feed(input *weirv1.TasksInput) {
 	case <-p.stream.Context().Done():
 		return
 	}
-	go func() { // ends when the tasks have read it, or have ended
+	go func() { // exits when the tasks have read the chunk or exited
 		defer func() { <-p.feeding }()
 		for _, task := range p.tasks {
 			if task.input == nil {
 				continue
 			}
-			_, _ = task.input.Write(input.Data) // A task need not read.
+			_, _ = task.input.Write(input.Data) // a task need not read its input
 			if input.EndOfData && task.terminal {
-				_, _ = task.input.Write([]byte{endOfText}) // as above
+				_, _ = task.input.Write([]byte{endOfText}) // a task need not read its input
 			} else if input.EndOfData {
 				closeAll(task.input)
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm/batch"
 )
 
-// srunStream is the stream of an srun that sends one message again and again. Each Send waits for a reader of outputs.
+// srunStream fakes an srun that sends the same message forever. Send blocks until outputs is read.
 type srunStream struct {
 	weirv1.JobNodeService_RunTasksServer
 	input   *weirv1.TasksInput
@@ -34,7 +34,7 @@ func (s srunStream) Send(output *weirv1.TasksOutput) error {
 	return nil
 }
 
-// idleLauncher starts processes that have ended already, so thousands cost nothing.
+// idleLauncher returns processes that have already exited, so that thousands are cheap.
 type idleLauncher struct{ Process }
 
 func (l idleLauncher) Start(Launch) (Process, error) { return l, nil }
@@ -48,11 +48,11 @@ func jobOn(r *runner) *job {
 func TestJobStepWithoutTasksIsRefused(t *testing.T) {
 	start := &weirv1.TasksStart{Command: [][]byte{[]byte("true")}, Directory: "/nonexistent", Step: &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Name: "n1"}}}}
 	if err := jobOn(new(runner)).RunTasks(srunStream{input: &weirv1.TasksInput{Start: start}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("RunTasks = %v, want InvalidArgument", err)
 	}
 }
 
-// submitit makes the folder of a job's output when sbatch has told it the job's id.
+// submitit creates a job's output directory only after sbatch has returned the job id.
 func TestJobWaitsForTheFolderOfItsOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := jobOn(new(runner))
@@ -65,10 +65,10 @@ func TestJobWaitsForTheFolderOfItsOutput(t *testing.T) {
 			}
 		})
 		if _, err := j.outlet(filepath.Join(late, "out"), "%j/out", io.Discard); err != nil {
-			t.Errorf("a folder that comes late: %v", err)
+			t.Errorf("directory created late: %v", err)
 		}
 		if _, err := j.outlet(filepath.Join(never, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("a folder that never comes: %v", err)
+			t.Errorf("directory never created: %v", err)
 		}
 	})
 }
@@ -79,7 +79,7 @@ func TestJobTasksAreBounded(t *testing.T) {
 	want := func(p *stepPart, refusal string) {
 		t.Helper()
 		if err := p.admit(new(stepTask), Launch{}); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
-			t.Fatalf("a task is admitted with %v, want %q", err, refusal)
+			t.Fatalf("admit = %v, want %q", err, refusal)
 		}
 	}
 	var full *stepPart
@@ -110,7 +110,7 @@ func TestJobInputGoesOnePieceAtATime(t *testing.T) {
 			fed = true
 		}()
 		if synctest.Wait(); fed {
-			t.Error("the second piece is accepted before the first was taken")
+			t.Error("the second chunk was accepted before the first was acknowledged")
 		}
 		<-stream.outputs
 		<-stream.outputs

@@ -14,60 +14,63 @@ import (
 )
 
 const (
-	// Longer lines are cut into several.
+	// maxLineBytes is the length at which lines are split.
 	maxLineBytes = 64 << 10
-	// So much output is stored at once, without waiting for more.
+	// chunkBytes is the amount of buffered output that triggers an immediate upload.
 	chunkBytes = 64 << 10
-	// Most that waits to be stored, and thereby the largest chunk, apart from the tail of a log over its limit.
+	// maxPendingBytes bounds the buffer, and therefore the size of a chunk, except for the tail of a log over its
+	// limit.
 	maxPendingBytes = 1 << 20
-	// Output waits at least so long for company, so that a line does not cost an object. The wait grows with the number of
-	// chunks that a task has already, to maxGatherTime.
+	// Output is batched for minBatchDelay, so that not every line costs an object. The delay grows with the number of
+	// stored chunks, up to maxBatchDelay.
 	gatherTime    = 250 * time.Millisecond
 	maxGatherTime = 2 * time.Second
-	// One try to store a chunk, the pause after a failed one, and how long the end of a task waits for its log.
+	// storeTimeout bounds one upload, retryInterval is the delay after a failed one, and closeTimeout is how long Close
+	// waits for the rest of the log.
 	storeTimeout    = 10 * time.Second
 	storePause      = 250 * time.Millisecond
 	lastStoreWithin = 5 * time.Second
 )
 
-// journal keeps the output of one task in the blob store, as chunks of JSON lines below a prefix:
+// Shipper uploads one task's output to the blob store, as numbered chunks of JSON lines below a prefix:
 //
 //	{"t": RFC 3339 time, "s": "stdout" or "stderr", "m": text}
 //
-// A process that writes faster than the store takes is slowed down. While the store fails, the oldest lines are dropped
-// instead and a note of their number takes their place: the log never stops a task.
+// A process that writes faster than the store accepts is subject to backpressure. While the store is failing, the
+// oldest lines are dropped instead and replaced by a note with their count, so that an outage never blocks a task.
 type journal struct {
 	store  blob.Store
 	prefix string
 	logger *slog.Logger
-	// first is the number of the first chunk, less one. stored hears of each chunk, and how far its lines reach; nil for none.
+	// baseChunk is the number of chunks that were stored earlier. onStored, if not nil, is called with each new chunk's
+	// number and the source offset that it reaches.
 	first  int
 	stored func(number int, reached int64)
 
-	news    chan struct{} // holds a value while lines are pending
-	full    chan struct{} // holds a value while a whole chunk is pending
+	news    chan struct{} // signaled while lines are pending
+	full    chan struct{} // signaled while a full chunk is pending
 	closed  chan struct{}
-	done    chan struct{} // closed when nothing more will be written
-	abandon func()        // ends all tries to write
+	done    chan struct{} // closed when the upload goroutine has exited
+	abandon func()        // cancels all uploads
 
 	mu      sync.Mutex // guards the fields below
-	room    sync.Cond  // signalled when pending was taken or failing begins
+	room    sync.Cond  // signaled when pending is taken or the store starts failing
 	pending []byte     // encoded lines
-	dropped int        // lines missing before pending
+	dropped int        // lines dropped before pending
 	failing bool
-	reached int64 // see reach
-	// limit is nil for none. It is set before the first line.
+	reached int64 // see setOffset
+	// limit is nil if the log is unlimited. It is set before the first line.
 	limit *logLimit
 }
 
-// openJournal starts a journal. The caller ends it by close.
 func openJournal(store blob.Store, prefix string, logger *slog.Logger) *journal {
 	return resumeJournal(store, prefix, logger, 0, nil)
 }
 
-// resumeJournal goes on behind a number of chunks that are stored.
+// Open starts a shipper that appends to a log with the given number of stored chunks. onStored may be nil. The caller
+// must call Close.
 func resumeJournal(store blob.Store, prefix string, logger *slog.Logger, chunks int, stored func(number int, reached int64)) *journal {
-	// Not a context of the agent's: the last lines matter most when everything ends.
+	// The context is independent of the agent's, because the last lines matter most during shutdown.
 	ctx, abandon := context.WithCancel(context.Background())
 	j := &journal{
 		store: store, prefix: prefix, logger: logger, first: chunks, stored: stored,
@@ -79,7 +82,8 @@ func resumeJournal(store blob.Store, prefix string, logger *slog.Logger, chunks 
 	return j
 }
 
-// close stores what is left and returns when that is done or has failed for too long. No stream may be used after it.
+// Close uploads the remaining output, and gives up after closeTimeout. The shipper's streams must not be used
+// afterward.
 func (j *journal) close() {
 	timer := time.AfterFunc(lastStoreWithin, j.abandon)
 	j.mu.Lock()
@@ -91,7 +95,7 @@ func (j *journal) close() {
 	j.abandon()
 }
 
-// write stores one chunk after the other until the journal is closed.
+// upload stores chunks in order until the shipper is closed.
 func (j *journal) write(ctx context.Context) {
 	defer close(j.done)
 	for number := j.first + 1; ; number++ {
@@ -110,7 +114,7 @@ func (j *journal) write(ctx context.Context) {
 	}
 }
 
-// gather waits for the lines of a chunk. It returns none when the journal is closed and empty.
+// nextChunk waits for the next batch of lines. It returns an empty chunk when the shipper is closed and drained.
 func (j *journal) gather(number int) (chunk []byte, reached int64) {
 	select {
 	case <-j.news:
@@ -127,7 +131,7 @@ func (j *journal) gather(number int) (chunk []byte, reached int64) {
 	return j.take()
 }
 
-// take removes and returns the pending lines, after a note of those that were dropped.
+// takePending removes and returns the pending lines, preceded by a note if any were dropped.
 func (j *journal) take() (chunk []byte, reached int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -147,14 +151,14 @@ func (j *journal) take() (chunk []byte, reached int64) {
 	return chunk, j.reached
 }
 
-// reach notes how far the lines that were added go in the file that they come from.
+// setOffset records the offset in the source file up to which lines have been added.
 func (j *journal) reach(offset int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.reached = offset
 }
 
-// put stores a chunk, again and again until it succeeds or ctx ends.
+// put stores a chunk, and retries until it succeeds or ctx is canceled.
 func (j *journal) put(ctx context.Context, key string, chunk []byte) bool {
 	for {
 		try, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -172,7 +176,7 @@ func (j *journal) put(ctx context.Context, key string, chunk []byte) bool {
 	}
 }
 
-// setFailing notes whether the store works. Writers that wait for room go on when it does not.
+// setFailing records whether the store is failing, and wakes blocked writers.
 func (j *journal) setFailing(err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -183,7 +187,8 @@ func (j *journal) setFailing(err error) {
 	j.room.Broadcast()
 }
 
-// add appends a line. It waits for room while the store works, and makes room while it does not.
+// add appends a line. If the buffer is full, it blocks while the store works, and drops the oldest lines while the
+// store fails.
 func (j *journal) add(stream, text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -195,7 +200,7 @@ func (j *journal) add(stream, text string) {
 		j.room.Wait()
 	}
 	if excess := len(j.pending) + len(line) - maxPendingBytes; excess > 0 {
-		end := excess + bytes.IndexByte(j.pending[excess-1:], '\n') // after the line that holds the last byte in excess
+		end := excess + bytes.IndexByte(j.pending[excess-1:], '\n') // the end of the line that contains the last excess byte
 		j.dropped += bytes.Count(j.pending[:end], newline)
 		j.pending = append(j.pending[:0], j.pending[end:]...)
 	}
@@ -206,7 +211,7 @@ func (j *journal) add(stream, text string) {
 	}
 }
 
-// wake puts a value into a channel that holds one at most.
+// Notify signals a channel of capacity one without blocking. Signals that are not received in between coalesce.
 func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -225,22 +230,22 @@ func (l logLine) encode() []byte {
 		Text   string    `json:"m"`
 	}{l.at.UTC(), l.stream, l.text})
 	if err != nil {
-		panic(fmt.Sprintf("agent: marshal a log line: %v", err)) // only the year 10000 could do that
+		panic(fmt.Sprintf("agent: marshal a log line: %v", err)) // possible only after the year 9999
 	}
 	return append(line, '\n')
 }
 
-// lines cuts one output stream of a process into lines for the journal. It is an io.Writer for one goroutine.
+// lineWriter splits one output stream of a process into lines for a Shipper. It is not safe for concurrent use.
 type lines struct {
 	journal *journal
 	stream  string
-	rest    []byte // beginning of a line whose end was not written yet
-	last    string // newest line that says something
+	rest    []byte // an unterminated line
+	last    string // the last line that is not blank
 }
 
 func (j *journal) stream(name string) *lines { return &lines{journal: j, stream: name} }
 
-// Write never fails. It blocks while the journal has no room.
+// Write never fails. It blocks while the shipper's buffer is full.
 func (l *lines) Write(p []byte) (int, error) {
 	written := len(p)
 	for len(p) > 0 {
@@ -270,17 +275,17 @@ func (l *lines) flush() {
 	l.rest = l.rest[:0]
 }
 
-// end hands on a last line that was not ended.
+// finish flushes an unterminated last line.
 func (l *lines) end() {
 	if len(l.rest) > 0 {
 		l.flush()
 	}
 }
 
-// maxReasonRunes bounds what a failure says of the last line of a command: the log has all of it.
+// maxReasonRunes bounds the excerpt in a failure message. The log has the full line.
 const maxReasonRunes = 200
 
-// reason returns what a command said at last of why it failed: programs name an error in their last line.
+// LastLine returns the last nonblank line, truncated. For a failed command, that is usually its error message.
 func (l *lines) reason() string {
 	text := []rune(strings.ToValidUTF8(strings.TrimSpace(l.last), "\uFFFD"))
 	if len(text) > maxReasonRunes {

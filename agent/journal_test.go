@@ -59,7 +59,7 @@ func TestLongLinesAreCut(t *testing.T) {
 	}
 }
 
-// TestChunksAreFew has a task write a line every 100 ms for ten minutes.
+// The task writes a line every 100 ms for ten minutes.
 func TestChunksAreFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newMemory()
@@ -71,7 +71,7 @@ func TestChunksAreFew(t *testing.T) {
 			fmt.Fprintln(l, i)
 			time.Sleep(100 * time.Millisecond)
 			if i == 10 && len(store.objects) < 3 {
-				t.Errorf("%d chunks after a second: nobody could follow", len(store.objects))
+				t.Errorf("%d chunks after a second, too few to follow the log", len(store.objects))
 			}
 		}
 		j.close()
@@ -93,7 +93,7 @@ func TestFailingStoreStopsNoTask(t *testing.T) {
 		const lines = 100
 		line := strings.Repeat("x", maxLineBytes-10)
 		for i := range lines {
-			fmt.Fprintln(l, i, line) // would block for ever if it waited for the store
+			fmt.Fprintln(l, i, line) // would block forever if it waited for the store
 		}
 		store.fail(nil)
 		j.close()
@@ -129,7 +129,7 @@ func TestTaskEndsEvenIfItsLogCannotBeStored(t *testing.T) {
 	})
 }
 
-// TestFastWriterWaits has a task write more than there is room for while the store is slow but works.
+// The task writes more than the buffer holds while the store works.
 func TestFastWriterWaits(t *testing.T) {
 	store := newMemory()
 	j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))

@@ -11,14 +11,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// startLasting starts a process that outlives the agent: in a session of its own, with a file for its output, and in a control group that
-// neither the next agent nor systemd ends.
+// startDetached starts a process that outlives the agent. It has its own session, writes to a file, and runs in a
+// cgroup that neither the next agent nor systemd kills (Q1).
 func (p Processes) startLasting(process *process, l Launch) error {
 	output, err := os.OpenFile(l.Output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the output file: %w", err)
 	}
-	defer output.Close() // the process has its own
+	defer output.Close() // the child has its own descriptor
 	process.command.Stdout, process.command.Stderr = output, output
 	process.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	process.left, process.sparesOthers = make(chan struct{}), l.SparesOthers
@@ -30,7 +30,7 @@ func (p Processes) startLasting(process *process, l Launch) error {
 	return <-started
 }
 
-// Find takes over a process that an earlier agent has started.
+// Adopt implements Detacher.
 func (p Processes) Find(l Launch, trace Trace) Lasting {
 	found := &process{
 		trace: trace, done: make(chan struct{}), left: make(chan struct{}), groups: p.Groups, sparesOthers: l.SparesOthers,
@@ -46,10 +46,10 @@ func (p Processes) Find(l Launch, trace Trace) Lasting {
 	return found
 }
 
-// Trace tells this process from others.
+// Identity implements Detached.
 func (p *process) Trace() Trace { return p.trace }
 
-// Resize lets the process take more or less from now on.
+// Resize implements Detached.
 func (p *process) Resize(spec *weirv1.TaskSpec) error {
 	p.memory.Store(spec.GetResources().GetMemoryBytes())
 	if p.group == nil {
@@ -58,7 +58,7 @@ func (p *process) Resize(spec *weirv1.TaskSpec) error {
 	return p.groups.resize(p.group, spec)
 }
 
-// Leave lets the process go on by itself.
+// Detach implements Detached.
 func (p *process) Leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,10 +69,10 @@ func (p *process) Leave() {
 	}
 }
 
-// lives reports whether the process has not ended.
+// Alive reports whether the identified process is still running.
 func (t Trace) lives() bool { return t.PID > 0 && t.Began != "" && traceOf(t.PID) == t }
 
-// poll is await for systems that cannot tell of the end of somebody else's child.
+// pollExit implements AwaitExit on systems that cannot wait for a process that is not a child.
 func (t Trace) poll(left <-chan struct{}) (ended bool) {
 	const pause = 100 * time.Millisecond
 	for t.lives() {

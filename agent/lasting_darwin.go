@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// traceOf returns the trace of a living process, or one without a moment of start.
+// Identify returns the identity of a process. StartTime is empty if the process is not running.
 func traceOf(pid int) Trace {
 	const zombie = 5
 	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
@@ -16,5 +16,5 @@ func traceOf(pid int) Trace {
 	return Trace{PID: pid, Began: fmt.Sprintf("%d.%06d", info.Proc.P_starttime.Sec, info.Proc.P_starttime.Usec)}
 }
 
-// await returns true when the process has ended, or false when left is closed before.
+// AwaitExit returns true when the process exits, or false if cancel is closed first.
 func (t Trace) await(left <-chan struct{}) (ended bool) { return t.poll(left) }

@@ -10,11 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// traceOf returns the trace of a living process, or one without a moment of start.
+// Identify returns the identity of a process. StartTime is empty if the process is not running.
 func traceOf(pid int) Trace {
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, the time since the start of the machine has to do
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, the time since boot must suffice
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	// The name of the program is in parentheses and may have anything in it. State and start are the first and the 20th field after it.
+	// The command name is in parentheses and may contain anything. The state and the start time are the 1st and 20th
+	// fields after it.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 20 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
 		return Trace{PID: pid}
@@ -22,19 +23,19 @@ func traceOf(pid int) Trace {
 	return Trace{PID: pid, Began: string(bytes.TrimSpace(boot)) + "+" + string(fields[19])}
 }
 
-// await returns true when the process has ended, or false when left is closed before.
+// AwaitExit returns true when the process exits, or false if cancel is closed first.
 func (t Trace) await(left <-chan struct{}) (ended bool) {
 	fd, err := unix.PidfdOpen(t.PID, unix.PIDFD_NONBLOCK)
 	if err != nil {
-		return t.poll(left) // it has ended, or the kernel is older than 5.10
+		return t.poll(left) // it has exited, or the kernel is older than 5.10
 	}
 	file := os.NewFile(uintptr(fd), "process")
-	defer file.Close() // was only waited for
+	defer file.Close()
 	if !t.lives() {
-		return true // another process may have had the number already
+		return true // the PID may have been reused before the pidfd was opened
 	}
 	connection, err := file.SyscallConn()
-	if err != nil || file.SetReadDeadline(time.Time{}) != nil { // the runtime cannot wait for it
+	if err != nil || file.SetReadDeadline(time.Time{}) != nil { // the runtime's poller does not support the descriptor
 		return t.poll(left)
 	}
 	gone := make(chan struct{})

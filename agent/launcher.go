@@ -10,69 +10,71 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// Launcher starts the processes of tasks. It is called from several goroutines at once.
+// Launcher starts the processes of tasks. It must be safe for concurrent use.
 type Launcher interface {
 	Start(l Launch) (Process, error)
 }
 
-// Launch is all that a process needs.
+// Launch describes a process to start.
 type Launch struct {
 	Spec *weirv1.TaskSpec
-	// Role of the platform's own program ("worker", "ps", "serve"), or the user's command; never empty.
+	// Arguments is the user's command, or the subcommand of the Weir binary ("worker", "ps", "serve"). It is never
+	// empty.
 	Arguments []string
-	// Environment is the whole of it, "NAME=value".
+	// Environment is the complete environment, as "NAME=value".
 	Environment []string
-	// Stdout and Stderr take the output in any pieces. They may block while the log is being stored.
+	// Stdout and Stderr receive the output. They may block while the log is uploaded.
 	Stdout, Stderr io.Writer
-	// Output is the file for all output of a process that outlives the agent, in place of Stdout and Stderr; empty for one that ends
-	// with it.
+	// Output, if set, makes the process outlive the agent. It is the file that replaces Stdout and Stderr.
 	Output string
-	// Parent forks programs for it, which count as its own: they are in its process group. It may be nil.
+	// ForkServer, if not nil, forks programs into the process's group. Their usage is charged to the process.
 	Parent *plugin.Parent
-	// User is who the process is; nil for whoever the agent is.
+	// User is the user to run as; nil means the agent's user.
 	User *uid.User
-	// SparesOthers lets what such a process has started go on after its end.
+	// KeepChildren lets the children of a detached process keep running after it exits.
 	SparesOthers bool
-	// Stdin is its input; nil for none. With Terminal it is a terminal, and becomes that of a new session.
+	// Stdin is the standard input, or nil. If Terminal is set, it becomes the controlling terminal of a new session.
 	Stdin    *os.File
 	Terminal bool
-	// Umask is nil for that of the agent.
+	// Umask is nil to inherit the agent's umask.
 	Umask *uint32
-	// Within is a process of the same launcher whose bounds this one shares. That one has to outlive it: see Linger.
+	// Within is a process of the same launcher whose cgroup this one joins. It must outlive this one; see
+	// BeforeCleanup.
 	Within Process
-	// Linger is called when the process has ended, before what it has started is killed. It may be nil.
+	// BeforeCleanup, if not nil, is called after the process has exited and before its descendants are killed.
 	Linger func()
 }
 
-// Keeper is a Launcher whose processes outlive the agent if their Launch has an Output. Then Start returns a Lasting one.
+// Detacher is a Launcher whose processes can outlive the agent. If a Launch has an Output, Start returns a Detached.
 type Keeper interface {
 	Launcher
-	// Find takes over the process of such a launch by an earlier agent. If it has ended, Wait says so at once.
+	// Adopt takes over a detached process that an earlier agent started. If the process has exited, its Wait returns
+	// immediately.
 	Find(l Launch, trace Trace) Lasting
 }
 
-// Trace tells a process from others that get its number later.
+// Identity distinguishes a process from later ones that reuse its PID.
 type Trace struct {
 	PID int `json:"pid"`
-	// Began names the moment of its start, in words of the system.
+	// StartTime is the process's start time in an OS-specific format.
 	Began string `json:"began"`
 }
 
-// Lasting is a process that outlives the agent.
+// Detached is a process that outlives the agent.
 type Lasting interface {
 	Process
 	Trace() Trace
-	// Resize bounds it by the resources of this spec from now on.
+	// Resize applies the resource limits of spec.
 	Resize(spec *weirv1.TaskSpec) error
-	// Leave lets it go on by itself: Wait returns nil.
+	// Detach stops supervising the process and leaves it running. Wait then returns nil.
 	Leave()
 }
 
-// Process is a task that was started. Its methods may be called from several goroutines at once.
+// Process is a started task. Its methods are safe for concurrent use.
 type Process interface {
 	PID() int
-	// Signal reaches the process and everything that it started. Without effect after its end.
+	// Signal sends a signal to the process and its descendants. It has no effect after the exit.
 	Signal(signal syscall.Signal)
-	// Wait returns how the process ended, when nothing that it started lives and all output was written. It is called once.
+	// Wait returns the exit status once no descendant is left and all output has been written. It is called once.
 	Wait() *weirv1.Exit
 }

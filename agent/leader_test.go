@@ -18,10 +18,10 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Nothing here takes this long unless it hangs.
+// deadline bounds every wait. It is reached only if something hangs.
 const deadline = time.Minute
 
-// leader plays the coordinators: each call of Node becomes a stream that the test accepts.
+// fakeLeader stands in for the coordinators. Each call of Node creates a stream that the test accepts.
 type leader struct{ streams chan *stream }
 
 func newLeader() *leader { return &leader{streams: make(chan *stream)} }
@@ -31,7 +31,7 @@ func (l *leader) Addresses() []string { return []string{"127.0.0.1:1", "127.0.0.
 func (l *leader) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
 	s := &stream{
 		ctx:     ctx,
-		reports: make(chan *weirv1.NodeReport, 1024), // more than a test makes, so that the agent never waits for it
+		reports: make(chan *weirv1.NodeReport, 1024), // large enough that the agent never blocks
 		orders:  make(chan *weirv1.NodeOrder), broken: make(chan struct{}), closed: make(chan struct{}),
 	}
 	select {
@@ -49,17 +49,17 @@ func (l *leader) accept(t *testing.T) (*stream, *weirv1.NodeHello) {
 	case s := <-l.streams:
 		hello := s.report(t).GetHello()
 		if hello == nil {
-			t.Fatal("the first report is no hello")
+			t.Fatal("the first report is not a hello")
 		}
 		s.known = hello.GetTasks()
 		return s, hello
 	case <-time.After(deadline):
-		t.Fatal("the agent does not connect")
+		t.Fatal("the agent did not connect")
 		return nil, nil
 	}
 }
 
-// stream is both ends of a connection: the agent's through the methods of grpc, the leader's through the others.
+// stream is both ends of a connection. The agent uses its gRPC methods, and the test the others.
 type stream struct {
 	grpc.ClientStream // nil: the agent calls nothing else
 	ctx               context.Context
@@ -67,7 +67,7 @@ type stream struct {
 	orders            chan *weirv1.NodeOrder
 	broken            chan struct{}
 	closed            chan struct{}
-	known             []*weirv1.TaskStatus // those of the hello
+	known             []*weirv1.TaskStatus // the statuses in the hello
 }
 
 func (s *stream) Send(r *weirv1.NodeReport) error {
@@ -99,13 +99,13 @@ func (s *stream) CloseSend() error {
 	return nil
 }
 
-// order sends the desired state.
+// order sends the confirmed exits and the desired tasks.
 func (s *stream) order(t *testing.T, confirmed []string, tasks ...*weirv1.TaskSpec) {
 	t.Helper()
 	select {
 	case s.orders <- &weirv1.NodeOrder{Tasks: tasks, Confirmed: confirmed}:
 	case <-time.After(deadline):
-		t.Fatal("the agent takes no order")
+		t.Fatal("the agent did not receive the order")
 	}
 }
 
@@ -114,8 +114,7 @@ func (s *stream) report(t *testing.T) *weirv1.NodeReport {
 	return s.until(t, "a report", func(*weirv1.NodeReport) bool { return true })
 }
 
-// until returns the next report that is one of those sought. The deadline is that of the whole wait, as heartbeats never
-// cease.
+// until returns the next report that matches. The deadline covers the whole wait, since heartbeats never stop.
 func (s *stream) until(t *testing.T, sought string, is func(*weirv1.NodeReport) bool) *weirv1.NodeReport {
 	t.Helper()
 	timeout := time.After(deadline)
@@ -130,7 +129,7 @@ func (s *stream) until(t *testing.T, sought string, is func(*weirv1.NodeReport) 
 				others = append(others, r.String())
 			}
 		case <-timeout:
-			t.Fatalf("the agent does not send %s, but:\n%s", sought, strings.Join(others, "\n"))
+			t.Fatalf("the agent did not send %s; it sent:\n%s", sought, strings.Join(others, "\n"))
 		}
 	}
 }
@@ -141,19 +140,20 @@ func (s *stream) status(t *testing.T) *weirv1.TaskStatus {
 	return s.until(t, "a status", func(r *weirv1.NodeReport) bool { return r.GetStatus() != nil }).GetStatus()
 }
 
-// exit returns the status of a task that says that it ended.
+// exit waits for the final status of a task.
 func (s *stream) exit(t *testing.T, id string) *weirv1.TaskStatus {
 	t.Helper()
 	return s.task(t, id, "the exit", func(state weirv1.TaskState) bool { return state > weirv1.TaskState_TASK_STATE_RUNNING })
 }
 
-// runs returns the process of a task as soon as the leader hears that it runs.
+// awaitRunning waits until a task is reported as running, and returns its PID.
 func (s *stream) runs(t *testing.T, id string) (pid uint32) {
 	t.Helper()
 	return s.task(t, id, "the start", func(state weirv1.TaskState) bool { return state == weirv1.TaskState_TASK_STATE_RUNNING }).GetPid()
 }
 
-// task returns a status of a task. What has happened before the hello stands only there.
+// awaitState waits for a status of a task whose state matches. It also searches the hello, since earlier changes appear
+// only there.
 func (s *stream) task(t *testing.T, id, sought string, is func(weirv1.TaskState) bool) *weirv1.TaskStatus {
 	t.Helper()
 	matches := func(status *weirv1.TaskStatus) bool { return status.GetTaskId() == id && is(status.GetState()) }
@@ -163,26 +163,26 @@ func (s *stream) task(t *testing.T, id, sought string, is func(weirv1.TaskState)
 	return s.until(t, sought+" of "+id, func(r *weirv1.NodeReport) bool { return matches(r.GetStatus()) }).GetStatus()
 }
 
-// goodbye returns the next one.
+// goodbye waits for the agent's shutdown announcement.
 func (s *stream) goodbye(t *testing.T) *weirv1.NodeGoodbye {
 	t.Helper()
 	return s.until(t, "a goodbye", func(r *weirv1.NodeReport) bool { return r.GetGoodbye() != nil }).GetGoodbye()
 }
 
-// load returns the next load of a gateway.
+// load waits for the next load report of the gateway.
 func (s *stream) load(t *testing.T) *weirv1.ServingLoad {
 	t.Helper()
 	return s.until(t, "the load of its gateway", func(r *weirv1.NodeReport) bool { return r.GetServingLoad() != nil }).GetServingLoad()
 }
 
-// memory is a blob store that fails while failure is set.
+// fakeStore is an in-memory blob store that fails while failure is set.
 type memory struct {
 	blob.Store // nil: the agent calls only Put and Touch
 
 	mu      sync.Mutex // guards the fields below
 	objects map[string][]byte
 	failure error
-	tried   chan struct{} // holds a value after a try
+	tried   chan struct{} // signaled after each Put
 }
 
 func newMemory() *memory {
@@ -209,7 +209,7 @@ func (m *memory) fail(err error) {
 	m.failure = err
 }
 
-// await returns when a task's log has a line.
+// await blocks until a task's log contains a line.
 func (m *memory) await(t *testing.T, id, line string) {
 	t.Helper()
 	timeout := time.After(deadline)
@@ -222,7 +222,7 @@ func (m *memory) await(t *testing.T, id, line string) {
 	}
 }
 
-// texts returns what a task wrote, as "stream: text".
+// logLines returns a task's log, with each line as "stream: text".
 func (m *memory) texts(id string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -237,7 +237,7 @@ func (m *memory) texts(id string) []string {
 				S, M string
 			}
 			if err := json.Unmarshal([]byte(line), &l); err != nil || l.T.IsZero() {
-				panic(fmt.Sprintf("%s: %q is no log line: %v", key, line, err))
+				panic(fmt.Sprintf("%s: invalid log line %q: %v", key, line, err))
 			}
 			texts = append(texts, l.S+": "+l.M)
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// DefaultLogLimitBytes is the default of 'weir agent --log-limit', and MinLogLimitBytes its smallest value.
+	// DefaultLimitBytes is the default of 'weir agent --log-limit', and MinLimitBytes its smallest value.
 	DefaultLogLimitBytes = 64 << 20
 	MinLogLimitBytes     = 1 << 20
 	// maxTailBytes is the most that is kept of the end of a log over its limit. Each such task holds it in memory.
@@ -18,8 +18,8 @@ const (
 )
 
 // logLimit bounds the stored size of a log. The head is stored as it is written. Later lines go to a bounded buffer,
-// which is stored as the tail when the task ends: readers rely on stored chunks never changing, so old ones cannot be
-// rotated out. The caller serializes.
+// which is stored as the tail when the task exits: readers rely on stored chunks never changing, so old ones cannot be
+// rotated out (NH3). It is not safe for concurrent use.
 type logLimit struct {
 	limitBytes           int64
 	headBytes, tailBytes int64 // what is left for the head, and the size of the tail

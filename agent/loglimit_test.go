@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// limitedLog writes numbered lines through a journal with a limit, and returns the stored lines and their size.
+// limitedLog writes numbered lines through a shipper with a limit, and returns the stored lines and their size.
 func limitedLog(t *testing.T, limitBytes int64, numLines int, padding string) (texts []string, storedBytes int) {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")

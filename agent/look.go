@@ -7,12 +7,13 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// look finds out which files are here as their submitter has seen them, and tells the leader. It opens none of them.
+// checkFiles determines which input files exist on this node as they were submitted, and queues the reply for the
+// leader. It does not open them.
 func (a *Agent) look(question *weirv1.FilesSought) {
 	answer := &weirv1.FilesSeen{Number: question.GetNumber()}
 	private := a.cfg.private()
 	for i, file := range question.GetFiles() {
-		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A run reads what everybody may.
+		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A per-run user can read only world-readable files.
 			answer.Absent = append(answer.Absent, uint32(i))
 		}
 	}
@@ -22,7 +23,7 @@ func (a *Agent) look(question *weirv1.FilesSought) {
 	wake(a.news)
 }
 
-// isAsSubmitted reports whether a path has a file of the size and time that were recorded.
+// isAsSubmitted reports whether a file still has its recorded size and modification time.
 func isAsSubmitted(file *weirv1.InputFile) bool {
 	info, err := os.Stat(file.GetPath())
 	return err == nil && info.Mode().IsRegular() && info.Size() == int64(file.GetBytes()) && info.ModTime().UnixNano() == file.GetModified()

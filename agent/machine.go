@@ -8,8 +8,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Detect returns what this machine, or the control group that holds this process, has to offer now: the cores that it may
-// use and the memory that is not in use.
+// Available returns the CPUs that this process may use and the memory that is currently free, within the limits of its
+// cgroups.
 func Detect() (*weirv1.Resources, error) {
 	memory, err := freeMemory(os.DirFS("/"))
 	if err != nil {

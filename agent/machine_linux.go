@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// Where the two versions of control groups say what a group may use. Version 2 writes "max" for no limit, version 1 -1 or
-// a number beyond any machine.
+// groupRoot is the cgroup mount point, relative to the root. For no limit, v2 files contain "max", and v1 files -1 or a
+// huge number.
 const groupRoot = "sys/fs/cgroup"
 
-// cores returns thousandths of a core: those that the process may run on, or less if its control group has a quota.
+// cpuMillis returns the usable CPU capacity in thousandths of a CPU: cpus, or less if a cgroup has a quota.
 func cores(root fs.FS, cpus int) uint32 {
 	millis := uint64(cpus) * 1000
 	for _, directory := range groups(root, "") {
@@ -26,7 +26,7 @@ func cores(root fs.FS, cpus int) uint32 {
 	return uint32(max(millis, 1))
 }
 
-// share returns quota/period in thousandths, or the largest number if there is no quota.
+// quotaMillis returns quota/period in thousandths, or the maximum value if there is no quota.
 func share(quota, period string) uint64 {
 	q, errQ := strconv.ParseUint(quota, 10, 53)
 	p, errP := strconv.ParseUint(period, 10, 53)
@@ -36,8 +36,8 @@ func share(quota, period string) uint64 {
 	return q * 1000 / p
 }
 
-// freeMemory returns the bytes that can be used without swapping, within the limits of all control groups around the
-// process.
+// freeMemory returns the bytes that can be used without swapping, within the limits of the process's cgroup and its
+// ancestors.
 func freeMemory(root fs.FS) (uint64, error) {
 	available, err := field(root, "proc/meminfo", "MemAvailable:")
 	if err != nil {
@@ -52,10 +52,10 @@ func freeMemory(root fs.FS) (uint64, error) {
 		for _, directory := range groups(root, l.controller) {
 			limit, err := strconv.ParseUint(read(root, path.Join(directory, l.limit)), 10, 64)
 			if err != nil {
-				continue // none
+				continue // no limit
 			}
 			usage, _ := strconv.ParseUint(read(root, path.Join(directory, l.usage)), 10, 64)
-			cache, _ := field(root, path.Join(directory, "memory.stat"), l.cache) // the kernel gives it back
+			cache, _ := field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
 			usage -= min(cache, usage)
 			free = min(free, limit-min(usage, limit))
 		}
@@ -63,8 +63,8 @@ func freeMemory(root fs.FS) (uint64, error) {
 	return free, nil
 }
 
-// groups returns the folders of the process's control group and of those around it: in the hierarchy of a controller of
-// version 1, or in that of version 2 if controller is empty.
+// Ancestry returns the directories, relative to root, of this process's cgroup and its ancestors. controller names a v1
+// controller, or is empty for v2.
 func groups(root fs.FS, controller string) []string {
 	for line := range strings.Lines(read(root, "proc/self/cgroup")) { // hierarchy:controller,controller:path
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)

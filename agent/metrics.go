@@ -13,10 +13,12 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// Gather implements prometheus.Gatherer with the series of all tasks that ran on this node, added up by role.
+// Gather implements prometheus.Gatherer. It returns the metrics of all tasks that have run on this node, aggregated by
+// role.
 func (a *Agent) Gather() ([]*dto.MetricFamily, error) { return a.records.Gather() }
 
-// record gives one of Weir's own tasks a file for its series. The returned function adds up what the task has left there.
+// collectTelemetry gives a Weir process a file for its Prometheus metrics. The returned function adds the file's final
+// values to the node's totals.
 func (r *runner) record(launch *Launch) (end func()) {
 	if launch.Spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		return func() {}
@@ -31,7 +33,7 @@ func (r *runner) record(launch *Launch) (end func()) {
 	r.records.Begin(path, roleName(launch.Spec.GetRole()))
 	return func() {
 		r.records.End(path)
-		_ = os.RemoveAll(folder) // holds nothing that is still needed
+		_ = os.RemoveAll(folder) // best effort
 	}
 }
 
@@ -47,7 +49,7 @@ var (
 	memorySeries    = prometheus.NewDesc("weir_agent_capacity_bytes", "Memory that this node offers to tasks.", nil, nil)
 )
 
-// nodeCollector makes series of what the agent knows when somebody asks.
+// nodeCollector exports the agent's state as Prometheus metrics at scrape time.
 type nodeCollector struct{ *Agent }
 
 func (a nodeCollector) Describe(descriptions chan<- *prometheus.Desc) {
@@ -88,7 +90,7 @@ func (a nodeCollector) Collect(series chan<- prometheus.Metric) {
 	gauge(memorySeries, float64(capacity.GetMemoryBytes()))
 }
 
-// Checks say whether this node can take on work.
+// Checks returns the node's readiness checks.
 func (a *Agent) Checks() []telemetry.Check {
 	return []telemetry.Check{{Name: "leader", Fails: func() error {
 		if !a.connected.Load() {

@@ -72,7 +72,7 @@ func readNVIDIA(root fs.FS) (found []Device, unknown []string) {
 			continue
 		}
 		pattern := path.Join(driver, "capabilities", "gpu"+facts["Device Minor"], "mig", "gi*", "ci*")
-		instances, _ := fs.Glob(root, pattern) // fails for no valid pattern
+		instances, _ := fs.Glob(root, pattern) // fails only for an invalid pattern
 		for _, instance := range instances {
 			compute, gpu := path.Base(instance), path.Base(path.Dir(instance))
 			found = append(found, Device{

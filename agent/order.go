@@ -14,37 +14,37 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Order is all that a task has to know where an engine places it. It holds secrets.
+// Order is everything that `weir task run` needs to run one task on an engine's machine. It contains secrets.
 type Order struct {
 	Settings Settings `json:"settings"`
-	// Spec is the weirv1.TaskSpec as protobuf writes it in JSON.
+	// Spec is the weirv1.TaskSpec in protobuf JSON.
 	Spec json.RawMessage `json:"spec"`
 }
 
-// Settings are those of the agent that tasks need on every machine.
+// Settings are the agent's settings that tasks need on every machine.
 type Settings struct {
-	// Node is the one of the cluster that stands for the engine.
+	// Node is the name of the node that represents the engine.
 	Node         string   `json:"node"`
 	Coordinators []string `json:"coordinators"`
-	// Authority is how tasks know them.
+	// Authority is the certificate authority by which tasks authenticate the coordinators.
 	Authority string `json:"authority,omitempty"`
 	Storage   string `json:"storage"`
-	// TaskPorts are those at which tasks listen.
+	// TaskPorts is the port range on which tasks listen.
 	TaskPorts PortRange `json:"task_ports,omitzero"`
 	LogLevel  string    `json:"log_level"`
 	LogFormat string    `json:"log_format"`
 	// LogLimitBytes is as in Config.
 	LogLimitBytes int64 `json:"log_limit_bytes,omitempty"`
-	// Environment has what opens the blob store, and what the agent was told of programs. It wins over that of the machine.
+	// Environment has the blob store credentials and the agent's nodeVariables. It overrides the machine's environment.
 	Environment []string `json:"environment,omitempty"`
-	// Reports is where tasks leave their statuses in the blob store.
+	// Reports is the blob key prefix under which tasks store their statuses.
 	Reports string `json:"reports"`
 }
 
-// credentials are what begins the names of variables that open blob stores.
+// credentialPrefixes are the name prefixes of the variables that hold blob store credentials.
 var credentials = []string{"AWS_", "AZURE_", "GOOGLE_"}
 
-// order writes down what a task needs elsewhere.
+// encodeOrder returns the JSON Order for a task.
 func (r *runner) order(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
 	text, err := protojson.Marshal(spec)
 	if err != nil {
@@ -63,7 +63,7 @@ func (r *runner) order(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
 	return json.Marshal(Order{settings, text})
 }
 
-// ReadOrders reads JSON values, each of which is an order or a list of them.
+// ReadOrders reads a sequence of JSON values, each of which is an order or a list of orders.
 func ReadOrders(from io.Reader) (values [][]Order, err error) {
 	for decoder := json.NewDecoder(from); ; {
 		var raw json.RawMessage

@@ -9,42 +9,42 @@ import (
 )
 
 const (
-	// outputPause is the time between two looks at what a process that outlives the agent has written.
+	// tailInterval is the time between polls of a detached process's output file.
 	outputPause = 250 * time.Millisecond
-	// freeBytes is how much of it may have been stored before its room on the disk is given back.
+	// punchBytes is how much uploaded output accumulates before its disk space is freed.
 	freeBytes = 1 << 20
 )
 
-// mark says how far the log of a task has its output.
+// position records how much of an output file has been uploaded.
 type mark struct {
-	// Chunk is the number of the last chunk, and Offset where the output goes on behind it.
+	// Chunk is the number of the last stored chunk, and Offset is the file offset that follows it.
 	Chunk  int   `json:"chunk"`
 	Offset int64 `json:"offset"`
 }
 
-// output reads the file of a process that outlives the agent into the log of its task. What one agent has stored the next one does not
-// repeat.
+// tailer copies the output file of a detached process to its task log. It saves its position, so the next agent does
+// not upload the same lines again.
 type output struct {
 	path    string
 	journal *journal
-	mark    mark // only journal.stored changes it, once that runs
+	mark    mark // changed only by the shipper's callback once that has started
 	freed   int64
 }
 
-// openOutput goes on behind what an earlier agent has stored.
+// newTailer returns a tailer that resumes at the position that an earlier agent saved.
 func openOutput(home residence) *output {
 	o := &output{path: home.output()}
 	if content, err := os.ReadFile(o.path + ".mark"); err == nil {
-		_ = json.Unmarshal(content, &o.mark) // a damaged one is as good as none: lines are repeated
+		_ = json.Unmarshal(content, &o.mark) // a corrupt file counts as absent, and lines are repeated
 	}
 	return o
 }
 
-// keep notes what was stored.
+// commit saves the position after a chunk was stored, and frees the disk space before it.
 func (o *output) keep(chunk int, offset int64) {
 	o.mark = mark{chunk, offset}
 	if content, err := json.Marshal(o.mark); err == nil {
-		_ = os.WriteFile(o.path+".mark", content, 0o600) // else the next agent repeats lines
+		_ = os.WriteFile(o.path+".mark", content, 0o600) // on failure, the next agent repeats lines
 	}
 	if offset-o.freed >= freeBytes {
 		release(o.path, offset)
@@ -52,7 +52,7 @@ func (o *output) keep(chunk int, offset int64) {
 	}
 }
 
-// follow hands on the lines until ended is closed, and then the rest.
+// follow copies new output until stop is closed, and then the remainder.
 func (o *output) follow(to *lines, offset int64, ended <-chan struct{}) {
 	for last := false; ; {
 		offset = o.read(to, offset)
@@ -67,13 +67,13 @@ func (o *output) follow(to *lines, offset int64, ended <-chan struct{}) {
 	}
 }
 
-// read hands on what was written since, and returns where it ends.
+// copyNew copies the output after offset, and returns the new offset.
 func (o *output) read(to *lines, offset int64) int64 {
 	file, err := os.Open(o.path)
 	if err != nil {
-		return offset // nothing was written
+		return offset // nothing has been written
 	}
-	defer file.Close() // was only read
+	defer file.Close()
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := file.ReadAt(buffer, offset)

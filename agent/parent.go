@@ -6,20 +6,21 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// keepParent lets the programs of workers begin at once: they are forked from a process that has imported PyTorch. That one is started when
-// the first worker asks, and ends with the returned function, or when nobody has asked for a while.
+// startForkServer opens the fork server, which has PyTorch imported so that the workers' programs start quickly. Its
+// process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
+// failure, workers start their programs themselves.
 func (r *runner) keepParent() (end func()) {
 	if _, real := r.launcher.(Processes); !real {
-		return func() {} // Nobody would ask.
+		return func() {} // fake processes do not use it
 	}
 	source, err := plugin.PythonPackage()
 	if err != nil {
-		return func() {} // Then workers start their programs by themselves, here and below.
+		return func() {}
 	}
 	packagePath := source.Path()
-	if r.users != nil { // The programs cannot look into this process.
+	if r.users != nil { // Per-run users cannot read this process's files.
 		if packagePath, err = r.python.in(r.cfg.Directory); err != nil {
-			return func() {} // as above
+			return func() {}
 		}
 	}
 	parent, err := plugin.OpenParent(plugin.ParentConfig{
@@ -28,19 +29,19 @@ func (r *runner) keepParent() (end func()) {
 	})
 	if err != nil {
 		r.logger.Debug("fork server unavailable; each worker starts its own model process", "error", err)
-		_ = source.Close() // nothing reads it
+		_ = source.Close() // it has no readers
 		return func() {}
 	}
 	r.parent = parent
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { // ends with the returned function
+	go func() { // exits when stop is called
 		parent.Run(ctx)
 		close(done)
 	}()
 	return func() {
 		cancel()
 		<-done
-		_ = source.Close() // nothing reads it any more
+		_ = source.Close() // it has no readers left
 	}
 }

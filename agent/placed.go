@@ -21,36 +21,37 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// Place is a part of a machine that an engine has given to tasks.
+// Allocation describes the part of a machine that an engine has allocated to tasks.
 type Place struct {
-	// Host is where other machines reach it.
+	// Host is the address at which other machines reach this one.
 	Host string
-	// Directory is for the files of the tasks alone. Default: a new one that goes with them.
+	// Directory holds the files of these tasks only. Default: a temporary directory.
 	Directory string
-	// Cache is for what tasks on this machine share, and outlives them.
+	// Cache is a persistent directory that the tasks on this machine share.
 	Cache string
-	// Environment is that of the machine.
+	// Environment is the machine's environment.
 	Environment []string
 	Version     string
-	// Letters reach the tasks while they run; nil if none do. Then places are given back with the end of their tasks.
+	// Messages carries the agent's messages to the running tasks. If it is nil, a slot is released when its task exits.
 	Letters *engine.Letters
 	Logger  *slog.Logger
 }
 
-// handedOn are variables by which an engine tells processes what they have of a machine, and people theirs which libraries there are.
+// engineVariables are passed on to commands. Engines use them to assign devices and scratch space, and users to locate
+// libraries.
 var handedOn = []string{
 	"CUDA_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "NVIDIA_VISIBLE_DEVICES",
 	"LD_LIBRARY_PATH", "TMPDIR",
 }
 
-// gpusIn returns the GPUs that Slurm gives to a place, which tasks with and without a need for them may share.
+// slurmGPUs returns the GPUs that Slurm has assigned to the allocation, whose tasks may or may not need them.
 func gpusIn(environment []string) (found []Device) {
 	for _, variable := range environment {
 		name, ids, _ := strings.Cut(variable, "=")
 		if name != gpuVariables[0] && name != gpuVariables[1] || ids == "" {
 			continue
 		}
-		found = nil // a place has one kind, and Slurm sets the variables of both for AMD's
+		found = nil // an allocation has GPUs of one vendor, but Slurm sets both variables for AMD
 		for id := range strings.SplitSeq(ids, ",") {
 			found = append(found, Device{Kind: KindGPU, ID: id, AMD: name == gpuVariables[1]})
 		}
@@ -58,14 +59,14 @@ func gpusIn(environment []string) (found []Device) {
 	return found
 }
 
-// errTaken ends tasks whose engine takes their machine away.
+// errReclaimed stops tasks whose machine the engine is reclaiming.
 var errTaken = errors.New("the engine reclaimed its node")
 
-// errReplaced ends tasks whose place goes to others.
+// errReplaced stops a task whose slot is needed for its replacement.
 var errReplaced = errors.New("a replacement task is taking its slot")
 
-// RunOrders does for tasks what the agent of a node does for its own, and leaves their statuses in the store. It returns the exit of one
-// that was lost and had no successor, or nil. The end of ctx ends the tasks.
+// RunOrders supervises tasks on an engine's machine as an agent would, and writes their statuses to the blob store
+// (EN2). It returns the exit of a task that failed and was not replaced, or nil. Canceling ctx stops the tasks.
 func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Place) (*weirv1.Exit, error) {
 	if len(orders) == 0 {
 		return nil, errors.New("no task spec was provided")
@@ -75,7 +76,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Plac
 		return nil, fmt.Errorf("create the task directory: %w", err)
 	}
 	defer remove()
-	settings := orders[0].Settings // all are of one agent
+	settings := orders[0].Settings // all orders come from one agent
 	r := &runner{
 		cfg: Config{
 			Node: settings.Node, Host: place.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts, Directory: directory, Cache: place.Cache, Version: place.Version,
@@ -114,29 +115,31 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Plac
 	return nil, errors.Join(failures...)
 }
 
-// RefuseOrders says in the store why tasks cannot run on this machine.
+// RejectOrders stores a failed status for each task, with the reason why it cannot run on this machine.
 func RefuseOrders(orders []Order, store blob.Store, reason error, logger *slog.Logger) {
 	r := &runner{logger: logger}
 	for _, order := range orders {
 		spec := new(weirv1.TaskSpec)
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
-			continue // nobody knows whose it is
+			continue // its task id is unknown
 		}
 		status := r.refused(spec, reason)
-		status.Exit.Permanent = false // another machine may do
+		status.Exit.Permanent = false // another machine may work
 		openReports(store, reportsOf(order.Settings.Reports, spec.GetTaskId()), logger).tell(status)
 	}
 }
 
 const (
-	// letterPause is the time between two looks for letters while a task runs, and successorPause while its place is free.
+	// The inbox is polled every messageInterval while a task runs, and every replacementInterval while its slot is
+	// empty.
 	letterPause    = 5 * time.Second
 	successorPause = 500 * time.Millisecond
-	// successorPatience is how long a place stays free. The rest of its gang waits for the successor, and usually gets it within a second.
+	// replacementTimeout is how long an empty slot is kept. The rest of the gang waits for the replacement, which
+	// usually arrives within a second.
 	successorPatience = 2 * time.Minute
 )
 
-// occupy carries one task. It returns its exit if it was lost, and the order of its successor if its place goes to one.
+// runSlot runs one task in a slot. It returns the task's exit if it failed, or the order of the task that replaces it.
 func (r *runner) occupy(ctx context.Context, order Order, letters *engine.Letters) (lost *weirv1.Exit, next *Order, err error) {
 	spec := new(weirv1.TaskSpec)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
@@ -188,7 +191,8 @@ func (r *runner) occupy(ctx context.Context, order Order, letters *engine.Letter
 	return nil, &values[0][0], nil
 }
 
-// awaitLetter returns the order of a successor, or nil when ctx ends. stop is called when the task shall end.
+// awaitReplacement polls an inbox and returns the order of a replacement task, or nil if ctx is canceled. It calls stop
+// when the current task must stop.
 func (r *runner) awaitLetter(ctx context.Context, box *engine.Box, pause time.Duration, stop func()) []byte {
 	for {
 		select {

@@ -21,23 +21,25 @@ import (
 )
 
 const (
-	// pointsPause is the time between two looks at what a command reports; later it is a fiftieth of the time that it has run.
+	// metricsInterval is the minimum time between reads of a command's metrics. It grows to the command's running time
+	// divided by metricsDivisor.
 	pointsPause = time.Second
 	pointsShare = 50
-	// maxReported is how many points of a command are kept, and maxReportedLine how long a line may be.
+	// maxPoints bounds the points that are kept for a command, and maxMetricLine the length of a line.
 	maxReported     = 1 << 20
 	maxReportedLine = 64 << 10
-	// maxComplaints is how many lines that cannot be read are named in the command's log.
+	// maxWarnings is how many invalid lines are reported individually in the command's log.
 	maxComplaints = 5
-	// pointsTimeout bounds the last try to store what a command has reported, and timePerPoint is added for each point: a million take a while.
+	// The final upload is bounded by finalUploadTimeout plus timePerPoint for each point, since a million points take a
+	// while.
 	pointsTimeout = 10 * time.Second
 	timePerPoint  = 100 * time.Microsecond
 )
 
-// collectPoints gives a command a file for what it reports of its training, $WEIR_METRICS, and stores that while it runs. The returned
-// function stores the rest. Complaints go to the command's log.
+// collectMetrics gives a command a file for its training metrics, $WEIR_METRICS, and uploads them while it runs. The
+// returned function uploads the rest. Warnings go to the command's log.
 func (r *runner) collectPoints(launch *Launch) (end func()) {
-	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Process 0 speaks for its gang.
+	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Only rank 0 reports for a gang.
 		return func() {}
 	}
 	folder, err := os.MkdirTemp(r.cfg.Directory, "points-")
@@ -58,23 +60,23 @@ func (r *runner) collectPoints(launch *Launch) (end func()) {
 		cancel()
 		collecting.Wait()
 		c.finish(context.Background())
-		_ = os.RemoveAll(folder) // holds nothing that is still needed
+		_ = os.RemoveAll(folder) // best effort
 	}
 }
 
-// collector reads the lines that a command adds to a file. One goroutine uses it at a time.
+// collector tails a command's metrics file. It is not safe for concurrent use.
 type collector struct {
 	store       blob.Store
 	runID, step string
 	path        string
-	user        *uid.User // who writes it
+	user        *uid.User // the file is read with this user's permissions
 	log         io.Writer
 
-	lineage  uint32 // a command that is started again takes back what it reports anew
-	began    bool   // something was reported
+	lineage  uint32 // increases with each restart, whose points supersede earlier ones
+	began    bool   // a point has been read
 	after    uint64
-	offset   int64  // of the first line that was not read
-	last     uint64 // step of the last point
+	offset   int64  // of the first unread line
+	last     uint64 // training step of the last point
 	reported int
 	wrong    int
 	pending  []series.Point
@@ -86,7 +88,7 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 	var attempt, incarnation uint32
 	if len(parts) == 6 {
 		c.runID, c.step = parts[0], parts[1]
-		_, _ = fmt.Sscan(parts[2], &attempt) // the agent has made sense of the id before
+		_, _ = fmt.Sscan(parts[2], &attempt) // the leader generates valid ids
 		_, _ = fmt.Sscan(parts[5], &incarnation)
 	}
 	const mostIncarnations = 1000
@@ -94,7 +96,7 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 	return c
 }
 
-// run stores what is new until ctx ends.
+// run periodically uploads new points until ctx is canceled.
 func (c *collector) run(ctx context.Context) {
 	for began := time.Now(); ; {
 		select {
@@ -103,11 +105,11 @@ func (c *collector) run(ctx context.Context) {
 		case <-time.After(max(pointsPause, time.Since(began)/pointsShare)):
 		}
 		c.read(false)
-		_ = c.write(ctx) // What the store does not take now is tried again.
+		_ = c.write(ctx) // retried in the next iteration
 	}
 }
 
-// finish reads the last line, too, whether it is complete or not.
+// finish reads and uploads the rest of the file, including an unterminated last line.
 func (c *collector) finish(ctx context.Context) {
 	c.read(true)
 	if !c.began {
@@ -129,7 +131,8 @@ func (c *collector) complain(format string, args ...any) {
 	}
 }
 
-// read takes the lines that were added. The last one may still be written, unless the command has ended.
+// read parses the lines that were appended. It leaves an unterminated last line for later, unless the command has
+// exited.
 func (c *collector) read(ended bool) {
 	file, err := c.user.Open(c.path)
 	if err != nil {
@@ -138,7 +141,7 @@ func (c *collector) read(ended bool) {
 		}
 		return
 	}
-	defer file.Close() // was only read
+	defer file.Close()
 	buffer := make([]byte, 1<<20)
 	for {
 		n, err := file.ReadAt(buffer, c.offset)

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 )
 
-// reported is what the store has of a step.
+// storedPoints formats the step's points in the store.
 func reported(t *testing.T, store blob.Store) string {
 	t.Helper()
 	series, err := series.Read(t.Context(), store, "R", "fit")
@@ -50,11 +50,11 @@ func TestCommandsReportByLines(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	look() // There is not a regular file yet.
+	look() // the file does not exist yet
 	add(`{"step": 1, "loss": 3}` + "\n" + `{"step": 2, "lo`)
 	look()
 	if got, want := reported(t, store), "1 map[loss:3]"; got != want {
-		t.Errorf("%s, want %s: half a line is no point", got, want)
+		t.Errorf("got %s, want %s without the incomplete line", got, want)
 	}
 	add(`ss": 2}` + "\nepoch 1 done\n" + `{"acc": NaN}` + "\n" + `{"step": 4, "loss": 1}` + "\n")
 	look()
@@ -63,13 +63,13 @@ func TestCommandsReportByLines(t *testing.T) {
 	add(`{"step": 5, "loss": 0.5}`)
 	c.finish(t.Context())
 	if got, want := reported(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[acc:NaN] 4 map[acc:0.5 loss:1] 5 map[loss:0.5]"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("got %s, want %s", got, want)
 	}
 	if got := log.String(); !strings.Contains(got, `"epoch 1 done" is not a JSON object`) || strings.Count(got, "\n") != 1 {
-		t.Errorf("the log says %q", got)
+		t.Errorf("log = %q", got)
 	}
 
-	// It is started again and goes on from what it has saved itself.
+	// The command restarts and resumes from its own checkpoint.
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -77,6 +77,6 @@ func TestCommandsReportByLines(t *testing.T) {
 	add(`{"step": 3, "loss": 1.5}` + "\n")
 	c.finish(t.Context())
 	if got, want := reported(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[loss:1.5]"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -16,18 +16,18 @@ import (
 	"github.com/weir-ml/weir/internal/host/portrange"
 )
 
-// PortRange is a range of TCP ports, both ends included. The zero value stands for whatever is free.
+// PortRange is an inclusive range of TCP ports. The zero value means any free port.
 type PortRange = portrange.Range
 
-// portsFile has what ports remembers, in a folder that outlives the agent.
+// portsFile is the file in the cache directory that stores the port assignments.
 const portsFile = "ports.json"
 
-// ports remembers which place of a deployment answers where, so that a replaced process is found at the old address, also after a restart
-// of the machine: whoever asks a model by its address must not meet another one there.
+// portTable remembers the port of each serving slot, so that a replacement process gets the same address, even after a
+// reboot. A client that calls a model by its address must not reach another model.
 type ports struct {
 	limit  PortRange
-	folder string // "" for none
-	// free reports whether nobody listens on a port.
+	folder string // "" if the table is not persisted
+	// isFree reports whether a port is available for listening.
 	free func(port int) bool
 
 	mu      sync.Mutex // guards the fields below
@@ -35,13 +35,14 @@ type ports struct {
 	turn    int
 }
 
-// holder is the place that had a port last.
+// portLease records the slot that last had a port.
 type holder struct {
 	Place string `json:"place"`
-	Turn  int    `json:"turn"` // counts up with every port that is given, from 1
+	Turn  int    `json:"turn"` // increases with every assignment, from 1
 }
 
-// newPorts takes up what an earlier agent has left in the folder. With an error it begins anew.
+// newPortTable loads the table that an earlier agent saved in dir. If that fails, it returns an empty table along with
+// the error.
 func newPorts(limit PortRange, folder string, free func(port int) bool) (*ports, error) {
 	p := &ports{limit: limit, folder: folder, free: free, holders: make(map[int]holder)}
 	if folder == "" {
@@ -64,7 +65,7 @@ func newPorts(limit PortRange, folder string, free func(port int) bool) (*ports,
 	return p, nil
 }
 
-// save writes a new file beside the old one, which takes its place whole. The caller holds p.mu.
+// save replaces the file atomically. The caller holds p.mu.
 func (p *ports) save() error {
 	if p.folder == "" {
 		return nil
@@ -93,9 +94,9 @@ func (r *runner) servePort(spec *weirv1.TaskSpec) (int, error) {
 	return r.ports.take(place(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
 }
 
-// take returns the port of a place: its legacy port if that is in range and free, or else the one that it had, or else the
-// first unused one, or else the one that was given out longest ago. When all are in use it returns 0, and the process lets
-// the system choose. An error means that the port will be forgotten with this agent.
+// acquire returns a free port for a slot. In order of preference, that is its legacy port, its previous port, the first
+// port that was never used, or the least recently assigned one. If all are in use it returns 0, which lets the OS
+// choose. An error means that the assignment was not saved; the port is still valid.
 func (p *ports) take(place string, legacy int, fromTop bool) (int, error) {
 	if p.limit == (PortRange{}) {
 		return 0, nil
@@ -125,7 +126,7 @@ func (p *ports) take(place string, legacy int, fromTop bool) (int, error) {
 	return p.give(best, place)
 }
 
-// give records that a place has this port and no other. The caller holds p.mu.
+// assign makes port the only port of a slot. The caller holds p.mu.
 func (p *ports) give(port int, place string) (int, error) {
 	for other, held := range p.holders {
 		if held.Place == place {
@@ -137,7 +138,7 @@ func (p *ports) give(port int, place string) (int, error) {
 	return port, p.save()
 }
 
-// canListen returns a test of ports: whether a process could listen there, at an address of this machine.
+// canListen returns a function that reports whether a port is available on a local address.
 func canListen(host string) func(port int) bool {
 	return func(port int) bool {
 		listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
@@ -145,8 +146,8 @@ func canListen(host string) func(port int) bool {
 	}
 }
 
-// freePort returns a port below the range from which the kernel gives ports to outgoing connections: one from there could be taken while
-// its process is started again.
+// freePort returns a free port below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
+// connection while the gateway restarts.
 func freePort(free func(port int) bool) (int, error) {
 	const first, last, tries = 20000, 32000, 1000
 	for range tries {
@@ -157,7 +158,8 @@ func freePort(free func(port int) bool) (int, error) {
 	return 0, fmt.Errorf("agent: no free port between %d and %d", first, last)
 }
 
-// taskPort returns a port at which a task of this node may listen for others. Nobody keeps it free for long: whoever takes it soon has it.
+// freePort returns a currently free port on which a task can listen. The port is not reserved, so the task should bind
+// it soon.
 func (r *runner) taskPort() (int, error) {
 	listener, err := r.cfg.TaskPorts.Listen(r.cfg.Host, portrange.ListenTCP)
 	if err != nil {

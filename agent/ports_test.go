@@ -10,7 +10,7 @@ import (
 )
 
 func TestReplicaKeepsItsPort(t *testing.T) {
-	elsewhere := map[int]bool{8000: true} // in use by somebody else
+	elsewhere := map[int]bool{8000: true} // ports that other programs use
 	folder := t.TempDir() + "/cache"
 	start := func() *ports {
 		p, err := newPorts(PortRange{First: 8000, Last: 8002}, folder, func(port int) bool { return !elsewhere[port] })
@@ -27,12 +27,12 @@ func TestReplicaKeepsItsPort(t *testing.T) {
 	}{
 		{"lowest free port", "a", nil, 8001},
 		{"next one", "b", nil, 8002},
-		{"place whose process is replaced", "a", nil, 8001},
-		{"place whose agent was started again", "b", func() { p = start() }, 8002},
-		{"port that somebody gave up", "c", func() { elsewhere[8000] = false }, 8000},
-		{"place whose port somebody took", "b", func() { elsewhere[8000], elsewhere[8002] = true, true }, 8001},
+		{"same slot, replacement process", "a", nil, 8001},
+		{"same slot after an agent restart", "b", func() { p = start() }, 8002},
+		{"port released by another program", "c", func() { elsewhere[8000] = false }, 8000},
+		{"previous port taken by another program", "b", func() { elsewhere[8000], elsewhere[8002] = true, true }, 8001},
 		{"nothing left", "d", func() { elsewhere[8001] = true }, 0},
-		{"port whose holder left first", "d", func() { clear(elsewhere) }, 8002},
+		{"least recently assigned port", "d", func() { clear(elsewhere) }, 8002},
 	}
 	for _, step := range steps {
 		if step.change != nil {
@@ -45,11 +45,11 @@ func TestReplicaKeepsItsPort(t *testing.T) {
 	if p, err := newPorts(PortRange{}, "", nil); err != nil {
 		t.Error(err)
 	} else if port, err := p.take("a", 0, false); port != 0 || err != nil {
-		t.Errorf("port from no range = %d, want 0: %v", port, err)
+		t.Errorf("port without a range = %d, want 0: %v", port, err)
 	}
 }
 
-// After an upgrade from the first release, replicas start in any order, and beside processes that are new.
+// After an upgrade from the first release, replicas start in any order, mixed with new processes.
 func TestReplicaGetsItsLegacyPort(t *testing.T) {
 	folder := t.TempDir()
 	start := func() *runner {
@@ -90,7 +90,7 @@ func TestDamagedListOfPortsIsMadeAnew(t *testing.T) {
 	free := func(int) bool { return true }
 	p, err := newPorts(PortRange{First: 8000, Last: 8002}, folder, free)
 	if err == nil {
-		t.Error("nobody hears of it")
+		t.Error("no error for a corrupt file")
 	}
 	if port, err := p.take("a", 0, false); port != 8000 || err != nil {
 		t.Errorf("port %d, %v", port, err)
@@ -107,6 +107,6 @@ func TestPortInUseIsNotFree(t *testing.T) {
 	}
 	defer listener.Close()
 	if port := listener.Addr().(*net.TCPAddr).Port; canListen("127.0.0.1")(port) {
-		t.Errorf("port %d is taken for a free one", port)
+		t.Errorf("port %d is in use, but reported as free", port)
 	}
 }

@@ -21,12 +21,13 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// prepare says how a task is started. For a command it makes the workplace, which the caller leaves, after an error, too.
+// prepare returns the launch of a task, and creates its work directory if it needs one. The caller removes w even after
+// an error. For a Slurm job, the launch has only the spec; see prepareJob.
 func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (Launch, error) {
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
 		environment := r.platformEnvironment(spec, 0)
-		if spec.GetFolder() != nil { // It lays the code of a program there.
+		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
 			if w.directory, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
 				return Launch{}, fmt.Errorf("create the directory for the model's code: %w", err)
@@ -74,23 +75,24 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	return Launch{}, fmt.Errorf("this agent does not support the role %v", spec.GetRole())
 }
 
-// withUser tells a worker who the programs beside it are. They find what they need where everybody may read.
+// withUser adds the variables that make a worker start its programs as the run's user, with a world-readable copy of
+// the Python package.
 func (r *runner) withUser(environment []string, w *workplace) ([]string, error) {
 	if w.user == nil {
 		return environment, nil
 	}
 	python, err := r.python.in(r.cfg.Directory)
 	if err == nil && w.directory != "" {
-		err = os.Chmod(w.directory, 0o711) // They go through it to their code.
+		err = os.Chmod(w.directory, 0o711) // the programs traverse it to reach their code
 	}
 	return append(environment, uid.Variable+"="+w.user.String(), plugin.PackageVariable+"="+python), err
 }
 
-// busyReplica is what a serving process competes with, in thousandths of a core, if it keeps no CPU from others: as much as a task
-// whose spec says nothing.
+// defaultServingMillis is the CPU weight, in thousandths of a CPU, of a serving process that reserves no CPU. It equals
+// the default request of a task.
 const busyReplica = 250
 
-// shareOf returns the CPU with which a task competes, in thousandths of a core; 0 leaves it to the kernel.
+// CPUShare returns a task's CPU weight in thousandths of a CPU. 0 means the kernel's default.
 func shareOf(spec *weirv1.TaskSpec) uint32 {
 	millis := spec.GetResources().GetCpuMillis()
 	if millis == 0 && spec.GetRole() == weirv1.Role_ROLE_SERVE {
@@ -99,22 +101,22 @@ func shareOf(spec *weirv1.TaskSpec) uint32 {
 	return millis
 }
 
-// nodeVariables are for every process of a node: the kernels that it uses, and what runs models of other libraries. All else with this
-// prefix belongs to the agent alone.
+// nodeVariables are the WEIR_ variables that all of Weir's processes on a node inherit. They select the compute
+// kernels, the Python interpreter and the thread count. All other WEIR_ variables are for the agent only.
 var nodeVariables = []string{"WEIR_CPU", "WEIR_PYTHON", "WEIR_THREADS"}
 
-// platformEnvironment is what cmd/weir reads in a worker, a parameter server or a serving replica.
+// platformEnvironment returns the environment of a worker, parameter server or serving process.
 func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 	environment := slices.DeleteFunc(slices.Clone(r.cfg.Environment), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return strings.HasPrefix(name, "WEIR_") && !slices.Contains(nodeVariables, name)
 	})
 	if memory := spec.GetResources().GetMemoryBytes(); memory > 0 {
-		// The garbage collector works harder before the process would be killed for its memory.
+		// Make the garbage collector work harder before the process reaches its memory limit.
 		environment = append(environment, "GOMEMLIMIT="+strconv.FormatUint(memory/10*9, 10))
 	}
 	if millis := int(shareOf(spec)); millis > 0 {
-		// Two at least, so that the network is served while a kernel computes.
+		// Use at least two, so that network I/O proceeds during computation.
 		threads := max((millis+999)/1000, 2)
 		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
 	}
@@ -137,10 +139,10 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 	), r.lifeline(r.outlives(spec))...)
 }
 
-// orphanTime is how long what outlives its agent goes on without any.
+// orphanTimeout is how long a detached process keeps running without an agent (Q3).
 const orphanTime = 7 * 24 * time.Hour
 
-// lifeline lets processes end by themselves when those are gone that would end them.
+// watchdogEnvironment returns the variables that make a process exit when no supervisor is left to stop it.
 func (r *runner) lifeline(lasts bool) []string {
 	if r.cfg.WhileLocked == "" && lasts {
 		return []string{"WEIR_WHILE_LOCKED=" + r.serving.lock.Name(), "WEIR_UNLOCKED_FOR=" + orphanTime.String()}
@@ -148,7 +150,8 @@ func (r *runner) lifeline(lasts bool) []string {
 	return []string{"WEIR_WHILE_LOCKED=" + r.cfg.WhileLocked}
 }
 
-// gatewayEnvironment is what cmd/weir reads in a gateway. It needs no token and no credentials: what it knows stands in its folder.
+// gatewayEnvironment returns the environment of the gateway. It needs no token or credentials, because it reads
+// everything from the serving directory.
 func (r *runner) gatewayEnvironment() []string {
 	environment := slices.DeleteFunc(slices.Clone(r.cfg.Environment), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
@@ -160,9 +163,10 @@ func (r *runner) gatewayEnvironment() []string {
 	), r.lifeline(true)...)
 }
 
-// commandEnvironment holds nothing of the platform's: no address, no token, no credentials of the blob store.
+// commandEnvironment returns the environment of a user's command. It contains no coordinator address, token or blob
+// store credentials.
 func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workplace) []string {
-	environment := []string{"PYTHONUNBUFFERED=1"} // Else its lines come late, and the last ones never if it is killed.
+	environment := []string{"PYTHONUNBUFFERED=1"} // otherwise output is delayed, and lost if the command is killed
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
 		if slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name) || slices.Contains(r.cfg.Given, name) {
@@ -179,19 +183,19 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workplace) []strin
 	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.outputs.file)
 }
 
-// outputs is the file in which a command leaves values for other steps. The zero value has none.
+// outputsFile is $WEIR_OUTPUTS, in which a command writes values for later steps. The zero value has no outputs.
 type outputs struct {
 	file string
-	// user is who wrote it.
+	// user is the user with whose permissions the file is read.
 	user *uid.User
-	// limit is its largest size in bytes; 0 means maxOutputsBytes.
+	// limit is the maximum size in bytes; 0 means maxOutputsBytes.
 	limit int
 }
 
-// maxOutputsBytes bounds the values of a command in runs that may keep all of them in the replicated state.
+// maxOutputsBytes bounds a command's outputs in runs that may keep all of them in the replicated state.
 const maxOutputsBytes = 1 << 20
 
-// read returns the values by name, each as JSON. A command that wrote nothing has none.
+// read returns the outputs by name, each as JSON. It returns none if the file does not exist.
 func (o outputs) read() (map[string]string, error) {
 	if o.file == "" {
 		return nil, nil
@@ -202,7 +206,7 @@ func (o outputs) read() (map[string]string, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("read $WEIR_OUTPUTS: %w", err)
 	}
-	defer file.Close() // was only read
+	defer file.Close()
 	limit := cmp.Or(o.limit, maxOutputsBytes)
 	content, err := io.ReadAll(io.LimitReader(file, int64(limit)+1))
 	if err != nil {
@@ -222,13 +226,14 @@ func (o outputs) read() (map[string]string, error) {
 	return values, nil
 }
 
-// nonFinite finds the numbers that JSON does not have and Python writes all the same, and texts, in which nothing is one.
+// nonFinite matches NaN and Infinity, which Python writes although JSON lacks them. It also matches string literals, so
+// that their contents are skipped.
 var nonFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\b(?:NaN|Infinity)\b`)
 
-// quoteNonFinite makes texts of these numbers: "NaN", "Infinity" and "-Infinity", as protobuf does.
+// quoteNonFinite turns non-finite numbers into the strings "NaN", "Infinity" and "-Infinity", as protobuf JSON does.
 func quoteNonFinite(content []byte) []byte {
 	if !bytes.Contains(content, []byte("NaN")) && !bytes.Contains(content, []byte("Infinity")) {
-		return content // The expression is slow on large values.
+		return content // the regular expression is slow on large values
 	}
 	return nonFinite.ReplaceAllFunc(content, func(found []byte) []byte {
 		if found[0] == '"' {

@@ -12,14 +12,14 @@ func TestShareOfTheProcessors(t *testing.T) {
 		role         weirv1.Role
 		millis, want uint32
 	}{
-		{"a replica that keeps no CPU competes like a task", weirv1.Role_ROLE_SERVE, 0, 250},
-		{"a replica that asks for CPU", weirv1.Role_ROLE_SERVE, 50, 50},
+		{"a replica without a request gets the default", weirv1.Role_ROLE_SERVE, 0, 250},
+		{"a replica with a request", weirv1.Role_ROLE_SERVE, 50, 50},
 		{"a worker", weirv1.Role_ROLE_WORKER, 1500, 1500},
-		{"a worker that leaves it to the kernel", weirv1.Role_ROLE_WORKER, 0, 0},
+		{"a worker without a request", weirv1.Role_ROLE_WORKER, 0, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := shareOf(&weirv1.TaskSpec{Role: c.role, Resources: &weirv1.Resources{CpuMillis: c.millis}}); got != c.want {
-				t.Errorf("%d, want %d", got, c.want)
+				t.Errorf("got %d, want %d", got, c.want)
 			}
 		})
 	}

@@ -85,7 +85,8 @@ func (p privatePath) restrict() error {
 	return nil
 }
 
-// restrictPaths closes the node's data to runs that have their own user ids, and returns what stays open.
+// restrictPaths makes the node's data inaccessible to per-run users, and returns a message for each path where that
+// failed.
 func (r *runner) restrictPaths() (problems []string) {
 	if r.users == nil {
 		return nil

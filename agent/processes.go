@@ -20,13 +20,13 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// memoryUse says how much memory a task had, and whether that was too little.
+// memoryUse is the result of monitoring a task's memory.
 type memoryUse struct {
 	peak, asked uint64  // bytes
-	programs    float64 // seconds of CPU that its forked programs took
-	exceeded    bool    // a process was killed for its memory
-	certain     bool    // it was one of this task
-	machine     bool    // the whole machine had no more
+	programs    float64 // CPU seconds used by programs from the fork server
+	exceeded    bool    // an OOM kill happened
+	certain     bool    // the killed process is known to belong to this task
+	machine     bool    // the whole machine ran out of memory
 }
 
 func (m memoryUse) String() string {
@@ -36,22 +36,22 @@ func (m memoryUse) String() string {
 	return fmt.Sprintf("it exceeded its memory limit of %d MiB; raise resources.memory", m.asked>>20)
 }
 
-// Processes launches tasks as processes of this machine: each in a process group of its own and, but for serving ones, at a lower priority
-// than the coordinators. On Linux tasks do not outlive the agent, unless they shall, see Keeper.
+// Local launches tasks as processes on this machine. Each gets its own process group and, unless it is detached, a
+// lower priority than the coordinators. On Linux, only detached processes outlive the agent; see Detacher.
 type Processes struct {
-	// Program is Weir's own, run with the role as its first argument; default: the one that runs now.
+	// Program is the Weir binary, which is run with the role as its first argument. Default: the current executable.
 	Program string
-	// Groups bounds what tasks take. Without, a task is killed when it is seen to use far more memory than it asked for, and
-	// nothing bounds its share of the processors.
+	// Groups enforces the tasks' resource limits. If it is nil, CPU usage is unlimited, and a task is killed when
+	// polling shows that it far exceeds its memory request.
 	Groups *Groups
 }
 
 const (
-	// Tasks yield to coordinators, whose heartbeats decide who leads.
+	// taskNice makes tasks yield to coordinators, whose heartbeats must be timely to keep a stable leader.
 	taskNice = 5
-	// Files and connections that a task may have open.
+	// taskOpenFiles limits the open file descriptors of a task.
 	taskOpenFiles = 1 << 16
-	// Output is read for so long after the end of a process whose pipe somebody else still holds.
+	// OutputDelay is how long output is still read after an exit if another process keeps the pipe open.
 	outputDelay = 2 * time.Second
 )
 
@@ -83,7 +83,7 @@ func (p Processes) Start(l Launch) (Process, error) {
 	return process, nil
 }
 
-// groupOf returns the control group of a process that was started here, if it has one.
+// groupOf returns the cgroup of a process that Local started, or nil.
 func groupOf(p Process) group {
 	if own, ok := p.(*process); ok {
 		return own.group
@@ -111,33 +111,33 @@ func (p Processes) command(l Launch) (*exec.Cmd, error) {
 	if l.Stdin != nil {
 		command.Stdin = l.Stdin
 	}
-	if l.Terminal { // A session begins with a process group of its own.
+	if l.Terminal { // A new session implies a new process group.
 		command.SysProcAttr.Setpgid, command.SysProcAttr.Setsid, command.SysProcAttr.Setctty = false, true, true
 	}
 	return command, nil
 }
 
-// process is a child process and its process group.
+// child is a supervised process and its process group.
 type process struct {
-	command *exec.Cmd      // nil if another agent has started it
-	group   group          // nil if it is in no control group of its own
-	groups  *Groups        // of the agent, or nil
-	memory  atomic.Uint64  // asked for, in bytes; 0 for no limit
+	command *exec.Cmd      // nil if it was adopted
+	group   group          // nil if it has no cgroup
+	groups  *Groups        // may be nil
+	memory  atomic.Uint64  // limit in bytes; 0 for none
 	parent  *plugin.Parent // see Launch
 	exit    *weirv1.Exit
-	done    chan struct{} // closed when exit is set, or the process was left
-	trace   Trace         // of one that outlives the agent
-	left    chan struct{} // closed to let it go on by itself; nil if it ends with the agent
-	// sparesOthers is set if what it has started may go on after its end.
+	done    chan struct{} // closed when exit is set or the process is detached
+	trace   Trace         // set only for a detached process
+	left    chan struct{} // closed by Detach; nil if the process exits with the agent
+	// keepChildren is Launch.KeepChildren.
 	sparesOthers bool
-	guest        bool    // group is that of another process
+	guest        bool    // group belongs to another process
 	linger       func()  // see Launch
 	umask        *uint32 // see Launch
 
-	sandbox *sandbox.Sandbox // where it starts; nil for the host's namespaces
+	sandbox *sandbox.Sandbox // nil for the host's namespaces
 
 	mu     sync.Mutex // guards exited
-	exited bool       // the group's number may belong to somebody else soon
+	exited bool       // the process group id may be reused from here on
 }
 
 func (p *process) PID() int {
@@ -156,26 +156,27 @@ func (p *process) Signal(signal syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.exited && (p.command != nil || p.trace.lives()) {
-		_ = unix.Kill(-p.PID(), signal) // fails only if the whole group has ended
+		_ = unix.Kill(-p.PID(), signal) // fails only if the whole group has exited
 	}
 }
 
-// run starts the process and stays with it to its end.
+// run starts the process and supervises it until it exits.
 //
-// The goroutine keeps its thread to itself and ends with it, for two reasons: Linux sends the parent death signal when the
-// starting thread ends, not the process; and the thread's priority, which the child inherits, cannot be raised again.
+// The goroutine locks its thread and never unlocks it, so the thread exits with it. There are two reasons: Linux sends
+// the parent-death signal when the forking thread exits, not the process; and the thread's priority, which the child
+// inherits, cannot be raised again.
 func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	if onFirstThread() {
-		// The first thread never ends, and where it is, there is the memory of the agent. This one is taken, so that another
-		// goroutine gets another one.
+		// The main thread never exits, and its cgroup is charged with the agent's memory. Keep it locked, so that the
+		// new goroutine runs on another thread.
 		go p.run(started)
 		<-p.done
 		runtime.UnlockOSThread()
 		return
 	}
 	defer close(p.done)
-	if p.left == nil { // who waits for a prediction does not wait for trainings
+	if p.left == nil { // serving is latency-sensitive and keeps its priority
 		lowerPriority(taskNice)
 	}
 	if err := p.start(); err != nil {
@@ -193,7 +194,7 @@ func (p *process) run(started chan<- error) {
 	p.watch(func() bool { awaitExit(p.PID()); return true })
 }
 
-// watch stays with the process until await returns, and says how it ended if await returns true.
+// watch monitors the process until await returns. If await returns true, it cleans up and records the exit.
 func (p *process) watch(await func() (ended bool)) {
 	watched := make(chan memoryUse, 1)
 	stop := make(chan struct{})
@@ -203,7 +204,7 @@ func (p *process) watch(await func() (ended bool)) {
 		p.linger()
 	}
 	close(stop)
-	memory := <-watched // looks at the control group, which goes now
+	memory := <-watched // reads the cgroup, so it must finish before the cgroup is removed
 	if !ended {
 		return
 	}
@@ -216,13 +217,13 @@ func (p *process) watch(await func() (ended bool)) {
 	p.exit = describe(p.command.ProcessState, err, memory)
 }
 
-// sharedUmask is held while the umask of the agent is that of a task.
+// sharedUmask is held while the whole agent temporarily has a task's umask.
 var sharedUmask sync.Mutex
 
-// start starts the command in its control group, if it has one.
+// start starts the command in its sandbox and cgroup, if it has them.
 func (p *process) start() error {
 	if p.umask != nil {
-		if !ownUmask() { // Then it is that of the whole agent for a moment.
+		if !ownUmask() { // The change then briefly affects the whole agent.
 			sharedUmask.Lock()
 			defer sharedUmask.Unlock()
 		}
@@ -233,12 +234,13 @@ func (p *process) start() error {
 	}
 	err := p.sandbox.StartOnThread(p.command, func() error { return p.group.start(p.command) })
 	if err != nil && !p.guest {
-		_ = end(p.group) // goes at the latest with those of the agent
+		_ = end(p.group) // at the latest, it is removed with the agent's cgroups
 	}
 	return err
 }
 
-// endGroup kills what a process left behind. Its own number is still taken, so nobody else can be hit.
+// killDescendants kills the remaining processes of the task and removes its cgroup. The child has not been reaped, so
+// its process group id cannot have been reused.
 func (p *process) endGroup() {
 	p.mu.Lock()
 	if p.command != nil && !p.sparesOthers {
@@ -251,11 +253,11 @@ func (p *process) endGroup() {
 	case p.sparesOthers:
 		vacate(p.group)
 	default:
-		_ = end(p.group) // goes at the latest with those of the agent
+		_ = end(p.group) // at the latest, it is removed with the agent's cgroups
 	}
 }
 
-// describeFound says how a process ended that another agent has started. Its code is known to nobody.
+// adoptedExit returns the exit of an adopted process. Its exit code is unknown, since it is not a child.
 func describeFound(memory memoryUse) *weirv1.Exit {
 	exit := &weirv1.Exit{PeakMemoryBytes: memory.peak, OutOfMemory: memory.exceeded && memory.certain}
 	if exit.OutOfMemory {
@@ -271,10 +273,11 @@ func describe(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit 
 		PeakMemoryBytes: memory.peak,
 	}
 	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		exit.Code = 128 + int32(status.Signal()) // as shells say it
+		exit.Code = 128 + int32(status.Signal()) // the shell convention
 		exit.Signal = unix.SignalName(status.Signal())
 	}
-	// A group knows its own dead. The machine only counts them.
+	// A cgroup attributes OOM kills to its task. Without one there is only a machine-wide counter, so require SIGKILL
+	// too.
 	if exit.OutOfMemory = memory.exceeded && (memory.certain || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
 		exit.Message = memory.String()
 	}

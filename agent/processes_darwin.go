@@ -9,40 +9,40 @@ import (
 
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// lowerPriority does nothing: on this system a thread has no priority of its own, and the agent keeps its own.
+// lowerPriority does nothing: macOS has no per-thread nice value, and the agent must keep its priority.
 func lowerPriority(int) {}
 
-// onFirstThread is of interest to control groups, which this system lacks.
+// onMainThread returns false. It matters only for cgroups, which macOS lacks.
 func onFirstThread() bool { return false }
 
-// limit does nothing: one process cannot limit another here.
+// setRlimits does nothing: macOS cannot set the limits of another process.
 func limit(int) {}
 
-// awaitExit returns when the process has ended, and leaves it to be reaped: until then its number, which is also that of
-// its group, is not given to another one.
+// AwaitChild blocks until a child process exits, without reaping it. Until it is reaped, its PID and process group id
+// cannot be reused.
 func awaitExit(pid int) {
 	queue, err := unix.Kqueue()
 	for ; err != nil; queue, err = unix.Kqueue() {
-		time.Sleep(100 * time.Millisecond) // too many open files; the process must not be taken for an ended one
+		time.Sleep(100 * time.Millisecond) // out of descriptors; that must not be mistaken for an exit
 	}
-	defer unix.Close(queue) // holds nothing
+	defer unix.Close(queue)
 	event := unix.Kevent_t{Ident: uint64(pid), Filter: unix.EVFILT_PROC, Flags: unix.EV_ADD | unix.EV_ONESHOT, Fflags: unix.NOTE_EXIT}
 	for {
-		// Fails at once for a process that has ended already.
+		// This fails immediately if the process has already exited.
 		if _, err := unix.Kevent(queue, []unix.Kevent_t{event}, make([]unix.Kevent_t, 1), nil); err != unix.EINTR {
 			return
 		}
 	}
 }
 
-// killStrays does nothing: this system does not show the environment of processes.
+// KillStrays does nothing: macOS does not expose the environment of other processes.
 func killStrays(string) {}
 
-// watchMemory only waits: this system does not say what a group uses.
+// watchMemory only waits: macOS does not report the memory of a process group.
 func (p *process) watchMemory(stop <-chan struct{}) memoryUse {
 	<-stop
 	return memoryUse{}
 }
 
-// ownUmask reports that threads share their umask here.
+// unshareUmask returns false: all threads share one umask on macOS.
 func ownUmask() bool { return false }

@@ -15,33 +15,34 @@ func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// lowerPriority makes the calling thread, and the processes that it starts from now on, yield to others.
+// lowerPriority raises the nice value of the calling thread, which the processes that it starts inherit.
 func lowerPriority(by int) {
-	// The system call returns 20 less the nice value, so that it is never negative.
+	// The system call returns 20 minus the nice value, so that the result is never negative.
 	if priority, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
-		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, min(20-priority+by, 19)) // allowed to everybody
+		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, min(20-priority+by, 19)) // needs no privileges
 	}
 }
 
-// ownUmask gives the calling thread a umask of its own, where the system allows that. The thread must end with its goroutine.
+// unshareUmask gives the calling thread a private umask, and reports whether that succeeded. The thread must exit with
+// its goroutine.
 func ownUmask() bool { return unix.Unshare(unix.CLONE_FS) == nil }
 
-// onFirstThread reports whether the caller runs on the thread that the process began with.
+// onMainThread reports whether the caller runs on the process's main thread.
 func onFirstThread() bool { return unix.Gettid() == unix.Getpid() }
 
-// limit bounds what the process and its children may take. They inherited the agent's limits, so that a child that is
-// faster than this call has at most as much as the agent.
+// setRlimits disables core dumps and limits the open files of a process. A child that it forks before this call
+// inherits the agent's limits.
 func limit(pid int) {
-	_ = unix.Prlimit(pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil) // fails only if the process has ended
+	_ = unix.Prlimit(pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil) // fails only if the process has exited
 	var files unix.Rlimit
 	if unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &files) == nil && files.Max > taskOpenFiles {
 		files = unix.Rlimit{Cur: min(files.Cur, taskOpenFiles), Max: taskOpenFiles}
-		_ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &files, nil) // as above
+		_ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &files, nil) // fails only if the process has exited
 	}
 }
 
-// awaitExit returns when the process has ended, and leaves it to be reaped: until then its number, which is also that of
-// its group, is not given to another one.
+// AwaitChild blocks until a child process exits, without reaping it. Until it is reaped, its PID and process group id
+// cannot be reused.
 func awaitExit(pid int) {
 	for {
 		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != unix.EINTR {
@@ -50,17 +51,17 @@ func awaitExit(pid int) {
 	}
 }
 
-// killStrays ends what the commands of an agent that used this directory have started. The kernel ended the commands
-// themselves, but not their children. They are known by their environment.
+// KillStrays kills the descendants of the commands of a crashed agent that used this task directory. The parent-death
+// signal killed the commands, but not their children, which are identified by their environment.
 func killStrays(directory string) {
 	mark := []byte("WEIR_OUTPUTS=" + directory + "/")
-	// Again after each find: a process takes a moment to die, and may have forked in the meantime.
+	// Repeat until nothing is found: a process takes a moment to die, and may fork meanwhile.
 	const tries = 100
 	for range tries {
 		found := false
-		environments, _ := filepath.Glob("/proc/[0-9]*/environ") // fails for no valid pattern
+		environments, _ := filepath.Glob("/proc/[0-9]*/environ") // fails only for an invalid pattern
 		for _, path := range environments {
-			// Neither processes of others nor dead ones can be read.
+			// The read fails for processes that have exited or belong to other users.
 			environment, _ := os.ReadFile(path)
 			if !bytes.HasPrefix(environment, mark) && !bytes.Contains(environment, append([]byte{0}, mark...)) {
 				continue
@@ -76,16 +77,17 @@ func killStrays(directory string) {
 	}
 }
 
-// statm returns what the kernel says of the memory of a process, in pages: total, resident, shared and more; nil after its end.
+// statm returns the fields of /proc/PID/statm (total, resident, shared and more, in pages), or nil if the process has
+// exited.
 func statm(pid int) [][]byte {
-	content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm") // see above
+	content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm") // empty after the exit
 	if fields := bytes.Fields(content); len(fields) >= 3 {
 		return fields
 	}
 	return nil
 }
 
-// ownMemory returns what a process has for itself, by the fields of its statm.
+// privateMemory returns the resident bytes that are not shared, given the fields of statm.
 func ownMemory(fields [][]byte) uint64 {
 	resident, _ := strconv.ParseUint(string(fields[1]), 10, 64)
 	shared, _ := strconv.ParseUint(string(fields[2]), 10, 64)
@@ -94,11 +96,11 @@ func ownMemory(fields [][]byte) uint64 {
 
 const memoryInterval = 500 * time.Millisecond
 
-// watchMemory looks at the memory of a task until stop is closed, and kills a task that had too little.
+// watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
 func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	ticker := time.NewTicker(memoryInterval)
 	defer ticker.Stop()
-	var kills uint64 // of the whole machine; a group counts its own
+	var kills uint64 // machine-wide count, used only without a cgroup
 	if p.group == nil {
 		kills = kernelKills()
 	}
@@ -109,7 +111,7 @@ func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		select {
 		case <-stop:
 			if p.group == nil {
-				// Somebody on this machine was killed since the last look: if this process was killed, it was this one.
+				// An OOM kill since the last sample is attributed to this process if it died of SIGKILL.
 				use.exceeded, use.machine = kernelKills() > kills, true
 				return use
 			}
@@ -124,12 +126,13 @@ func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		use.peak = max(use.peak, used)
 		if p.group != nil {
 			if killed, _ := p.group.outOfMemory(); killed {
-				// The kernel may have killed one process only, and the others could take that for the end of their input.
+				// The kernel may have killed only one process, and the others could mistake that for the end of their
+				// input.
 				p.Signal(unix.SIGKILL)
 			}
 			continue
 		}
-		// Address space limits are of no use here: a Go program reserves far more than it touches.
+		// An address space limit would not work: a Go program reserves far more than it touches.
 		if use.asked > 0 && used > use.asked+use.asked/4 {
 			p.Signal(unix.SIGKILL)
 			use.exceeded, use.certain = true, true
@@ -138,8 +141,8 @@ func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	}
 }
 
-// treeMemory returns how many bytes a process and its descendants have for themselves. File and shared pages are left out:
-// the kernel can take the former back, and the latter would count twice.
+// treeMemory returns the private memory of a process and its descendants in bytes. It excludes file-backed pages, which
+// are reclaimable, and shared pages, which would be counted twice.
 func treeMemory(pid int) uint64 {
 	fields := statm(pid)
 	if fields == nil {
@@ -160,8 +163,7 @@ func treeMemory(pid int) uint64 {
 	return bytesUsed
 }
 
-// kernelKills counts the processes that the kernel has killed for want of memory since the machine started; 0 if it does
-// not say.
+// oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.
 func kernelKills() uint64 {
 	statistics, _ := os.ReadFile("/proc/vmstat")
 	_, rest, _ := bytes.Cut(statistics, []byte("\noom_kill "))

@@ -18,7 +18,7 @@ func TestStraysOfAKilledAgentAreEnded(t *testing.T) {
 	}
 	_, _, stop := start(t, func(c *Config) { c.Directory = directory })
 	defer stop()
-	_ = stray.Wait() // hangs if the agent leaves it alone
+	_ = stray.Wait() // hangs if the agent does not kill it
 	if status := stray.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != unix.SIGKILL {
 		t.Errorf("the stray ended by %v, want SIGKILL", status.Signal())
 	}

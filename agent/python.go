@@ -13,23 +13,24 @@ import (
 	"github.com/weir-ml/weir/python"
 )
 
-// pythonPath is the variable by which Python finds packages.
+// PythonPath is the variable with Python's module search path.
 const pythonPath = "PYTHONPATH"
 
-// pythonPackage is the Python package of this program, which commands import without an installation: it speaks with this agent.
+// pythonPackage is an on-disk copy of the embedded Python package. Commands import it without installing it, and it
+// always matches the agent's release.
 type pythonPackage struct {
 	layout
 }
 
-// layout is a directory of the agent that is filled on first use. A failure is not remembered, because a full disk may
-// have been repaired by the next use.
+// Lazy is a directory of the agent that is filled on first use. A failure is not cached, because a full disk may have
+// been repaired by the next use.
 type layout struct {
 	mu     sync.Mutex // guards the fields, and is held while the directory is filled
 	folder string
 	filled bool
 }
 
-// ensure sets folder and calls fill, unless an earlier call has succeeded.
+// Ensure sets Path and calls fill, unless an earlier call has succeeded.
 func (l *layout) ensure(folder string, fill func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,7 +38,7 @@ func (l *layout) ensure(folder string, fill func() error) error {
 		return nil
 	}
 	l.folder = folder
-	err := os.RemoveAll(folder) // A failed call may have left a part.
+	err := os.RemoveAll(folder) // a failed call may have left partial contents
 	if err == nil {
 		err = fill()
 	}
@@ -45,7 +46,7 @@ func (l *layout) ensure(folder string, fill func() error) error {
 	return err
 }
 
-// in returns its folder, below that of the agent's files. The first command that asks lays it there.
+// ensure returns the package's directory, and creates it below the agent's task directory on first use.
 func (p *pythonPackage) in(directory string) (string, error) {
 	if err := p.ensure(filepath.Join(directory, "python"), func() error {
 		if err := os.CopyFS(p.folder, python.Weir); err != nil {
@@ -58,7 +59,7 @@ func (p *pythonPackage) in(directory string) (string, error) {
 	return p.folder, nil
 }
 
-// makeReadable lets everybody read what lies in a folder: commands may have users of their own.
+// makeReadable makes a directory tree world-readable, since commands may run as per-run users.
 func makeReadable(folder string) error {
 	return filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
 		mode := fs.FileMode(0o644)
@@ -69,7 +70,7 @@ func makeReadable(folder string) error {
 	})
 }
 
-// withPackage lets Python find the package behind the folders that the command itself names.
+// WithPythonPath appends dir to PYTHONPATH, after any directories that the command sets.
 func withPackage(environment []string, folder string) []string {
 	i := slices.IndexFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, pythonPath+"=") })
 	if i < 0 {
@@ -82,7 +83,8 @@ func withPackage(environment []string, folder string) []string {
 	return environment
 }
 
-// withInterpreter lets the functions of people (python3 -m weir FILE:NAME) run in the Python that WEIR_PYTHON names, as their models do.
+// withInterpreter makes a Python function step (python3 -m weir FILE:NAME) use the interpreter in the node's
+// WEIR_PYTHON, as models do.
 func withInterpreter(command, node []string) []string {
 	if len(command) < 3 || command[0] != "python3" || command[1] != "-m" || command[2] != "weir" {
 		return command

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Scripts import the package of the agent's own release. Functions of people run in the Python that the node has chosen.
+// Scripts import the package of the agent's release, and function steps use the node's Python interpreter.
 func TestCommandsHaveThePythonPackage(t *testing.T) {
 	a := newFurnisher(t)
 	a.cfg.Environment = []string{"PATH=" + os.Getenv("PATH"), "WEIR_PYTHON=/opt/python"}
@@ -27,19 +27,19 @@ func TestCommandsHaveThePythonPackage(t *testing.T) {
 	}
 	l := launch(nil, "python3", "-m", "weir", "clean.py:clean")
 	if l.Arguments[0] != "/opt/python" {
-		t.Errorf("a function runs by %q", l.Arguments)
+		t.Errorf("arguments of a function = %q", l.Arguments)
 	}
 	l = launch(map[string]string{"PYTHONPATH": "lib"}, "python3", "train.py")
 	if l.Arguments[0] != "python3" {
-		t.Errorf("a script runs by %q", l.Arguments)
+		t.Errorf("arguments of a script = %q", l.Arguments)
 	}
 	paths := l.Environment[slices.IndexFunc(l.Environment, func(v string) bool { return strings.HasPrefix(v, "PYTHONPATH=") })]
 	if !strings.HasPrefix(paths, "PYTHONPATH=lib:") {
-		t.Errorf("the folder that the command names is not the first: %s", paths)
+		t.Errorf("the command's own directory is not first: %s", paths)
 	}
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("there is no Python here")
+		t.Skip("Python is not installed")
 	}
 	command := exec.CommandContext(t.Context(), python, "-c", "import weir; weir.output(x=1)")
 	command.Env = l.Environment
@@ -48,7 +48,7 @@ func TestCommandsHaveThePythonPackage(t *testing.T) {
 	}
 }
 
-// A command may choose the format of what it hands on.
+// A pattern lets a command choose the format of a file output.
 func TestPatternsNameOneFile(t *testing.T) {
 	a := newFurnisher(t)
 	for name, test := range map[string]struct {

@@ -1,4 +1,4 @@
 package agent
 
-// release does nothing: the room is given back when the process ends.
+// punchHole does nothing. The space is freed when the process exits and its file is deleted.
 func release(string, int64) {}

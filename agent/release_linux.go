@@ -6,10 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// release gives back the room of the beginning of a file that others still write to. Their places in it stay.
+// punchHole frees the disk space of the first bytes of a file that is still being written. Offsets do not change.
 func release(path string, bytes int64) {
 	if file, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
-		_ = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, bytes) // some file systems cannot
+		_ = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, bytes) // not all file systems support it
 		_ = file.Close()                                                                                 // nothing was written
 	}
 }

@@ -9,12 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// renames knows what was renamed into some folders. The times of a file cannot tell if it was written and renamed within one tick of the system's
-// clock. There is one for the process, since a user has only some hundred instances of inotify(7).
+// renameWatcher uses inotify(7) to track the entries that are renamed into directories. Timestamps cannot reveal a
+// rename in the same clock tick as the last write. The process shares one watcher, because a user may have only about a
+// hundred inotify instances.
 type renames struct {
 	mu     sync.Mutex
-	events int                          // the descriptor of inotify; negative if there is none
-	names  map[int32]map[string]arrival // by watch; only names that were not written to since their rename
+	events int                          // the inotify descriptor; negative if unavailable
+	names  map[int32]map[string]arrival // by watch; only names that have not been written to since their rename
 	hidden map[int32]uint32             // by watch: the cookie of the last rename from a name that starts with a dot
 }
 
@@ -26,7 +27,7 @@ var sharedRenames = sync.OnceValue(func() *renames {
 	return &renames{events: events, names: make(map[int32]map[string]arrival), hidden: make(map[int32]uint32)}
 })
 
-// watchRenames notes what is renamed into a folder, until end.
+// watchRenames tracks the renames into dir until stop is called. arrivalOf reports how an entry was created.
 func watchRenames(folder string) (arrived func(name string) arrival, end func()) {
 	r := sharedRenames()
 	r.mu.Lock()
@@ -47,12 +48,12 @@ func watchRenames(folder string) (arrived func(name string) arrival, end func())
 		defer r.mu.Unlock()
 		delete(r.names, int32(watch))
 		delete(r.hidden, int32(watch))
-		_, _ = unix.InotifyRmWatch(r.events, uint32(watch)) // It has gone with the folder, if that has.
+		_, _ = unix.InotifyRmWatch(r.events, uint32(watch)) // fails if the directory has been deleted
 		r.read()
 	}
 }
 
-// read takes all events that wait. The caller holds mu.
+// drain processes all queued events. The caller holds r.mu.
 func (r *renames) read() {
 	var buffer [4096]byte
 	for {
@@ -62,11 +63,11 @@ func (r *renames) read() {
 		}
 		for events := buffer[:n]; len(events) > 0; {
 			var event unix.InotifyEvent
-			size, _ := binary.Decode(events, binary.NativeEndian, &event) // The system gives whole events.
+			size, _ := binary.Decode(events, binary.NativeEndian, &event) // the kernel returns only whole events
 			name := string(bytes.TrimRight(events[size:][:event.Len], "\x00"))
 			events = events[size+int(event.Len):]
 			switch names := r.names[event.Wd]; {
-			case event.Mask&unix.IN_Q_OVERFLOW != 0: // Anything may have been written since.
+			case event.Mask&unix.IN_Q_OVERFLOW != 0: // Events were lost, so any entry may have been written to.
 				for _, names := range r.names {
 					clear(names)
 				}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// A command may write, rename and die within one tick of the clock that files get their times from.
+// A command may write, rename and exit within one tick of the file system's clock.
 func TestLastCheckpointIsKnownByItsRename(t *testing.T) {
 	for name, c := range map[string]struct {
 		renamed, writtenOn bool
@@ -34,7 +34,7 @@ func TestLastCheckpointIsKnownByItsRename(t *testing.T) {
 		if c.writtenOn {
 			write(t, path, "half")
 		}
-		if err := os.Chtimes(path, time.Time{}, time.Now().Add(time.Minute)); err != nil { // Its times say nothing of a rename.
+		if err := os.Chtimes(path, time.Time{}, time.Now().Add(time.Minute)); err != nil { // The timestamps must not reveal the rename.
 			t.Fatal(err)
 		}
 		if s.look(t.Context(), true); told != c.want {

@@ -2,7 +2,7 @@
 
 package agent
 
-// watchRenames knows of none here. Only the times of a file tell.
+// watchRenames cannot observe renames on this system, so only timestamps reveal them.
 func watchRenames(string) (arrived func(name string) arrival, end func()) {
 	return func(string) arrival { return unobserved }, func() {}
 }

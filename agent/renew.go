@@ -8,17 +8,19 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// errOutdated ends a serving process of another release.
+// errOutdated stops a serving process of another release.
 var errOutdated = errors.New("was started by a different release than the agent's")
 
 const (
 	renewPause = 100 * time.Millisecond
-	// renewPatience is how long the successor of one may take to run here before the next one is replaced. It may be on another node.
+	// upgradeTimeout is how long to wait for a replacement to run on this node before the next process is replaced. The
+	// replacement may have been placed on another node.
 	renewPatience = 10 * time.Second
 )
 
-// renew replaces the processes of another release one after the other, so that the others answer meanwhile; what asks for the only one waits
-// for its successor. Each goes on until a leader has said that it is wished: without one it would have no successor.
+// upgradeServing replaces the serving processes of another release one at a time, so that the others keep serving;
+// requests for a sole replica wait for its replacement (Q5). A process is stopped only once a leader lists it as
+// desired, because without a leader it would not be replaced.
 func (a *Agent) renew(ctx context.Context, outdated []*task) {
 	for _, t := range outdated {
 		id := t.spec.GetTaskId()
@@ -40,7 +42,8 @@ func (a *Agent) renew(ctx context.Context, outdated []*task) {
 	}
 }
 
-// until returns true when the condition holds, or false when ctx ends before. The condition is asked with a.mu held.
+// pollUntil returns true when the condition holds, or false if ctx is canceled first. It evaluates the condition with
+// a.mu held.
 func (a *Agent) until(ctx context.Context, holds func() bool) bool {
 	for {
 		a.mu.Lock()

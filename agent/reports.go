@@ -15,21 +15,22 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Tasks that an engine has placed say what becomes of them in the blob store, one object for each status below the name of the task:
+// Tasks on an engine write each status to the blob store as a numbered object:
 //
 //	engine/NODE/TASK/00000001.json
 //
-// Only the newest one counts, and the ones before it are deleted. The agent deletes the last one when the leader has recorded the end.
+// Only the latest counts, and the writer deletes its predecessor. The agent deletes the last one once the leader has
+// recorded the exit.
 
-// maxReportBytes is more than a command can hand on, see maxOutputsBytes.
+// maxStatusBytes bounds a stored status. It exceeds the limit on a command's inline outputs.
 const maxReportBytes = 4 << 20
 
-// reportsRoot returns where the tasks of a node leave their statuses.
+// statusRoot returns the blob key prefix for the statuses of a node's tasks.
 func reportsRoot(node string) string { return "engine/" + safeName(node) + "/" }
 
 func reportsOf(root, taskID string) string { return root + taskID + "/" }
 
-// taskOfReport returns the task that has left a status under this key.
+// taskOfKey returns the id of the task that stored the status at key, or "".
 func taskOfReport(root, key string) string {
 	id, ok := strings.CutPrefix(key, root)
 	if last := strings.LastIndexByte(id, '/'); ok && last > 0 {
@@ -38,7 +39,7 @@ func taskOfReport(root, key string) string {
 	return ""
 }
 
-// safeName makes a name fit for keys and jobs.
+// safeName replaces all characters but letters and digits by dashes, for use in blob keys and job names.
 func safeName(name string) string {
 	return strings.Map(func(c rune) rune {
 		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' {
@@ -48,23 +49,24 @@ func safeName(name string) string {
 	}, name)
 }
 
-// reports stores the statuses of one task, in their order.
+// StatusWriter stores the statuses of one task in order. It is safe for concurrent use.
 type reports struct {
 	store  blob.Store
 	prefix string
 	logger *slog.Logger
 
-	mu     sync.Mutex // guards the fields below, and is held while one is stored
+	mu     sync.Mutex // guards the fields below, and is held during an upload
 	number int
 	status *weirv1.TaskStatus
 	saved  *weirv1.Checkpoint
 }
 
+// NewStatusWriter returns a writer for a task's statuses below the key prefix root.
 func openReports(store blob.Store, prefix string, logger *slog.Logger) *reports {
 	return &reports{store: store, prefix: prefix, logger: logger}
 }
 
-// tell stores a status. It returns when that is done, or has failed for too long.
+// SetStatus stores a status. It blocks until that succeeds or retryTimeout has passed.
 func (r *reports) tell(status *weirv1.TaskStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,7 +74,7 @@ func (r *reports) tell(status *weirv1.TaskStatus) {
 	r.put()
 }
 
-// keep notes the newest checkpoint of a command.
+// SetCheckpoint adds a command's latest checkpoint to its stored status.
 func (r *reports) keep(c *weirv1.Checkpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,17 +85,17 @@ func (r *reports) keep(c *weirv1.Checkpoint) {
 }
 
 const (
-	// reportWithin is how long the end of a task waits for a store that fails; after that its engine alone says that it is gone.
+	// retryTimeout is how long a status is retried. After that, only the engine reports that the task is gone.
 	reportWithin = 5 * time.Minute
 	reportPause  = time.Second
 )
 
-// put stores what is known. The caller holds r.mu.
+// put stores the current status and checkpoint. The caller holds r.mu.
 func (r *reports) put() {
 	r.status.Saved = r.saved
 	content, err := protojson.Marshal(r.status)
 	if err != nil {
-		panic(fmt.Sprintf("agent: marshal a status: %v", err)) // it was made here
+		panic(fmt.Sprintf("agent: marshal a status: %v", err)) // this process built it
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), reportWithin)
 	defer cancel()
@@ -116,7 +118,7 @@ func (r *reports) put() {
 	}
 	r.number++
 	if r.number > 1 {
-		_ = r.store.Delete(ctx, r.key(r.number-1)) // an old one does no harm
+		_ = r.store.Delete(ctx, r.key(r.number-1)) // a stale status is harmless
 	}
 }
 

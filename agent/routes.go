@@ -17,12 +17,13 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// routes keeps the table that the gateway follows, in a file that is replaced whole. So a gateway starts and works without agent and leader.
+// Routes maintains the routing table file that the gateway watches. The file is replaced atomically, so a gateway can
+// start and serve without an agent or a leader (Q4). Its methods are safe for concurrent use.
 type routes struct {
 	path   string
 	logger *slog.Logger
-	news   chan struct{} // holds a value while a table waits to be written
-	// unconfirmed holds a value when a table was written that the gateway may not use yet.
+	news   chan struct{} // signaled when a table needs to be written
+	// unconfirmed is signaled when a table was written that the gateway may not use yet.
 	unconfirmed chan struct{}
 
 	mu    sync.Mutex // guards the fields below
@@ -42,12 +43,13 @@ type routeProgress struct {
 }
 
 const (
-	// confirmPause is the first pause before the gateway is polled again. It doubles, up to loadInterval.
+	// confirmInterval is the initial delay before the gateway is polled again. It doubles, up to loadInterval.
 	confirmPause = 10 * time.Millisecond
-	// confirmGrace is how long a gateway that cannot confirm gets to notice a new table by itself.
+	// confirmGrace is how long a gateway that cannot confirm is given to notice a new table.
 	confirmGrace = time.Second
 )
 
+// NewRoutes returns the routing table of the gateway whose state is in dir.
 func newRoutes(folder string, logger *slog.Logger) *routes {
 	return &routes{
 		path: filepath.Join(folder, discovery.RoutesFile), logger: logger,
@@ -55,20 +57,20 @@ func newRoutes(folder string, logger *slog.Logger) *routes {
 	}
 }
 
-// exist reports whether this agent or an earlier one has got a table.
+// Exist reports whether this or an earlier agent has written a table.
 func (r *routes) exist() bool {
 	_, err := os.Stat(r.path)
 	return err == nil
 }
 
-// begin forgets the table: on a new stream the leader sends all of it.
+// Reset discards the table in memory. It is called for each new stream, on which the leader sends the full table.
 func (r *routes) begin() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.table, r.progress = nil, new(routeProgress)
 }
 
-// take puts news of the leader into the table.
+// Update merges an update from the leader into the table.
 func (r *routes) take(news *weirv1.Routes) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,7 +84,7 @@ func (r *routes) take(news *weirv1.Routes) error {
 	return nil
 }
 
-// run writes the newest table until ctx ends.
+// Run writes each new table to the file until ctx is canceled.
 func (r *routes) run(ctx context.Context) {
 	for {
 		select {
@@ -94,7 +96,7 @@ func (r *routes) run(ctx context.Context) {
 		table, progress := r.table, r.progress
 		r.mu.Unlock()
 		if table == nil || table.GetMore() {
-			continue // the rest is on its way
+			continue // the table is incomplete
 		}
 		content, err := proto.Marshal(table)
 		if err == nil {
@@ -111,7 +113,8 @@ func (r *routes) run(ctx context.Context) {
 	}
 }
 
-// confirm makes the gateway apply each table that was written, until ctx ends. It signals news when report has a result.
+// Confirm makes the gateway apply each table that was written, until ctx is canceled. It signals confirmed when Report
+// has a result.
 func (r *routes) confirm(ctx context.Context, reload func(context.Context) (uint64, error), news chan struct{}) {
 	for {
 		select {
@@ -139,7 +142,7 @@ func (r *routes) confirm(ctx context.Context, reload func(context.Context) (uint
 	}
 }
 
-// record stores the index of the gateway's table. It reports whether the wait for the table wanted is over.
+// record stores the index of the gateway's table. It reports whether the caller can stop waiting for the wanted index.
 func (r *routes) record(p *routeProgress, index, wanted uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,7 +153,7 @@ func (r *routes) record(p *routeProgress, index, wanted uint64) bool {
 	return true
 }
 
-// report returns a confirmation that the leader has not received yet, or nil. r may be nil.
+// Report returns a confirmation that has not been sent to the leader yet, or nil. r may be nil.
 func (r *routes) report() *weirv1.NodeReport {
 	if r == nil {
 		return nil

@@ -21,34 +21,34 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 
-// runner carries tasks from start to end on this machine, and does all that is needed around their processes. It knows no leader: whoever has
-// one tells it what became of them. Its methods may be called from several goroutines at once.
+// runner supervises tasks on this machine: it prepares them, runs their processes and collects the results. It does not
+// contact the leader, so both Agent and RunOrders use it (EN2). Its methods are safe for concurrent use.
 type runner struct {
 	cfg Config
-	// addresses returns where coordinators are now, host:port, for the tasks.
+	// addresses returns the current host:port addresses of the coordinators, for tasks.
 	addresses func() []string
-	// authority returns how tasks know the coordinators, see trust.ParsePins; "" if they speak no TLS.
+	// authority returns the pins by which tasks authenticate the coordinators (see pki.ParsePins), or "" without TLS.
 	authority func() string
 	store     blob.Store
 	launcher  Launcher
 	logger    *slog.Logger
 	ports     *ports
-	devices   *devices // nil if the machine offers none
+	devices   *devices // nil if the machine has none
 	records   *telemetry.Tasks
-	copies    *copies // of the files in the store
+	copies    *copies // creates the work directories of commands
 	python    pythonPackage
 	tools     slurmTools
 	jobs      jobs
-	users     *users         // that runs get; nil if they are who the agent is
-	parent    *plugin.Parent // that forks programs for workers; nil for none
-	// serving is the folder of what outlives the agent; nil if nothing does.
+	users     *users         // nil if runs use the agent's user
+	parent    *plugin.Parent // forks the workers' programs; may be nil
+	// serving is the state directory of detached processes, or nil if there are none.
 	serving *serving
 	health  *nodehealth.Monitor // nil on a machine that an engine provides
 	scratch scratch.Tracker
 }
 
-// run carries a task from start to end. tell hears of both, and keep of the checkpoints that a command saves between them. The end of ctx ends
-// the task.
+// run runs a task to completion. It calls onStatus when the task starts and when it ends, and onCheckpoint for each
+// checkpoint that a command saves. Canceling ctx stops the task.
 func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weirv1.TaskStatus), keep func(*weirv1.Checkpoint)) {
 	id := spec.GetTaskId()
 	logger := r.logger.With("task", id)
@@ -97,7 +97,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 		refuse(err)
 		return
 	}
-	defer os.RemoveAll(disk.Tmp) // What is left goes when the next agent starts.
+	defer os.RemoveAll(disk.Tmp) // the next agent removes any leftovers
 	hidden.addTo(&launch)
 	defer r.record(&launch)()
 	stdout, stderr := hidden.newOutlet(journal, "stdout"), hidden.newOutlet(journal, "stderr")
@@ -153,7 +153,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 	r.cfg.Faults.At(fault.TaskStarted, fault.Whenever)
 	tell(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(process.PID()), Software: software})
 
-	speaks := spec.GetGang().GetRank() == 0 // Of a gang, process 0 does for all.
+	speaks := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's checkpoints and outputs
 	if !speaks {
 		saver = nil
 	}
@@ -166,7 +166,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 	saved(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() && context.Cause(ctx) == nil)
 	stdout.end()
 	stderr.end()
-	journal.close() // whoever hears of the exit finds the whole log
+	journal.close() // the log must be complete before the exit is reported
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(process.PID()), Exit: exit, Software: software}
 	switch cause := context.Cause(ctx); {
@@ -174,7 +174,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
 		exit.Message, exit.WithNode = cause.Error(), true
-	case exit.GetOutOfMemory(): // a shell may have ended well although a part of its pipeline was killed
+	case exit.GetOutOfMemory(): // A shell may exit with 0 although part of its pipeline was killed.
 	case exit.GetCode() == 0 && exit.GetSignal() == "" && !speaks:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case exit.GetCode() == 0 && exit.GetSignal() == "":
@@ -185,7 +185,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 		hidden.Outputs(status.Outputs)
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case exit.GetMessage() == "" && exit.GetSignal() == "" && spec.GetRole() == weirv1.Role_ROLE_COMMAND:
-		exit.Message = stderr.reason() // Weir's own processes tell the leader by themselves.
+		exit.Message = stderr.reason() // Weir's processes report their errors to the leader directly
 	}
 	r.attributeFailure(spec, w, status)
 	exit.Message = hidden.Text(exit.GetMessage())
@@ -193,16 +193,16 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, tell func(*weir
 	tell(status)
 }
 
-// errNoSecret says that a task cannot begin, now or later.
+// errNoSecret is the permanent failure of a task whose secrets could not be resolved.
 var errNoSecret = errors.New("its secrets are missing")
 
-// runOf returns the id of the run that a task works for.
+// RunID returns the id of the run to which a task belongs.
 func runOf(taskID string) string {
 	run, _, _ := strings.Cut(taskID, "/")
 	return run
 }
 
-// skipped is the end of a task that was given up before it had a process.
+// Skipped returns the final status of a task that was canceled before its process started.
 func skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 	return &weirv1.TaskStatus{
 		TaskId: spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_ENDED,
@@ -210,17 +210,17 @@ func skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 	}
 }
 
-// refused is the end of a task that could not be started.
+// startFailure logs why a task could not be started, and returns its final status.
 func (r *runner) refused(spec *weirv1.TaskSpec, err error) *weirv1.TaskStatus {
 	r.logger.Warn("task not started", "task", spec.GetTaskId(), "error", err)
-	code := int32(127) // What a shell returns for a program that it cannot run.
+	code := int32(127) // a shell's code for a program that it cannot run
 	if spec.GetJob() != nil {
 		code = 1 // as in Slurm
 	}
 	exit := &weirv1.Exit{
 		Code:    code,
 		Message: err.Error(),
-		// A missing program or folder is missing at the next try too.
+		// A missing program or directory would be missing in the next attempt too.
 		Permanent: errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, errNoSecret),
 	}
 	if errors.As(err, new(invalidCommand)) {
@@ -237,10 +237,11 @@ func (r *runner) logExit(status *weirv1.TaskStatus) {
 		"signal", exit.GetSignal(), "out_of_memory", exit.GetOutOfMemory(), "message", exit.GetMessage())
 }
 
-// await returns how a process ended. It ends the process when ctx does, or returns nil if that one stays.
+// Await waits for a process and returns its exit. If ctx is canceled, it sends SIGTERM, and SIGKILL after the grace
+// period. If the cause is ErrDetach, a Detached process is left running instead, and Await returns nil.
 func await(ctx context.Context, process Process, graceTime time.Duration) *weirv1.Exit {
 	exited := make(chan *weirv1.Exit, 1)
-	go func() { exited <- process.Wait() }() // ends before await does
+	go func() { exited <- process.Wait() }() // exits before Await returns
 	select {
 	case exit := <-exited:
 		return exit

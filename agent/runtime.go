@@ -2,18 +2,19 @@ package agent
 
 import "strings"
 
-// calmRuntime keeps the Go runtime from looking after its threads every 20 µs whenever a process has been idle. A worker and its
-// servers wait for each other in every training step, so each of them is idle some thousand times a second; on a virtual machine each of
-// these looks costs more than a small message. With schedtrace the runtime goes on looking every 10 ms instead (runtime.sysmon). The
-// value is how often it then prints a line, in milliseconds: every 25 days.
+// sysmonSetting keeps the Go runtime's monitor thread (runtime.sysmon) from polling every 20 µs after each idle period.
+// Workers and parameter servers wait for each other in every training step, so they go idle thousands of times a
+// second, and on a virtual machine each poll costs more than a small message. With schedtrace enabled, sysmon keeps
+// polling every 10 ms instead. The value is the interval between trace lines in milliseconds, about 25 days.
 const calmRuntime = "schedtrace=2147483647"
 
-// CalmRuntime adds that setting to the environment of a process that trains or serves.
+// ThrottleSysmon adds a GODEBUG setting to environment that reduces the Go runtime's idle polling in a training or
+// serving process.
 func CalmRuntime(environment []string) []string {
 	value := "GODEBUG=" + calmRuntime
 	for _, variable := range environment {
 		if given, ok := strings.CutPrefix(variable, "GODEBUG="); ok && given != "" {
-			value = "GODEBUG=" + calmRuntime + "," + given // What comes later wins.
+			value = "GODEBUG=" + calmRuntime + "," + given // later settings take precedence
 		}
 	}
 	return append(environment, value)

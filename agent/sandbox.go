@@ -52,8 +52,8 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 type runSandbox struct {
 	mu      sync.Mutex // guards the fields below
 	backing string     // directory for its /tmp and /var/tmp
-	// created ends with the current sandbox. One whose init was killed stays open, so that the PID by which workers
-	// refer to it is not reused.
+	// created lists the run's sandboxes; the last is the current one. One whose init was killed stays open, so that the
+	// PID by which workers refer to it is not reused.
 	created []*sandbox.Sandbox
 }
 
@@ -74,7 +74,8 @@ func (s *runSandbox) get(backing string) (*sandbox.Sandbox, error) {
 	return box, err
 }
 
-// close kills the run's remaining processes and deletes its temporary files. Its last task has ended.
+// close kills the run's remaining processes and deletes its temporary files. It is called after the run's last task has
+// exited.
 func (s *runSandbox) close() {
 	for _, box := range s.created {
 		box.Close()
@@ -86,7 +87,7 @@ func (s *runSandbox) close() {
 // the run could replace it with a link.
 func backingOf(user *uid.User) string { return user.Home + ".tmp" }
 
-// sandboxOf returns the sandbox of a run that has entered, or nil if runs get none.
+// sandboxOf returns the sandbox of a run that has acquired a user, or nil if sandboxes are disabled.
 func (u *users) sandboxOf(run string) (*sandbox.Sandbox, error) {
 	if u == nil || u.noSandbox != nil {
 		return nil, nil

@@ -21,27 +21,28 @@ import (
 )
 
 const (
-	// savePause is the time between two looks at what a command has saved. After a checkpoint that took long to store it is saveShare times
-	// as long as that.
+	// saveInterval is the time between scans of a command's checkpoint directory. After a slow upload, the delay is
+	// saveFactor times the upload's duration.
 	savePause = 500 * time.Millisecond
 	saveShare = 4
-	// lastSaveTimeout bounds the storing of the last one, when the command has ended.
+	// lastSaveTimeout bounds the final upload, after the command has exited.
 	lastSaveTimeout = time.Minute
 )
 
-// saver brings the checkpoints of a command to the store. The command gets a folder, $WEIR_CHECKPOINTS: whatever it renames into it is
-// one, and the newest lies there when it is started again. One goroutine uses it at a time.
+// checkpointUploader uploads a command's checkpoints to the blob store. Whatever the command renames into
+// $WEIR_CHECKPOINTS is a checkpoint, and the latest one is restored there when the command restarts. It is not safe for
+// concurrent use.
 type saver struct {
 	store   blob.Store
-	place   command.Place // of the next one
+	place   command.Place // identifies the next checkpoint
 	folder  string
-	user    *uid.User // who saves
+	user    *uid.User // files are read with this user's permissions
 	log     io.Writer
 	tell    func(*weirv1.Checkpoint)
-	stored  entry // what is in the store
-	last    entry // the newest at the last look
+	stored  entry // the last entry that was uploaded
+	last    entry // the newest entry in the previous scan
 	refused string
-	// arrived reports how a name came into the directory, until unwatch.
+	// arrivalOf reports how an entry was created. It is valid until unwatch is called.
 	arrived func(name string) arrival
 	unwatch func()
 	gang    bool // other ranks may write parts of a checkpoint
@@ -61,14 +62,15 @@ const (
 // partialWarning is reported when a command resumes from a checkpoint that lacks some of its files.
 const partialWarning = "only %s was restored, so the result may differ from an uninterrupted run; Weir restores only the newest file or " + "directory that rank 0 wrote to $WEIR_CHECKPOINTS, so save all state in a single one, for example with weir.checkpoint()"
 
-// entry is a file or folder that a command has saved.
+// checkpointEntry is a file or directory in the checkpoint directory.
 type entry struct {
 	name              string
-	changed, modified int64 // nanoseconds; a name that was changed last counts for changed alone
+	changed, modified int64 // ctime and mtime in nanoseconds; a rename updates only ctime
 	inode             uint64
 }
 
-// openSaved makes the folder for the checkpoints of a command, with the newest one in it.
+// openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. It returns nil
+// for other roles.
 func (r *runner) openSaved(ctx context.Context, launch *Launch, w *workplace, tell func(*weirv1.Checkpoint)) (*saver, error) {
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
 		return nil, nil
@@ -78,7 +80,7 @@ func (r *runner) openSaved(ctx context.Context, launch *Launch, w *workplace, te
 	parts := strings.Split(launch.Spec.GetTaskId(), "/") // run, step, attempt, role, index, incarnation
 	if len(parts) == 6 {
 		s.place.Step = parts[0] + "/" + parts[1]
-		_, _ = fmt.Sscan(parts[2], &s.place.Try) // the agent has made sense of the id before
+		_, _ = fmt.Sscan(parts[2], &s.place.Try) // the leader generates valid ids
 		_, _ = fmt.Sscan(parts[5], &s.place.Started)
 	}
 	if err := os.Mkdir(s.folder, 0o700); err != nil {
@@ -116,8 +118,8 @@ func (s *saver) close() {
 	}
 }
 
-// start stores what is saved while the command runs. The returned function is called when it has ended; whole says that it has done all its
-// work, so that nobody will go on from what it has saved last.
+// start uploads checkpoints in the background. The caller calls stop after the command has exited. If the command
+// succeeded, nothing will resume from its last checkpoint, so the final upload is skipped.
 func (s *saver) start() (end func(whole bool)) {
 	if s == nil {
 		return func(bool) {}
@@ -147,8 +149,8 @@ func (s *saver) start() (end func(whole bool)) {
 	}
 }
 
-// look stores the newest checkpoint if it is a new one. One that was not renamed may be half written: it has to stay
-// unchanged from one look to the next. Older entries are deleted only for a command that commits its checkpoints. Any other
+// scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must
+// be unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Any other
 // manages its own files, and may return to an older one, as frameworks do for the best model.
 func (s *saver) look(ctx context.Context, ended bool) {
 	found := s.newest()
@@ -160,7 +162,7 @@ func (s *saver) look(ctx context.Context, ended bool) {
 	commits := how == committed || how == unobserved && renamed
 	c, err := s.put(ctx, found, !commits)
 	if now := s.newest(); err == nil && now.inode == found.inode && now != found {
-		return // It was written on.
+		return // it was modified during the upload
 	}
 	if err != nil {
 		if reason := err.Error(); reason != s.refused && (ended || ctx.Err() == nil) {
@@ -177,7 +179,7 @@ func (s *saver) look(ctx context.Context, ended bool) {
 	}
 	s.each(func(other entry) {
 		if other.before(found) {
-			_ = s.user.Do(func() error { return os.RemoveAll(filepath.Join(s.folder, other.name)) }) // what is left goes with the folder
+			_ = s.user.Do(func() error { return os.RemoveAll(filepath.Join(s.folder, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})
 }
@@ -207,11 +209,11 @@ func (e entry) before(other entry) bool {
 	return e.changed < other.changed || e.changed == other.changed && e.name < other.name
 }
 
-// each visits what was saved. Names that begin with a dot are work in progress.
+// each calls visit for every entry. It skips names that start with a dot, which are unfinished.
 func (s *saver) each(visit func(entry)) {
 	listed, err := os.ReadDir(s.folder)
 	if err != nil {
-		return // The command has deleted it, and saves nothing.
+		return // the command has deleted the directory
 	}
 	for _, item := range listed {
 		var found unix.Stat_t
@@ -222,13 +224,13 @@ func (s *saver) each(visit func(entry)) {
 	}
 }
 
-// keep notes the newest checkpoint of a command for the leader.
+// setCheckpoint records a command's latest checkpoint and queues it for the leader.
 func (a *Agent) keep(t *task, c *weirv1.Checkpoint) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t.saved = c
 	if t.status != nil {
-		t.status = proto.CloneOf(t.status) // The old one may just be sent.
+		t.status = proto.CloneOf(t.status) // the old status may be being sent
 		t.status.Saved = c
 		a.untold[t.spec.GetTaskId()] = true
 		wake(a.news)

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// startStoring runs an agent with real processes and a store that keeps everything.
+// startWithStore runs an agent with real processes and a complete in-memory blob store.
 func startStoring(t *testing.T) *leader {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
@@ -51,7 +51,7 @@ func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
 	s.order(t, nil, first)
 	exit := s.exit(t, first.TaskId)
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetSaved().GetFile() != "three" {
-		t.Fatalf("it ended with %v", exit)
+		t.Fatalf("exit = %v", exit)
 	}
 	next := cmd("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
 	next.Saved = []*weirv1.Checkpoint{exit.Saved}
@@ -79,12 +79,12 @@ func TestCheckpointThatIsWrittenInPlaceIsTakenWhenItIsQuiet(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.look(t.Context(), false); len(told) > 0 {
-		t.Errorf("%v was stored while it was written", told)
+		t.Errorf("%v was stored while it was being written", told)
 	}
 	if s.look(t.Context(), false); strings.Join(told, " ") != "model.pt" {
-		t.Errorf("what was stored: %v", told)
+		t.Errorf("stored checkpoints = %v", told)
 	}
 	if s.look(t.Context(), false); len(told) != 1 {
-		t.Errorf("it was stored again: %v", told)
+		t.Errorf("the checkpoint was stored twice: %v", told)
 	}
 }

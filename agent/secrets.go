@@ -10,13 +10,14 @@ import (
 	"github.com/weir-ml/weir/internal/security/redact"
 )
 
-// secrets are values that the programs of people in a task find in their environment. What these write has none of them.
+// Secrets are the team secrets that a task's user code receives in its environment. The Redactor removes their values
+// from the task's output.
 type secrets struct {
 	*redact.Redactor
 	variables []string // "NAME=value"
 }
 
-// secretsOf returns those of a task. The error says which one it lacks.
+// SecretsOf returns a task's secrets. The error lists those that the leader could not resolve.
 func secretsOf(spec *weirv1.TaskSpec) (s secrets, err error) {
 	var values [][]byte
 	for _, secret := range spec.GetSecrets() {
@@ -31,7 +32,7 @@ func secretsOf(spec *weirv1.TaskSpec) (s secrets, err error) {
 	return s, err
 }
 
-// and returns the secrets of a task with more values that its log must not have.
+// With returns a copy of s that redacts the given values in addition to the secrets of spec.
 func (s secrets) and(spec *weirv1.TaskSpec, values [][]byte) secrets {
 	for _, secret := range spec.GetSecrets() {
 		values = append(values, secret.GetValue())
@@ -40,7 +41,8 @@ func (s secrets) and(spec *weirv1.TaskSpec, values [][]byte) secrets {
 	return s
 }
 
-// addTo puts the secrets into the environment of a task. Weir's own processes hand them on to the programs that they start.
+// AddTo adds the secrets to a task's environment. For Weir's processes the names are prefixed, so that the secrets
+// reach the programs that they start but cannot reconfigure the processes themselves.
 func (s secrets) addTo(launch *Launch) {
 	for _, variable := range s.variables {
 		if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
@@ -50,15 +52,16 @@ func (s secrets) addTo(launch *Launch) {
 	}
 }
 
-// outlet is where a task writes to its log, and where this agent adds notes of its own.
+// Stream is the standard output or standard error of a task. It redacts secrets, and is safe for concurrent use, so the
+// agent can add notes to it.
 type outlet struct {
-	mu sync.Mutex // guards what follows
+	mu sync.Mutex // guards the fields below
 	to io.WriteCloser
-	// lines is the end of the way.
+	// lineWriter receives the redacted output.
 	*lines
 }
 
-// newOutlet begins a stream without the secrets.
+// Stream returns a writer for the named stream, "stdout" or "stderr".
 func (s secrets) newOutlet(journal *journal, name string) *outlet {
 	end := journal.stream(name)
 	return &outlet{to: s.Writer(end), lines: end}
@@ -70,10 +73,11 @@ func (s *outlet) Write(p []byte) (int, error) {
 	return s.to.Write(p)
 }
 
-// end hands on what was held back, and a last line that was not ended.
+// Flush writes the output that the redactor has held back, and an unterminated last line. It is called once, after the
+// last write.
 func (s *outlet) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.to.Close() // lines never fail
+	_ = s.to.Close() // a lineWriter never fails
 	s.lines.end()
 }

@@ -12,15 +12,16 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// errStays ends the work of this agent for a task that goes on without it.
+// ErrDetach is the cancellation cause that makes Await leave a Detached process running.
 var errStays = errors.New("the task keeps running after its agent exits")
 
-// outlives reports whether a task goes on when this agent ends. Serving processes do, if there is a folder for them.
+// isDetached reports whether a task outlives the agent. Serving processes do if there is a serving directory.
 func (r *runner) outlives(spec *weirv1.TaskSpec) bool {
 	return r.serving != nil && spec.GetRole() == weirv1.Role_ROLE_SERVE
 }
 
-// resume takes over the serving processes that an earlier agent has left running, and returns those of another release.
+// adoptServing adopts the serving processes that an earlier agent left running, and returns those of another release
+// (Q2).
 func (a *Agent) resume() (outdated []*task) {
 	known, err := a.serving.records()
 	if err != nil {
@@ -54,7 +55,7 @@ func (a *Agent) resume() (outdated []*task) {
 	return outdated
 }
 
-// host starts a serving process.
+// runServing starts a detached serving process and supervises it.
 func (a *Agent) host(ctx context.Context, t *task) {
 	allotted, release, err := a.devices.take(ctx, t.spec)
 	if err != nil {
@@ -70,7 +71,7 @@ func (a *Agent) host(ctx context.Context, t *task) {
 		if err != nil {
 			return nil, err
 		}
-		home.leave() // of a process that nobody knows any more
+		home.leave() // leftovers of a forgotten process
 		if err := os.MkdirAll(home.path, 0o700); err != nil {
 			return nil, err
 		}
@@ -87,7 +88,7 @@ func (a *Agent) host(ctx context.Context, t *task) {
 		if err != nil {
 			return nil, err
 		}
-		process := started.(Lasting) // since its Launch has an Output
+		process := started.(Lasting) // because the launch has an Output
 		if err := home.write(t.spec, process.Trace(), a.cfg.Version); err != nil {
 			a.logger.Warn("cannot save the task's state; a restarted agent will not reattach to it", "task", t.spec.GetTaskId(), "error", err)
 		}
@@ -95,7 +96,8 @@ func (a *Agent) host(ctx context.Context, t *task) {
 	})
 }
 
-// serve carries a task that outlives the agent from where begin finds it to its end, or to that of the agent.
+// superviseServing supervises the process that open starts or adopts, until the process exits or the agent detaches
+// from it.
 func (a *Agent) serve(ctx context.Context, t *task, begin func(residence) (Lasting, error)) {
 	id := t.spec.GetTaskId()
 	logger := a.logger.With("task", id)
@@ -129,19 +131,19 @@ func (a *Agent) serve(ctx context.Context, t *task, begin func(residence) (Lasti
 	a.mu.Unlock()
 	close(ended)
 	reading.Wait()
-	if exit == nil { // it goes on, and may be in the middle of a line
+	if exit == nil { // it keeps running, and may be in the middle of a line
 		journal.close()
 		return
 	}
 	said.end()
-	journal.close() // whoever hears of the exit finds the whole log
+	journal.close() // the log must be complete before the exit is reported
 	a.records.End(home.metrics())
 	a.users.vacate(home)
 	home.leave()
 	a.conclude(ctx, t, process.PID(), exit)
 }
 
-// resize lets a serving process take more or less while it goes on. The caller holds a.mu.
+// resize records a serving process's new resources and applies them. The caller holds a.mu.
 func (a *Agent) resize(size *weirv1.TaskSize) {
 	if t := a.tasks[size.GetTaskId()]; t != nil && a.outlives(t.spec) {
 		t.size = size.GetResources()
@@ -149,8 +151,8 @@ func (a *Agent) resize(size *weirv1.TaskSize) {
 	}
 }
 
-// fit gives a process the size that it shall have, if it lives and that is another one than before. The next agent finds the size with the
-// process. The caller holds a.mu.
+// applySize applies a task's new resources, if any, to its running process, and saves them for the next agent. The
+// caller holds a.mu.
 func (a *Agent) fit(t *task) {
 	if t.process == nil || t.size == nil || t.ended {
 		return
@@ -166,7 +168,7 @@ func (a *Agent) fit(t *task) {
 	}
 }
 
-// conclude tells how a serving process ended.
+// reportServingExit reports the exit of a serving process.
 func (a *Agent) conclude(ctx context.Context, t *task, pid int, exit *weirv1.Exit) {
 	status := &weirv1.TaskStatus{TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(pid), Exit: exit}
 	switch cause := context.Cause(ctx); {
@@ -179,7 +181,7 @@ func (a *Agent) conclude(ctx context.Context, t *task, pid int, exit *weirv1.Exi
 	a.tell(t, status)
 }
 
-// staying returns the ids of the tasks that go on without this agent. The caller holds a.mu.
+// survivors returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
 func (a *Agent) staying() (ids []string) {
 	if a.cfg.EndsAll {
 		return nil

@@ -19,14 +19,15 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
-// playGateway does what an agent sees of a gateway, until it is told to end.
+// runFakeGateway implements the parts of a gateway that an agent uses, until it receives SIGTERM. Its load report
+// carries its PID.
 func playGateway(folder, address string) error {
 	socket, release, err := discovery.Socket(folder, discovery.SocketFile)
 	if err != nil {
 		return err
 	}
 	defer release()
-	_ = os.Remove(socket) // of one that was killed
+	_ = os.Remove(socket) // left by a killed gateway
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		return err
@@ -42,7 +43,7 @@ func playGateway(folder, address string) error {
 	return nil
 }
 
-// lives reports whether there is a process with this number that has not ended.
+// isAlive reports whether a process is running.
 func lives(pid uint32) bool { return traceOf(int(pid)).lives() }
 
 func serveTask(index int) *weirv1.TaskSpec {
@@ -66,10 +67,10 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	store.await(t, spec.TaskId, "stderr: ready")
 	stop()
 	if !lives(pid) {
-		t.Fatal("the process has ended with its agent")
+		t.Fatal("the serving process exited with its agent")
 	}
 	if lives(pids[training.TaskId]) {
-		t.Error("a parameter server lives on without its agent")
+		t.Error("a parameter server outlived its agent")
 	}
 	goodbye := s.goodbye(t)
 	if !slices.Equal(goodbye.GetStaying(), []string{spec.TaskId}) {
@@ -86,10 +87,10 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 		t.Errorf("exit = %v", exit)
 	}
 	if lives(pid) {
-		t.Error("a process that nobody wishes lives on")
+		t.Error("a process that is no longer desired is still running")
 	}
 	if log := second.texts(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
-		t.Errorf("the log goes on with %q", log)
+		t.Errorf("log after adoption = %q", log)
 	}
 	if left, _ := filepath.Glob(filepath.Join(folder, "tasks", "*")); len(left) > 0 {
 		t.Errorf("left over: %v", left)
@@ -111,7 +112,7 @@ func TestEndOfAServingProcessWithoutAgentIsTold(t *testing.T) {
 	}
 	for end := time.Now().Add(deadline); lives(pid); {
 		if time.Now().After(end) {
-			t.Fatal("the process does not end")
+			t.Fatal("the process did not exit")
 		}
 	}
 
@@ -121,7 +122,7 @@ func TestEndOfAServingProcessWithoutAgentIsTold(t *testing.T) {
 		t.Errorf("exit = %v", exit)
 	}
 	if log := second.texts(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
-		t.Errorf("the last words are %q", log)
+		t.Errorf("final output = %q", log)
 	}
 }
 
@@ -137,9 +138,9 @@ func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 
 	l, _, _ = start(t, func(c *Config) { served(c); c.Version, c.EndsAll = "v2", true })
 	s, _ = l.accept(t)
-	s.order(t, nil, spec) // before, it has no successor
+	s.order(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {
-		t.Errorf("exit = %v, want one that counts against nothing", exit)
+		t.Errorf("exit = %v, want one that is not the task's fault", exit)
 	}
 }
 
@@ -149,7 +150,7 @@ func TestNoOtherProcessIsTakenForAServingOne(t *testing.T) {
 	if err := sleeper.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = sleeper.Process.Kill(); _ = sleeper.Wait() }() // was killed
+	defer func() { _ = sleeper.Process.Kill(); _ = sleeper.Wait() }() // only cleanup
 	other := sleeper.Process.Pid
 	spec := serveTask(0)
 	home := (&serving{path: folder}).residence(spec.TaskId)
@@ -164,11 +165,11 @@ func TestNoOtherProcessIsTakenForAServingOne(t *testing.T) {
 	s.order(t, nil)
 	s.exit(t, spec.TaskId)
 	if !lives(uint32(other)) {
-		t.Error("somebody else's process was ended")
+		t.Error("an unrelated process was killed")
 	}
 }
 
-// joined does what a leader does for the gateway of a node that joins.
+// writeRoutes creates the routing table that a node gets when it joins.
 func joined(t *testing.T, folder string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(folder, discovery.RoutesFile), nil, 0o600); err != nil {
@@ -176,7 +177,7 @@ func joined(t *testing.T, folder string) {
 	}
 }
 
-// The next agent of the machine would find its address taken.
+// A leftover gateway would occupy the port that the machine's next agent needs.
 func TestNodesThatNeverJoinedLeaveNoGateway(t *testing.T) {
 	l, _, stop := start(t, func(c *Config) { c.Serving, c.Version = t.TempDir(), "v1" })
 	s, _ := l.accept(t)
@@ -187,7 +188,7 @@ func TestNodesThatNeverJoinedLeaveNoGateway(t *testing.T) {
 }
 
 func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
-	folder := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // more than a Unix socket's address may have
+	folder := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // longer than the limit for a Unix socket's address
 	served := func(c *Config) { c.Serving, c.Version = folder, "v1" }
 	l, _, stop := start(t, served)
 	s, hello := l.accept(t)
@@ -199,13 +200,13 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 	joined(t, folder)
 	stop()
 	if !lives(first) {
-		t.Fatal("the gateway has ended with the agent")
+		t.Fatal("the gateway exited with the agent")
 	}
 
 	l, _, stop = start(t, func(c *Config) { served(c); c.EndsAll = true })
 	s, hello = l.accept(t)
 	if again := s.load(t).GetDeployments()[0].GetWaiting(); again != first || hello.GetGateway() != address {
-		t.Errorf("after the agent came back process %d answers at %s, before it was %d at %s", again, hello.GetGateway(), first, address)
+		t.Errorf("after the agent restart, process %d serves at %s; want %d at %s", again, hello.GetGateway(), first, address)
 	}
 	if err := syscall.Kill(int(first), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -216,11 +217,11 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 	}
 	stop()
 	if lives(second) {
-		t.Errorf("gateway %d outlives an agent that ends all", second)
+		t.Errorf("gateway %d outlived an agent with StopServingOnExit", second)
 	}
 }
 
-// An agent tells the leader where its node answers. A gateway from before that listens elsewhere would make that wrong.
+// The agent reports its serving address to the leader, so an adopted gateway must not keep listening on another.
 func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	folder := t.TempDir()
 	l, _, stop := start(t, func(c *Config) { c.Serving, c.Version = folder, "v1" })
@@ -240,7 +241,7 @@ func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	defer stop()
 	s, hello = l.accept(t)
 	if hello.GetGateway() == before {
-		t.Fatalf("the node still answers at %s", before)
+		t.Fatalf("the node still serves at %s", before)
 	}
 	next := first
 	for next == first {
@@ -248,7 +249,7 @@ func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	}
 	told, err := discovery.Find(folder)
 	if err != nil || told.Address != hello.GetGateway() {
-		t.Errorf("the gateway answers at %+v (%v), the leader was told %s", told, err, hello.GetGateway())
+		t.Errorf("the gateway listens at %+v (%v), but the hello has %s", told, err, hello.GetGateway())
 	}
 	traceOf(int(first)).await(t.Context().Done())
 }

@@ -16,21 +16,21 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// serving is the folder of what outlives the agent. It belongs to one agent at a time:
+// servingDir is the state directory of the processes that outlive the agent. One agent at a time locks it:
 //
-//	lock           held by the agent that lives
-//	routes         the table of routes, which the gateway follows
-//	gateway.*      what the gateway says of itself, and its log
-//	tasks/TASK/    a serving process: record.json, its output, what its log has of that, and its series
+//	lock         locked by the running agent
+//	routes       the routing table, which the gateway watches
+//	gateway.*    the gateway's address, state and log
+//	tasks/TASK/  a serving process: record.json, output, upload position and metrics
 type serving struct {
 	path string
 	lock *os.File
 }
 
-// servingPatience is how long a new agent waits for the one before it to end.
+// servingLockTimeout is how long a new agent waits for its predecessor to exit.
 const servingPatience = 10 * time.Second
 
-// openServing takes the folder for this agent, until close.
+// openServingDir creates the directory and locks it until close is called.
 func openServing(path string) (*serving, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -50,7 +50,7 @@ func openServing(path string) (*serving, error) {
 			return &serving{path: path, lock: file}, nil
 		}
 		if err != unix.EINTR && (err != unix.EWOULDBLOCK || !time.Now().Before(deadline)) {
-			_ = file.Close() // was only locked, if at all
+			_ = file.Close() // only releases the lock
 			return nil, fmt.Errorf("another agent on this machine uses %s; give each agent a separate directory with --serving (%w)", path, err)
 		}
 	}
@@ -58,11 +58,11 @@ func openServing(path string) (*serving, error) {
 
 func (s *serving) close() {
 	if s != nil {
-		_ = s.lock.Close() // was only locked
+		_ = s.lock.Close() // only releases the lock
 	}
 }
 
-// residence is the folder of a serving process.
+// processDir is the state directory of one serving process.
 type residence struct{ path string }
 
 func (s *serving) residence(taskID string) residence {
@@ -73,12 +73,12 @@ func (r residence) output() string  { return filepath.Join(r.path, "output") }
 func (r residence) devices() string { return filepath.Join(r.path, "devices.json") }
 func (r residence) metrics() string { return filepath.Join(r.path, "task.prom") }
 
-// record is all that the next agent needs to know of a process.
+// processRecord is what the next agent needs to adopt a serving process.
 type record struct {
 	Trace Trace `json:"trace"`
-	// Version is that of the program.
+	// Version is the Weir release that the process runs.
 	Version string `json:"version"`
-	// Spec is the weirv1.TaskSpec as protobuf writes it in JSON.
+	// Spec is the weirv1.TaskSpec in protobuf JSON.
 	Spec json.RawMessage `json:"spec"`
 
 	spec *weirv1.TaskSpec
@@ -94,7 +94,7 @@ func (r residence) write(spec *weirv1.TaskSpec, trace Trace, version string) err
 		return err
 	}
 	path := filepath.Join(r.path, "record.json")
-	if err := os.WriteFile(path+".new", content, 0o600); err != nil { // it need not outlive the machine
+	if err := os.WriteFile(path+".new", content, 0o600); err != nil { // no fsync: the process does not survive a reboot either
 		return err
 	}
 	return os.Rename(path+".new", path)
@@ -112,10 +112,11 @@ func (r residence) read() (*record, error) {
 	return known, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(known.Spec, known.spec)
 }
 
-// leave deletes the folder. The process has ended.
-func (r residence) leave() { _ = os.RemoveAll(r.path) } // what is left takes little room
+// remove deletes the directory. The process must have exited.
+func (r residence) leave() { _ = os.RemoveAll(r.path) } // leftovers are small
 
-// records returns what earlier agents have left running, and deletes what cannot be read: the coordinators end such a process.
+// records returns the records of the processes that earlier agents left running. It deletes unreadable ones; the
+// coordinators stop such a process (Q3).
 func (s *serving) records() (known []*record, err error) {
 	entries, err := os.ReadDir(filepath.Join(s.path, "tasks"))
 	for _, entry := range entries {

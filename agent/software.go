@@ -100,8 +100,8 @@ func (r *runner) inspect(ctx context.Context, launch Launch, w *workplace, cache
 	return record, nil
 }
 
-// programOf returns the launch of the user's program that a worker will start: the script of a replicate step, or what
-// computes the model of a train step.
+// programOf returns the launch of the user's program that a worker will start: the script of a replicate step, or the
+// model program of a train step.
 func (r *runner) programOf(worker Launch, w *workplace) (Launch, error) {
 	var config struct {
 		Command     []string
@@ -162,7 +162,7 @@ func (b *boundedText) Write(p []byte) (int, error) {
 
 func (b *boundedText) String() string { return strings.ToValidUTF8(string(b.text), "?") }
 
-// lookupVariable returns the value of a variable in an environment. The last one wins.
+// Lookup returns the value of a variable in environment, or "". The last definition wins.
 func lookupVariable(environment []string, name string) string {
 	for _, variable := range slices.Backward(environment) {
 		if value, ok := strings.CutPrefix(variable, name+"="); ok {

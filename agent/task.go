@@ -10,35 +10,37 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// Grace returns the time between SIGTERM and SIGKILL for a task.
 func graceOf(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
 
-// Why the agent ends a task.
+// Causes with which the agent cancels a task.
 var (
 	errNotWished = errors.New("its step no longer needs it")
 	errAgentEnds = errors.New("the node's agent was stopped")
 )
 
-// task is one process from the order to start it until the leader has recorded its exit.
+// task is the agent's state for one process, from the leader's request to start it until the leader has recorded its
+// exit.
 type task struct {
 	spec *weirv1.TaskSpec
-	// end asks the task to end for a reason; only the first call counts.
+	// cancel stops the task with a cause. Only the first call has an effect.
 	end context.CancelCauseFunc
-	// Closed when nothing of the task lives.
+	// done is closed when the agent has finished supervising the task.
 	gone chan struct{}
-	// version is that of the program, for one that an earlier agent has started.
+	// version is the Weir release of an adopted process.
 	version string
 
 	// Guarded by Agent.mu.
-	process   Lasting            // of one that outlives the agent, while it lives
-	size      *weirv1.Resources  // what it may take, if that is not as its spec says
-	status    *weirv1.TaskStatus // nil until its process was started
-	saved     *weirv1.Checkpoint // the newest one of a command
+	process   Lasting            // set while a detached process runs
+	size      *weirv1.Resources  // overrides the resources in spec
+	status    *weirv1.TaskStatus // nil until the process has started
+	saved     *weirv1.Checkpoint // a command's latest checkpoint
 	ended     bool
 	confirmed bool
 }
 
-// place is the position that a task shares with the processes it replaces and is replaced by: its id without the
-// incarnation.
+// Slot returns a task id without its incarnation. A task shares its slot with the tasks that it replaces and that
+// replace it.
 func place(taskID string) string {
 	if i := strings.LastIndexByte(taskID, '/'); i > 0 {
 		return taskID[:i]
@@ -46,7 +48,7 @@ func place(taskID string) string {
 	return taskID
 }
 
-// begin starts a task in the background. The caller holds a.mu.
+// startTask starts a task asynchronously. The caller holds a.mu.
 func (a *Agent) begin(spec *weirv1.TaskSpec) {
 	ctx, end := context.WithCancelCause(context.Background())
 	t := &task{spec: spec, end: end, gone: make(chan struct{})}
@@ -64,7 +66,7 @@ func (a *Agent) begin(spec *weirv1.TaskSpec) {
 	a.tasksEnded.Go(func() {
 		defer close(t.gone)
 		defer end(nil)
-		// A replica answers at the port of the one that it replaces, which must be gone first.
+		// A serving process reuses the port of the one that it replaces, which must exit first.
 		for _, p := range predecessors {
 			<-p.gone
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// stubborn launches processes that end only by SIGKILL, and notes what they are sent.
+// stubbornLauncher starts fake processes that exit only on SIGKILL, and records the signals that they get.
 type stubborn struct {
 	mu      sync.Mutex // guards signals
 	signals []syscall.Signal
@@ -50,7 +50,7 @@ func (p stubbornProcess) Signal(signal syscall.Signal) {
 	}
 }
 
-// inBubble runs an agent on virtual time.
+// withVirtualTime runs an agent in a synctest bubble.
 func inBubble(t *testing.T, launcher Launcher, test func(t *testing.T, l *leader)) {
 	directory := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestRefusedAgentSaysWhatToDo(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if said := strings.Count(log.String(), "level=ERROR"); said != 2 || !strings.Contains(log.String(), "WEIR_TOKEN") {
-			t.Errorf("said %d times in 90 s, want twice:\n%s", said, &log)
+			t.Errorf("logged %d errors in 90 s, want 2:\n%s", said, &log)
 		}
 	})
 }

@@ -19,34 +19,36 @@ import (
 	"github.com/weir-ml/weir/python"
 )
 
-// users gives each run a user of its own on this machine. All its processes here are that user, so that they can work together; when the last
-// one has ended, what is left of them goes, and the id can belong to another run. A nil one has none to give.
+// userPool allocates a user id to each run on this machine (SB1). All of a run's processes share that user. When its
+// last task has exited, the user's remaining processes and files are removed, and the id can be reused. A nil pool
+// allocates no users.
 type users struct {
 	ids uid.Range
-	// folder has the homes. Everybody may pass through it.
+	// dir contains the home directories. All users can traverse it.
 	folder string
-	// locks is the folder by which agents of one machine share the ids: each locks the file of an id that it uses.
+	// locks is the directory through which the agents of one machine share the ids. Each locks one file per id in use.
 	locks string
 	// noSandbox is why runs share the host's namespaces; nil if they get their own. See openSandboxes.
 	noSandbox error
 
-	mu    sync.Mutex // guards what follows, and the fields of tenants
+	mu    sync.Mutex // guards the fields below, and those of the leases
 	next  uint32
 	byRun map[string]*tenant
 }
 
-// tenant is a run that has a user.
+// userLease is a user id that is allocated to a run.
 type tenant struct {
 	user  *uid.User
 	lock  *os.File
 	tasks int
-	// settle makes the home when it is first called. It may have much to delete, so it is called without users.mu.
+	// setUp creates the home directory on its first call. It may have much to delete, so it is called without
+	// userPool.mu.
 	settle func() error
 	// sandbox has its own lock.
 	sandbox runSandbox
 }
 
-// openUsers makes room for users whose homes lie below a folder.
+// openUserPool returns a pool whose home directories are below dir, or nil if ids is uid.None.
 func openUsers(ids uid.Range, folder string) (*users, error) {
 	if ids == uid.None {
 		return nil, nil
@@ -55,8 +57,8 @@ func openUsers(ids uid.Range, folder string) (*users, error) {
 		return nil, errors.New("per-run user ids require an agent that runs as root; run it as root, or set --user-ids none")
 	}
 	u := &users{ids: ids, folder: filepath.Join(folder, "users"), locks: uid.LockDir, byRun: make(map[string]*tenant)}
-	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // so that an id is not used again soon
-	// A coordinator on this machine looks ids up there, and may not be root.
+	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // a random start makes early reuse unlikely
+	// A coordinator on this machine looks up ids there, and need not be root.
 	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // see above
 		return nil, err
 	}
@@ -66,7 +68,8 @@ func openUsers(ids uid.Range, folder string) (*users, error) {
 	return u, u.reachable()
 }
 
-// reachable returns an error if others cannot pass through the folders above: then no command could run.
+// checkReachable returns an error unless all users can traverse the path to the home directories. No command could run
+// otherwise.
 func (u *users) reachable() error {
 	for folder := u.folder; folder != filepath.Dir(folder); folder = filepath.Dir(folder) {
 		info, err := os.Stat(folder)
@@ -80,7 +83,7 @@ func (u *users) reachable() error {
 	return nil
 }
 
-// warn says what runs cannot use although the agent can.
+// checkInterpreter logs a warning if per-run users cannot execute the agent's Python interpreter.
 func (u *users) warn(logger *slog.Logger) {
 	if u == nil {
 		return
@@ -94,7 +97,7 @@ func (u *users) warn(logger *slog.Logger) {
 	}
 }
 
-// enter returns the user of a run for one more of its tasks, until leave is called.
+// acquire returns a run's user for one more of its tasks, until release is called.
 func (u *users) enter(run string) (user *uid.User, leave func(), err error) {
 	if u == nil {
 		return nil, func() {}, nil
@@ -111,7 +114,8 @@ func (u *users) enter(run string) (user *uid.User, leave func(), err error) {
 	return t.user, leave, nil
 }
 
-// admit counts one more task of a run, which gets the next free id if it has none. The id ends the path of the home.
+// lease counts one more task of a run, and allocates the next free id if the run has none. The home directory is homes
+// followed by the id.
 func (u *users) admit(run, homes string) (*tenant, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -138,13 +142,14 @@ func (u *users) admit(run, homes string) (*tenant, error) {
 	return nil, fmt.Errorf("all user ids in %s are in use; widen the range with --user-ids", u.ids)
 }
 
-// settle makes an empty home, and ends what an agent that was killed has left of the user.
+// setUpUser removes the processes and files that a crashed agent left under a user id, and creates an empty home
+// directory.
 func settle(user *uid.User) error {
 	user.End()
 	user.Sweep()
 	err := os.RemoveAll(user.Home)
 	if err == nil {
-		err = os.Mkdir(user.Home, 0o700) // Nobody else has made it.
+		err = os.Mkdir(user.Home, 0o700) // fails if another user has created it meanwhile
 	}
 	if err == nil {
 		err = os.Mkdir(filepath.Join(user.Home, "tmp"), 0o700)
@@ -159,7 +164,7 @@ func userAt(homes string, id uint32) *uid.User {
 	return &uid.User{ID: id, Home: homes + strconv.FormatUint(uint64(id), 10)}
 }
 
-// lock returns nil for an id that is in use, by this agent or another one.
+// lock locks a user id. It returns nil if this or another agent is using the id.
 func (u *users) lock(id uint32) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(u.locks, strconv.FormatUint(uint64(id), 10)), os.O_CREATE|os.O_RDWR, 0o600)
 	if err == nil && unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
@@ -168,15 +173,16 @@ func (u *users) lock(id uint32) (*os.File, error) {
 	return lock, err
 }
 
-// Serving processes outlive this agent, and with them the users of their programs. So their homes lie apart from its files, and a file in the
-// folder of the process has the id.
+// Serving processes outlive the agent, and so do the users of their programs. Their homes are therefore outside the
+// agent's task directory, and a file in the process's state directory records the id.
 
-// servingHomes begins the path of these homes.
+// servingHomes returns the path prefix of those home directories.
 func servingHomes() string { return filepath.Join(os.TempDir(), "weir-serving-") }
 
 func (r residence) user() string { return filepath.Join(r.path, "user") }
 
-// lodge gives a user to the programs of a serving process, and returns what that has to know.
+// acquireServing allocates a user for the programs of a serving process, and returns the variables that pass it to the
+// process.
 func (u *users) lodge(home residence) (environment []string, err error) {
 	if u == nil {
 		return nil, nil
@@ -194,12 +200,12 @@ func (u *users) lodge(home residence) (environment []string, err error) {
 	return append(environment, u.sandboxPerProgram()...), err
 }
 
-// recall finds the user of a serving process that an earlier agent has started.
+// adoptServing reserves the user of a serving process that an earlier agent started.
 func (u *users) recall(home residence) {
 	content, err := os.ReadFile(home.user())
 	id, parseErr := strconv.ParseUint(string(content), 10, 32)
 	if u == nil || err != nil || parseErr != nil {
-		return // It has none.
+		return // the process has no user
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -208,7 +214,7 @@ func (u *users) recall(home residence) {
 	}
 }
 
-// vacate ends what is left of the programs of a serving process that has ended.
+// releaseServing releases the user of a serving process that has exited.
 func (u *users) vacate(home residence) {
 	if u == nil {
 		return
@@ -221,7 +227,8 @@ func (u *users) vacate(home residence) {
 	}
 }
 
-// leave ends what is left of a run when its last task has gone.
+// release uncounts a task. After the run's last task, it kills the user's processes, deletes its files and unlocks the
+// id.
 func (u *users) leave(run string, t *tenant) {
 	u.mu.Lock()
 	t.tasks--
@@ -233,10 +240,10 @@ func (u *users) leave(run string, t *tenant) {
 	if !last {
 		return
 	}
-	// Others need not wait for this: the lock on the id keeps it from them.
+	// This needs no mutex, because the file lock keeps the id from being reused.
 	t.sandbox.close()
 	t.user.End()
 	t.user.Sweep()
 	makeDeletable(t.user.Home)
-	_ = errors.Join(os.RemoveAll(t.user.Home), t.lock.Close()) // what is left goes when the id is used again
+	_ = errors.Join(os.RemoveAll(t.user.Home), t.lock.Close()) // leftovers are removed when the id is reused
 }

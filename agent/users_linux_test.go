@@ -16,11 +16,11 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// testIDs are far from those of agents that may run beside the tests.
+// testIDs do not overlap with the ids of real agents on the test machine.
 var testIDs = uid.Range{First: 1_800_000_000, Last: 1_800_000_999}
 
-// startApart runs an agent that gives runs users of their own, and returns its folder, in which everybody can find a path. stop ends the agent
-// and waits for that; the end of the test does so too.
+// startWithUsers runs an agent with per-run users, and returns its directory, which all users can traverse. stop shuts
+// the agent down and waits; the test's cleanup does so too.
 func startApart(t *testing.T) (l *leader, folder string, stop func()) {
 	t.Helper()
 	if !uid.Possible() {
@@ -60,7 +60,7 @@ func startApart(t *testing.T) (l *leader, folder string, stop func()) {
 	return l, folder, stop
 }
 
-// A command gets none of what belongs to Weir, to the machine or to other runs, whichever way it tries.
+// A command cannot read or signal anything of the agent, the machine or other runs.
 func TestCommandsSeeNobodyElse(t *testing.T) {
 	l, folder, _ := startApart(t)
 	s, _ := l.accept(t)
@@ -100,21 +100,21 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 		})
 	}
 
-	// Links to what the agent may read lead nowhere, although it looks at what a command leaves.
+	// The agent reads outputs with the command's permissions, so symbolic links to its own files expose nothing (SB5).
 	links := cmd("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
 	s.order(t, nil, other, links)
 	if exit := s.exit(t, links.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
-		t.Errorf("a link to the key of the node is handed on as %v", exit)
+		t.Errorf("$WEIR_OUTPUTS linked to the node's key: %v", exit)
 	}
 	handed := commandSpec(t, map[string]any{"command": []string{"ln", "-s", key, "handed"}, "files": map[string]string{"key": "handed"}})
 	handed.TaskId, handed.Folder = "links/files/1/command/0/1", &weirv1.TaskFolder{}
 	s.order(t, nil, other, handed)
 	if exit := s.exit(t, handed.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
-		t.Errorf("a link to the key of the node is stored as %v", exit)
+		t.Errorf("file output linked to the node's key: %v", exit)
 	}
 }
 
-// What a run needs works as ever: its steps share a user, its home and temporary files are there, and nothing is left of them.
+// The steps of a run share a user, a home directory and temporary files, all of which are removed afterward.
 func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
 	l, folder, stop := startApart(t)
 	s, _ := l.accept(t)
@@ -138,7 +138,7 @@ func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
 		t.Fatalf("the second step ended with %v", ended[looks.TaskId])
 	}
 	if outputs["read"] != `"from one"` || outputs["groups"] != fmt.Sprintf("%q", fmt.Sprint(user)) || outputs["key"] != `""` {
-		t.Errorf("it has %v", outputs)
+		t.Errorf("outputs = %v", outputs)
 	}
 	stop()
 	left, err := filepath.Glob(filepath.Join(folder, "tasks", "users", fmt.Sprint(user)))
@@ -154,13 +154,13 @@ func TestSecretsReachNoLog(t *testing.T) {
 	spec.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Value: []byte("hf_secret")}, {Variable: "PIN", Value: []byte("123456")}}
 	s.order(t, nil, spec)
 	if outputs := s.exit(t, spec.TaskId).GetOutputs(); outputs["token"] != `"***"` || outputs["number"] != `"***"` {
-		t.Errorf("it hands on %v", outputs)
+		t.Errorf("outputs = %v", outputs)
 	}
 	fails := cmd("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
 	fails.Secrets = spec.Secrets
 	s.order(t, nil, fails)
 	if message := s.exit(t, fails.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
-		t.Errorf("it fails with %q", message)
+		t.Errorf("failure message = %q", message)
 	}
 	lacks := cmd("r/l/1/command/0/1", "true")
 	lacks.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}

@@ -16,8 +16,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// argument is a value as a command receives it: a string as it is, and anything else as JSON. Package workflow converts
-// small values; a large one is still a reference there, and has its own type when it is read from the blob store.
+// argument is a value as a command receives it: a string unchanged, and anything else as JSON. Package workflow
+// converts small values. A large one is still a reference there, and keeps its JSON type when it is read from the blob
+// store.
 type argument string
 
 func (a *argument) UnmarshalJSON(value []byte) error {
@@ -28,7 +29,7 @@ func (a *argument) UnmarshalJSON(value []byte) error {
 	return nil
 }
 
-// commandSettings are those of workflow.CommandConfig that an agent needs.
+// commandSettings are the fields of workflow.CommandConfig that an agent needs.
 type commandSettings struct {
 	Command     []argument          `json:"command"`
 	Environment map[string]argument `json:"environment"`
@@ -48,7 +49,7 @@ func (w *workplace) writeValueFiles(values map[string]argument, paths *rewriter)
 	if err != nil {
 		return err
 	}
-	defer root.Close() // holds nothing that could be lost
+	defer root.Close()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if _, err := root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
 			return invalidCommand{fmt.Errorf("value_files: the command's code already has a file %s; choose another name", name)}
@@ -90,10 +91,10 @@ func (w *workplace) spillArguments(command []string) ([]string, error) {
 	return append(command[:head:head], "@"+path), os.WriteFile(path, content, 0o600)
 }
 
-// invalidCommand is an error in the settings of a command. Every attempt on any node would fail in the same way.
+// InvalidCommandError is an error in the settings of a command. Every attempt on any node would fail in the same way.
 type invalidCommand struct{ error }
 
-// explainStart replaces the error for a command line that is too long by one that names the value and the fix.
+// ExplainStartError replaces the error for a command line that is too long by one that names the value and the fix.
 func explainStart(launch Launch, err error) error {
 	if !errors.Is(err, syscall.E2BIG) {
 		return err
@@ -126,8 +127,8 @@ func outputsLimit(spec *weirv1.TaskSpec) int {
 	return maxOutputsBytes
 }
 
-// inlineOutputs returns the outputs that stay in the replicated state because loops or conditions may look at them: the
-// smallest ones, as far as they fit. The others can still be passed on.
+// inlineOutputs returns the outputs that stay in the replicated state because loops or conditions may evaluate them:
+// the smallest ones, as many as fit. The others can still be passed to later steps.
 func inlineOutputs(names []string, values map[string]string) []string {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return len(values[a]) - len(values[b]) })
@@ -140,7 +141,8 @@ func inlineOutputs(names []string, values map[string]string) []string {
 	return names
 }
 
-// checkInlineSize refuses outputs that are too many for the replicated state, although the large ones are stored.
+// checkInlineSize rejects outputs that are too numerous for the replicated state even with the large ones in the blob
+// store.
 func checkInlineSize(values map[string]string) error {
 	total := 0
 	for name, value := range values {

@@ -15,9 +15,10 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// What becomes of a task that an engine carries: the store has what the task says, and the engine whether it still has a machine.
+// This file determines the status of a task from two sources: what the task stored, and whether the engine still runs
+// it.
 
-// look reads the newest status of every task that has said something new.
+// pollStatuses reads the latest status of every task that has stored a new one.
 func (d *dispatcher) look(ctx context.Context) {
 	began := time.Now()
 	left, err := d.store.List(ctx, d.reports)
@@ -29,18 +30,18 @@ func (d *dispatcher) look(ctx context.Context) {
 	}
 	d.looked = began
 	newest := make(map[*charge]string)
-	for _, object := range left { // by key ascending, so that the last one counts
+	for _, object := range left { // keys ascend, so the last one wins
 		id := taskOfReport(d.reports, object.Key)
 		if c := d.charges[id]; c != nil && object.Key > c.read {
 			newest[c] = object.Key
 		} else if c == nil && id != "" && d.leaving[id].IsZero() && d.led() {
-			d.leaving[id] = began.Add(enginePause) // it has said something after its end
+			d.leaving[id] = began.Add(enginePause) // a stray status, stored after the task was forgotten
 		}
 	}
 	for c, key := range newest {
 		content, err := d.store.Get(ctx, key, maxReportBytes)
 		if errors.Is(err, blob.ErrNotFound) {
-			continue // a newer one has taken its place
+			continue // a newer status has replaced it
 		}
 		status := new(weirv1.TaskStatus)
 		if err == nil {
@@ -64,7 +65,7 @@ func isEnd(status *weirv1.TaskStatus) bool {
 	return status != nil && status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 }
 
-// wait tells why a task has no process yet, if that is new.
+// setWaitReason reports why a task has not started, if the reason has changed.
 func (d *dispatcher) wait(c *charge, reason string) {
 	if c.said != reason {
 		c.said = reason
@@ -72,10 +73,10 @@ func (d *dispatcher) wait(c *charge, reason string) {
 	}
 }
 
-// judge tells the leader of the end of a task, as soon as that is certain and somebody has a reason for it.
-// seen is what the engine knew of it at seenAt, if it is known.
+// checkExit reports a task's exit once it is certain and its reason is available. If known is set, info is the engine's
+// view of the task at listedAt.
 func (d *dispatcher) judge(c *charge, seen engine.Seen, known bool, seenAt, now time.Time) {
-	missing := !known && seenAt.Sub(c.submitted) > missingAfter // not now: it may be the engine that is missing
+	missing := !known && seenAt.Sub(c.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
 	if known && seen.State == engine.Running && c.placed.IsZero() {
 		c.placed = now
 	}
@@ -86,14 +87,14 @@ func (d *dispatcher) judge(c *charge, seen engine.Seen, known bool, seenAt, now 
 	}
 	if gone && c.gone.IsZero() {
 		c.gone = now
-		d.lookAgain = time.Time{} // it may have said something at the end
+		d.lookAgain = time.Time{} // it may have stored a final status
 		wake(d.news)
 	}
 	if !isEnd(c.status) && (!gone || !d.looked.After(c.gone)) {
 		return
 	}
 	status := c.status
-	if !isEnd(status) { // it could not say anything any more
+	if !isEnd(status) { // it stored no final status
 		status = &weirv1.TaskStatus{
 			TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: status.GetPid(), Saved: status.GetSaved(),
 			Exit: &weirv1.Exit{Message: d.engine.Name() + " no longer has a record of it", WithNode: true},
@@ -104,7 +105,7 @@ func (d *dispatcher) judge(c *charge, seen engine.Seen, known bool, seenAt, now 
 			status.Exit = proto.CloneOf(seen.Exit)
 		}
 		if exit := status.Exit; exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {
-			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // It follows the name of the task.
+			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // the message follows the task's name
 		}
 	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
 		if !gone && now.Sub(c.readAt) < wordsWithin {

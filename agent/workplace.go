@@ -24,46 +24,46 @@ import (
 	"github.com/weir-ml/weir/internal/security/scope"
 )
 
-// workplace is what a command finds on this machine, and what it leaves there.
+// Dir is the work directory of one task. The zero value has no files on disk yet.
 type workplace struct {
-	// user is who the programs of people are, nil for whoever the agent is.
+	// User is the user that runs user code; nil means the agent's user.
 	user *uid.User
-	// directory is the agent's own and deleted in the end.
+	// Path is the directory that the agent creates for the task, and deletes afterward.
 	directory string
-	// folder is where the command runs; empty for where the agent was started.
+	// Cwd is the command's working directory. If it is empty, the command uses the agent's.
 	folder  string
 	outputs outputs
-	// files are the paths of what it hands on, by the name of the output.
+	// files maps the name of each file output to its path.
 	files map[string]string
-	// laid are the files that it finds in its folder, by their paths there.
+	// initial has the stamps of the files in Cwd before the command starts.
 	laid map[string]stamp
-	// handed are the paths of what it gets from the store.
+	// staged has the local paths of the inputs that were copied from the blob store.
 	handed map[cas.File]string
-	// warning is added to the step's notes if the command succeeds.
+	// Warning is added to the step's notes if the command succeeds.
 	warning string
-	// job is set for the part of a batch job or an allocation.
-	job *job
+	job     *job
 }
 
-// leave gives up everything. Nothing of the command may live any more.
+// Remove deletes the directory. All of the task's processes must have exited.
 func (w *workplace) leave() {
 	if w.directory != "" {
-		_ = w.user.Do(func() error { makeDeletable(w.directory); return nil }) // as below
-		_ = os.RemoveAll(w.directory)                                          // what is left goes when the next agent starts
+		_ = w.user.Do(func() error { makeDeletable(w.directory); return nil }) // best effort
+		_ = os.RemoveAll(w.directory)                                          // the next agent removes any leftovers
 	}
 }
 
-// makeDeletable lets the agent delete folders that a command has locked.
+// MakeDeletable restores the owner's permissions on all directories below dir, which a command may have removed.
 func makeDeletable(folder string) {
 	_ = filepath.WalkDir(folder, func(path string, entry fs.DirEntry, _ error) error {
 		if entry != nil && entry.IsDir() {
-			_ = os.Chmod(path, 0o700) // if it fails, the folder stays
+			_ = os.Chmod(path, 0o700) // on failure, the directory remains
 		}
 		return nil
 	})
 }
 
-// furnish prepares the place of a command, and returns the command as it runs here. The caller leaves the place also after an error.
+// Prepare creates a command's work directory and stages its code and inputs. It returns the spec with the command line,
+// environment and directory resolved for this node. The caller removes w even after an error.
 func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (*weirv1.TaskSpec, error) {
 	var err error
 	if w.directory, err = os.MkdirTemp(r.cfg.Directory, "command-"); err != nil {
@@ -71,7 +71,7 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	}
 	w.outputs = outputs{file: filepath.Join(w.directory, "outputs.json"), user: w.user, limit: outputsLimit(spec)}
 	if !spec.GetPacks() {
-		return spec, nil // from a client or a coordinator of the first release
+		return spec, nil // from a client or coordinator of the first release
 	}
 	spec = proto.CloneOf(spec)
 	store := scope.ForTask(r.store, spec)
@@ -80,7 +80,7 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		return nil, err
 	}
 	take := func(f cas.File) (string, error) {
-		if err := objects.CheckRead(ctx, f.Digest); err != nil { // All teams share the node's copies.
+		if err := objects.CheckRead(ctx, f.Digest); err != nil { // All teams share the node's cache.
 			return "", fmt.Errorf("fetch %s: %w", f.Name, err)
 		}
 		return r.hand(ctx, f, w)
@@ -137,7 +137,8 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	return spec, nil
 }
 
-// hand returns the path of a file or folder from the store that belongs to one command alone: it may write there, and root always can.
+// stage returns the path of a private copy of a file or directory from the blob store. A command may write to its
+// inputs, and read-only modes would not stop root.
 func (r *runner) hand(ctx context.Context, f cas.File, w *workplace) (string, error) {
 	if path, ok := w.handed[f]; ok {
 		return path, nil
@@ -162,7 +163,7 @@ func (r *runner) hand(ctx context.Context, f cas.File, w *workplace) (string, er
 	return path, nil
 }
 
-// deliver returns the outputs of a command that has ended well, each as JSON.
+// Collect reads the outputs of a command that has succeeded, uploads its files, and returns each output as JSON.
 func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (map[string]string, error) {
 	values, err := w.outputs.read()
 	if err != nil {
@@ -179,7 +180,7 @@ func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		objects = objects.FollowingLinks()
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.files)) {
-		var path string // It may be in the run's private /tmp.
+		var path string // it may be in the run's private /tmp
 		if err := w.user.Do(func() (err error) { path, err = w.made(w.files[name]); return err }); err != nil {
 			return nil, err
 		}
@@ -209,15 +210,15 @@ func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	return values, nil
 }
 
-// made returns the path of what a command has made. A pattern such as table.* stands for the one file that fits it: the command may choose
-// the format.
+// resolveOutput returns the path of a file output. A pattern such as table.*, which lets the command choose the format,
+// must not match more than one file.
 func (w *workplace) made(path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(w.folder, path)
 	}
 	found := glob.Find(path)
 	if len(found) == 0 {
-		return path, nil // whoever reads it says that it is not there
+		return path, nil // the upload reports the missing file
 	}
 	if len(found) > 1 {
 		return "", fmt.Errorf("exited successfully, but created both %s and %s, and an output must match exactly one file", filepath.Base(found[0]), filepath.Base(found[1]))
@@ -225,15 +226,16 @@ func (w *workplace) made(path string) (string, error) {
 	return found[0], nil
 }
 
-// rewriter puts paths of this machine in the place of those that were submitted, where these are not here as they were.
+// rewriter replaces the input paths in a command's settings by local copies if the submitted files are missing or
+// changed on this node.
 type rewriter struct {
 	spec   *weirv1.TaskSpec
-	folder string // for links to several files
+	folder string // holds the directories of symbolic links
 	take   func(cas.File) (string, error)
 	// readable reports whether the command may read a local path.
 	readable func(string) bool
-	paths    []string          // that may have to be replaced, the longest first
-	known    map[string]string // what takes their place
+	paths    []string          // candidates for replacement, longest first
+	known    map[string]string // caches their replacements
 }
 
 func newRewriter(spec *weirv1.TaskSpec, folder string, take func(cas.File) (string, error), readable func(string) bool) *rewriter {
@@ -242,7 +244,7 @@ func newRewriter(spec *weirv1.TaskSpec, folder string, take func(cas.File) (stri
 	return r
 }
 
-// rewrite looks for the paths in a text, which may have more around them.
+// rewrite replaces every input path that occurs in text.
 func (r *rewriter) rewrite(text string) (string, error) {
 	if len(r.paths) == 0 {
 		return text, nil
@@ -271,13 +273,13 @@ func (r *rewriter) rewrite(text string) (string, error) {
 	return done.String(), nil
 }
 
-// endsPath reports whether a path ends before this text, and is not the beginning of a longer name.
+// endsPath reports whether rest, the text after a match, ends the path instead of continuing its file name.
 func endsPath(rest string) bool {
 	return rest == "" || !strings.ContainsRune("._-", rune(rest[0])) &&
 		!('a' <= rest[0] && rest[0] <= 'z' || 'A' <= rest[0] && rest[0] <= 'Z' || '0' <= rest[0] && rest[0] <= '9' || rest[0] >= 0x80)
 }
 
-// localize returns where this machine has what a path, folder or glob means.
+// localize returns the local equivalent of a submitted file, directory or glob.
 func (r *rewriter) localize(path string) (string, error) {
 	if local, ok := r.known[path]; ok {
 		return local, nil
@@ -301,7 +303,7 @@ func (r *rewriter) inPlace(file *weirv1.InputFile) bool {
 	return source.InPlace(file) && r.readable(file.GetPath())
 }
 
-// fetch returns the path of a file as it was submitted.
+// fetch returns a local path that has the file's submitted contents.
 func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 	if r.inPlace(file) {
 		return file.GetPath(), nil
@@ -318,7 +320,7 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s does not exist on this node and was not uploaded when the run was submitted: %w", file.GetPath(), err)
 	}
-	if info.Size() == int64(file.GetBytes()) { // somebody may have touched it
+	if info.Size() == int64(file.GetBytes()) { // only its modification time may have changed
 		if same, err := source.HasDigest(file); err != nil || same {
 			return file.GetPath(), err
 		}
@@ -326,9 +328,10 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 	return "", fmt.Errorf("%s has changed since the run was submitted; submit the run again", file.GetPath())
 }
 
-// gather makes a folder of links to the files that a folder or glob means.
+// linkFiles creates a directory of symbolic links to the files that a directory or glob matched, and returns the
+// equivalent of path in it.
 func (r *rewriter) gather(path string, files []*weirv1.InputFile) (string, error) {
-	top := path // the folder of all files
+	top := path // becomes the common directory of the files
 	if !slices.ContainsFunc(files, func(f *weirv1.InputFile) bool { return filepath.Dir(f.GetPath()) == filepath.Clean(path) }) {
 		for strings.ContainsAny(top, `*?[\`) {
 			top = filepath.Dir(top)

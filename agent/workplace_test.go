@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// newFurnisher returns a runner that starts nothing, with an empty store.
+// newManager returns a manager with an empty store.
 func newFurnisher(t *testing.T) *runner {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
@@ -52,7 +52,7 @@ func commandSpec(t *testing.T, config map[string]any) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{Role: weirv1.Role_ROLE_COMMAND, Config: string(encoded), Packs: true, Folder: new(weirv1.TaskFolder)}
 }
 
-// A run uses the files that were submitted, whatever has become of them.
+// A run uses its files as they were submitted, even if they have been changed or deleted since.
 func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
 	a, folder := newFurnisher(t), t.TempDir()
 	same := write(t, filepath.Join(folder, "same.csv"), "same")
@@ -81,7 +81,7 @@ func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if here.Command[1] != same.Path || here.Command[3] != changed.Path+".old" {
-		t.Errorf("what is there as it was is read in place, and other names stay: %q", here.Command)
+		t.Errorf("an unchanged file and an unrelated path must not be rewritten: %q", here.Command)
 	}
 	read := func(path string) string {
 		content, err := os.ReadFile(path)
@@ -95,11 +95,11 @@ func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
 		t.Errorf("%s has %q", local, got)
 	}
 	if got := read(here.Environment["GONE"]); got != "gone" {
-		t.Errorf("a file that is gone has %q", got)
+		t.Errorf("contents of the deleted file = %q", got)
 	}
 	all, err := filepath.Glob(here.Command[4])
 	if err != nil || len(all) != 2 || read(all[0])+read(all[1]) != "as submittedgone" {
-		t.Errorf("%s means %q, %v", here.Command[4], all, err)
+		t.Errorf("%s matches %q, %v", here.Command[4], all, err)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestChangedFilesThatWereNotStoredAreNamed(t *testing.T) {
 	}
 }
 
-// One step hands files on, and the next one finds them under their names, also within a text.
+// The next step finds a step's file outputs under their names, even where they are embedded in a string.
 func TestFilesGoFromStepToStep(t *testing.T) {
 	a := newFurnisher(t)
 	first := commandSpec(t, map[string]any{"command": []string{"make"}, "files": map[string]string{"program": "bin/tool", "folder": "out"}})
@@ -133,7 +133,7 @@ func TestFilesGoFromStepToStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	if entries, err := os.ReadDir(here.Directory); err != nil || len(entries) > 0 {
-		t.Errorf("the folder of a command begins with %v, %v", entries, err)
+		t.Errorf("initial contents of the work directory = %v, %v", entries, err)
 	}
 	if _, err := a.deliver(t.Context(), here, w); err == nil || !strings.Contains(err.Error(), "did not create out for the output folder") {
 		t.Errorf("a missing file: %v", err)
@@ -151,10 +151,10 @@ func TestFilesGoFromStepToStep(t *testing.T) {
 	}
 	w.leave()
 	if _, err := os.Stat(here.Directory); err == nil {
-		t.Error("the folder of the command is still there")
+		t.Error("the work directory was not removed")
 	}
 	if outputs["loss"] != `"NaN"` || outputs["bounds"] != `["-Infinity", "NaN, \"Infinity"]` {
-		t.Errorf("numbers as Python writes them: %q", outputs)
+		t.Errorf("non-finite numbers = %q", outputs)
 	}
 	if !strings.Contains(outputs["notes"], "files: {text: forgotten.txt}") || strings.Contains(outputs["notes"], "other") {
 		t.Errorf("notes: %s", outputs["notes"])
@@ -167,7 +167,7 @@ func TestFilesGoFromStepToStep(t *testing.T) {
 	if err := json.Unmarshal([]byte(outputs["folder"]), &folder); err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(program) // with its keys in order, as package workflow writes it into a text
+	text, err := json.Marshal(program) // with sorted keys, as package workflow embeds it in a string
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,11 +182,12 @@ func TestFilesGoFromStepToStep(t *testing.T) {
 		t.Errorf("the program is %v, %v in %q", info, err, here.Command)
 	}
 	if content, err := os.ReadFile(filepath.Join(here.Command[2], "a table.csv")); err != nil || string(content) != "1,2" {
-		t.Errorf("the folder has %q, %v", content, err)
+		t.Errorf("file in the staged directory = %q, %v", content, err)
 	}
 }
 
-// Commands write into what they are handed, as root whatever its mode is. Neither a command beside them nor a later one sees that.
+// Commands can write to their inputs, and root can whatever the mode. That must affect neither concurrent nor later
+// commands.
 func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 	a, made := newFurnisher(t), t.TempDir()
 	write(t, filepath.Join(made, "out/t.csv"), "1,2\n")
@@ -211,7 +212,7 @@ func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 			t.Fatal(err)
 		}
 		if here.Command[1] != here.Command[3] {
-			t.Errorf("one folder has two paths: %q", here.Command)
+			t.Errorf("one directory was staged twice: %q", here.Command)
 		}
 		return here.Command[1], here.Command[2]
 	}
@@ -234,11 +235,11 @@ func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 	if err := os.Remove(filepath.Join(folder1, "old.csv")); err != nil {
 		t.Fatal(err)
 	}
-	check("a command beside it", folder2, file2)
+	check("a concurrent command", folder2, file2)
 	folder3, file3 := furnish()
 	check("a later command", folder3, file3)
 
-	// Whoever else finds the copies of the machine and writes into them changes nothing, either.
+	// Modifying the cache entry directly has no effect either.
 	kept, release, err := a.copies.take(t.Context(), folder)
 	if err != nil {
 		t.Fatal(err)
@@ -246,7 +247,7 @@ func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 	write(t, filepath.Join(kept, "t.csv"), "other")
 	release()
 	folder4, file4 := furnish()
-	check("a command after a change of the machine's copy", folder4, file4)
+	check("a command after the cache entry was modified", folder4, file4)
 }
 
 func TestUnusedCopiesMakeRoom(t *testing.T) {
@@ -278,11 +279,11 @@ func TestUnusedCopiesMakeRoom(t *testing.T) {
 		}
 	}
 	if _, _, err := take(strings.Repeat("4", 40_000)); err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("no room: %v", err)
+		t.Errorf("acquire from a full cache: %v", err)
 	}
 	release()
 	give()
-	// A copy that a command has changed is made anew.
+	// A modified entry is downloaded again.
 	write(t, used, "changed")
 	path, release, err := take(strings.Repeat("1", 40_000))
 	if err != nil {

@@ -1,11 +1,12 @@
 // Package engine defines how an agent submits tasks to an external scheduler, such as Kubernetes or Slurm.
 //
-// The scheduler sees an engine as one node with much room. The agent of that node (agent.Config.Engine) talks to the leader as every agent does. It
-// submits whole gangs, and reports what became of their tasks. On the machines of the engine `weir task run` does what an agent does around a
-// process: it makes the folder, fetches files, stores log, outputs and checkpoints, and leaves the TaskStatus in the blob store, where the
-// agent finds it. So an engine only submits, ends, watches, and passes on reasons.
+// Weir's scheduler sees an engine as one large node. That node's agent (agent.Config.Engine) talks to the leader like
+// any other, submits whole gangs, and reports the status of their tasks. On the engine's machines, `weir task run`
+// supervises each process as an agent would: it creates the work directory, fetches files, uploads the log, outputs and
+// checkpoints, and writes the TaskStatus to the blob store for the agent. An engine therefore only submits, stops and
+// watches tasks, and supplies reasons.
 //
-// Neither a task nor its engine needs the agent: jobs go on without it, and the next agent finds them by Watch.
+// Jobs keep running without the agent, and the next agent discovers them with Watch. Start with Engine.
 package engine
 
 import (
@@ -15,76 +16,78 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// ErrRefused is wrapped by errors of Submit that another try would give again, such as an account that does not exist.
+// ErrRefused is wrapped by the errors of Submit that a retry cannot fix, such as an unknown account.
 var ErrRefused = errors.New("refused")
 
-// Engine gives machines to tasks. Its methods may be called from several goroutines at once.
+// Engine is an external scheduler that runs tasks. Its methods are safe for concurrent use.
 type Engine interface {
-	// Name is that of the kind of engine: "slurm" or "kubernetes".
+	// Name returns the kind of engine: "slurm" or "kubernetes".
 	Name() string
-	// Room returns what the engine could give to this node's tasks all together, whether it is free now or not: gangs wait in the queue of the
-	// engine. It is called now and then.
+	// Capacity returns the resources that the engine could allocate to this node's tasks, whether or not they are free,
+	// since gangs can wait in its queue. It is polled periodically.
 	Room(ctx context.Context) (Room, error)
-	// Submit asks for room for all tasks of a gang, or for none of them. It returns when the engine has taken the request; the tasks may
-	// begin much later. What was submitted before is not submitted again. A successor of a lost task comes as a gang of its own.
+	// Submit requests resources for all tasks of a gang, or for none. It returns when the engine has accepted the
+	// request; the tasks may start much later. It is idempotent. The replacement for a lost task is submitted as a
+	// separate gang.
 	Submit(ctx context.Context, gang Gang) error
-	// Remove ends tasks, with the time that their specs give them, and lets the engine forget those that have ended. Unknown ones are none of
-	// its business. It does not wait for their end.
+	// Remove stops tasks, with the grace periods in their specs, and deletes the engine's records of finished ones. It
+	// ignores unknown ids, and does not wait for the tasks to exit.
 	Remove(ctx context.Context, taskIDs ...string) error
-	// Watch tells of all tasks of this node that the engine knows, at once, whenever something has changed, and every few seconds, until ctx ends
-	// or the engine does not answer. It may report less often while no task is waiting or running.
-	// A task that was submitted well before and is not told is gone.
+	// Watch calls update with all of this node's tasks that the engine knows: immediately, after each change, and every
+	// few seconds. It may report less often while no task is waiting or running. It returns when ctx is canceled or the
+	// engine does not respond. A task that is not listed well after its submission is gone.
 	Watch(ctx context.Context, tell func([]Seen)) error
 }
 
-// Room is what an engine could give.
+// Capacity describes the resources that an engine can allocate.
 type Room struct {
-	// Capacity is the sum over all machines, within the limits of this user.
+	// Total is the sum over all machines, within this user's limits.
 	Capacity *weirv1.Resources
-	// Largest is the most that one task can have; nil if that is not known.
+	// Largest is the most that one task can request, or nil if that is unknown.
 	Largest *weirv1.Resources
-	// Labels are what `where:` can ask of its machines.
+	// Labels are matched against a step's "where" selector.
 	Labels map[string]string
 }
 
-// Gang is a set of tasks that begin together.
+// Gang is a set of tasks that start together.
 type Gang struct {
-	// Name tells people what it is, such as "digits-7-train". It has lower-case letters, digits and dashes, and at most 40 of them. Several
-	// gangs may share it.
+	// Name is a display name such as "digits-7-train", of at most 40 lower-case letters, digits and dashes. It is not
+	// unique.
 	Name  string
 	Tasks []Task
 }
 
 // Task is one process of a gang.
 type Task struct {
-	// Spec says what it needs: its id, resources, time between SIGTERM and SIGKILL.
+	// Spec has the task's id, resource request and grace period.
 	Spec *weirv1.TaskSpec
-	// Order is all that `weir task run` has to know, as one JSON value. It holds secrets. The command reads it from the file that --order names,
-	// or from its standard input; with several values it runs several tasks.
+	// Order is the input of `weir task run`, as one JSON value. It contains secrets. The command reads it from the
+	// --order file or from standard input, and runs several tasks if it gets several values.
 	Order []byte
 }
 
-// State is how far a task is in the eyes of its engine.
+// State is the state of a task in the engine.
 type State int
 
 const (
-	// Waiting tasks have no machine yet.
+	// Waiting tasks have not started on a machine yet.
 	Waiting State = iota
-	// Running tasks have one.
+	// Running tasks have started on a machine.
 	Running
-	// Gone tasks have lost theirs, or given it back.
+	// Gone tasks have finished or lost their machine.
 	Gone
 )
 
-// Seen is what an engine knows of a task.
+// TaskInfo is the engine's view of a task.
 type Seen struct {
 	TaskID string
 	State  State
-	// Reason says why a task waits or is gone, in the engine's own words, such as "Priority" or "Preempted"; it may be empty.
+	// Reason is the engine's reason why the task is waiting or gone, such as "Priority" or "Preempted". It may be
+	// empty.
 	Reason string
-	// Exit is set for tasks that are gone, with what the engine knows. It counts if the task itself could not leave a status any more. WithNode
-	// says that the engine took the machine away, so that the task could do nothing about it.
+	// Exit is set if the task is gone. It is used when the task could not store a final status. WithNode means that the
+	// engine reclaimed the machine, which is not the task's fault.
 	Exit *weirv1.Exit
-	// Machine is where it runs, for people.
+	// Machine names the machine that runs the task, for display.
 	Machine string
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Letters reach tasks on the machines of an engine. A gang keeps its machines until its job ends, and it may have waited for them for days: so the
-// successor of a task takes its place there, and does not queue again. Letters lie in the blob store, sealed with the key of the job:
+// Messages is the channel from an agent to the tasks of one engine job. A gang may have queued for days, and keeps its
+// machines until its job ends, so a replacement task reuses the slot of the lost one instead of queueing again (EN3).
+// The messages are objects in the blob store, encrypted with the job's key:
 //
 //	letters/JOB/TASK/1, then 2 and so on
 //
-// Whoever writes a number first decides what it says: the agent that the task shall end or who succeeds it, or the place itself that it is
-// given back.
+// Each object is created only if it does not exist, which settles the race between the agent, which stops or replaces a
+// task, and the slot's runner, which releases the slot.
 type Letters struct {
 	store  blob.Store
 	prefix string
 	gcm    cipher.AEAD
 }
 
-// What the first byte of a letter means. An order follows its own.
+// The first byte of a message is its type. In a messageReplace, the replacement's order follows.
 const (
 	letterStop   = 's'
 	letterOrder  = 'o'
@@ -37,14 +38,14 @@ const (
 	maxLetters     = 100
 )
 
-// NewLetterKey makes the key of a job.
+// NewMessageKey returns a random AES-256 key for a job.
 func NewLetterKey() []byte {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
 	return key
 }
 
-// OpenLetters returns those of a job, whose name is fit for a key of the store.
+// OpenMessages returns the messages of a job, whose name must be valid in a blob key.
 func OpenLetters(store blob.Store, job string, key []byte) (*Letters, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
@@ -61,7 +62,7 @@ func (l *Letters) key(taskID string, number int) string {
 	return fmt.Sprintf("%s%s/%d", l.prefix, taskID, number)
 }
 
-// write adds a letter behind those that there are. It returns false if the place was given back before.
+// write appends a message for a task. It returns false if the task's slot has been released.
 func (l *Letters) write(ctx context.Context, taskID string, letter []byte) (bool, error) {
 	for number := 1; number <= maxLetters; number++ {
 		key := l.key(taskID, number)
@@ -74,7 +75,7 @@ func (l *Letters) write(ctx context.Context, taskID string, letter []byte) (bool
 			return false, err
 		}
 		if bytes.Equal(before, letter) {
-			return true, nil // the answer to an earlier try was lost
+			return true, nil // an earlier attempt succeeded, but its response was lost
 		}
 	}
 	return false, fmt.Errorf("engine: task %s reached the limit of %d messages", taskID, maxLetters)
@@ -96,28 +97,29 @@ func (l *Letters) read(ctx context.Context, taskID string, number int) ([]byte, 
 	return letter, nil
 }
 
-// Stop ends a task. Its place stays free for a while.
+// Stop requests that a task stop. Its slot is kept for a while.
 func (l *Letters) Stop(ctx context.Context, taskID string) error {
 	_, err := l.write(ctx, taskID, []byte{letterStop})
 	return err
 }
 
-// Succeed gives the place of a task to the one with this order. It returns false if there is no such place any more.
+// Replace assigns a task's slot to the task with the given order. It returns false if the slot has been released.
 func (l *Letters) Succeed(ctx context.Context, taskID string, order []byte) (bool, error) {
 	return l.write(ctx, taskID, append([]byte{letterOrder}, order...))
 }
 
-// Box is what a task sees of its letters. One goroutine uses it at a time.
+// Inbox reads the messages for one task. It is not safe for concurrent use.
 type Box struct {
 	letters *Letters
 	taskID  string
 	next    int
 }
 
-// Box returns that of a task.
+// Inbox returns the inbox of a task.
 func (l *Letters) Box(taskID string) *Box { return &Box{l, taskID, 1} }
 
-// Look returns whether the task shall end, and the order of its successor if there is one already.
+// Poll reads the next message, if any. It returns whether the task must stop, and the order of its replacement if there
+// is one.
 func (b *Box) Look(ctx context.Context) (stop bool, successor []byte, err error) {
 	letter, err := b.letters.read(ctx, b.taskID, b.next)
 	switch {
@@ -132,7 +134,7 @@ func (b *Box) Look(ctx context.Context) (stop bool, successor []byte, err error)
 	return true, nil, nil
 }
 
-// Close gives the place back, unless a successor has got it just now, whose order it returns.
+// Close releases the slot. If a replacement has been assigned to it first, Close returns that task's order instead.
 func (b *Box) Close(ctx context.Context) (successor []byte, err error) {
 	for {
 		created, err := b.letters.store.Create(ctx, b.letters.key(b.taskID, b.next), b.letters.gcm.Seal(nil, nil, []byte{letterClosed}, []byte(b.letters.key(b.taskID, b.next))))
@@ -145,7 +147,7 @@ func (b *Box) Close(ctx context.Context) (successor []byte, err error) {
 	}
 }
 
-// Delete removes all letters of a job that has ended.
+// DeleteMessages deletes all messages of a finished job.
 func Delete(ctx context.Context, store blob.Store, job string) error {
 	left, err := store.List(ctx, "letters/"+job+"/")
 	for _, object := range left {

@@ -23,11 +23,11 @@ func TestPlaceGoesToOneSuccessor(t *testing.T) {
 	look := func(wantStop bool, want string) {
 		t.Helper()
 		if stop, successor, err := box.Look(t.Context()); err != nil || stop != wantStop || string(successor) != want {
-			t.Errorf("it shall end: %v, successor %q, %v; want %v, %q", stop, successor, err, wantStop, want)
+			t.Errorf("Poll = %v, %q, %v; want %v, %q", stop, successor, err, wantStop, want)
 		}
 	}
 	look(false, "")
-	for range 2 { // a repeated one counts once
+	for range 2 { // Stop is idempotent
 		if err := letters.Stop(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
@@ -36,19 +36,19 @@ func TestPlaceGoesToOneSuccessor(t *testing.T) {
 	look(false, "")
 	for range 2 {
 		if ok, err := letters.Succeed(t.Context(), id, []byte("secret order")); err != nil || !ok {
-			t.Fatalf("a successor is refused: %v", err)
+			t.Fatalf("Replace failed: %v", err)
 		}
 	}
 	if successor, err := box.Close(t.Context()); err != nil || string(successor) != "secret order" {
-		t.Errorf("a place was given back and to %q, %v", successor, err)
+		t.Errorf("Close after Replace = %q, %v; want the replacement", successor, err)
 	}
 
 	const other = "R/train/1/worker/1/1"
 	if successor, err := letters.Box(other).Close(t.Context()); err != nil || successor != nil {
-		t.Errorf("an empty place goes to %q, %v", successor, err)
+		t.Errorf("Close without a replacement = %q, %v", successor, err)
 	}
 	if ok, err := letters.Succeed(t.Context(), other, []byte("late")); err != nil || ok {
-		t.Errorf("a place that was given back has a successor, %v", err)
+		t.Errorf("Replace of a released slot succeeded or failed with %v", err)
 	}
 
 	stored, err := store.List(t.Context(), "")
@@ -58,7 +58,7 @@ func TestPlaceGoesToOneSuccessor(t *testing.T) {
 	for _, object := range stored {
 		content, err := store.Get(t.Context(), object.Key, 1<<20)
 		if err != nil || bytes.Contains(content, []byte("secret")) {
-			t.Errorf("%s can be read by everybody: %q, %v", object.Key, content, err)
+			t.Errorf("%s is not encrypted: %q, %v", object.Key, content, err)
 		}
 	}
 	if err := engine.Delete(t.Context(), store, "hpc-7"); err != nil {
@@ -89,6 +89,6 @@ func TestOrdersOfAGangArePacked(t *testing.T) {
 		}
 	}
 	if _, err := engine.Unpack(strings.NewReader("no orders")); err == nil {
-		t.Error("what is no order was unpacked")
+		t.Error("Unpack accepted invalid input")
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"io"
 )
 
-// Pack makes one text of the orders for several places: what Unpack returns, compressed, in lines of letters and digits. So a job script can
-// hold those of a large gang.
+// Pack encodes one list of orders per allocation as gzipped, line-wrapped base64, so that a job script can hold the
+// orders of a large gang.
 func Pack(orders [][][]byte) (string, error) {
 	var packed bytes.Buffer
 	compressed := gzip.NewWriter(&packed)
 	for _, place := range orders {
-		fmt.Fprintf(compressed, "[%s]\n", bytes.Join(place, []byte(","))) // the buffer takes all
+		fmt.Fprintf(compressed, "[%s]\n", bytes.Join(place, []byte(","))) // writes to a bytes.Buffer cannot fail
 	}
 	if err := compressed.Close(); err != nil {
 		return "", fmt.Errorf("engine: encode task specs: %w", err)
@@ -31,11 +31,11 @@ func Pack(orders [][][]byte) (string, error) {
 	return text.String(), nil
 }
 
-// Unpack returns JSON as it is, and what Pack has made as JSON: a list of orders for each place.
+// Unpack decodes the output of Pack to one JSON list of orders per allocation. It passes plain JSON through unchanged.
 func Unpack(from io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReader(from)
 	if first, err := buffered.Peek(1); err != nil || first[0] == '{' || first[0] == '[' {
-		return buffered, nil // whoever reads on finds the error
+		return buffered, nil // the caller's next read returns any error
 	}
 	compressed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, buffered))
 	if err != nil {

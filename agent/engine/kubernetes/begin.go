@@ -14,13 +14,13 @@ import (
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 )
 
-// create makes all pods of a gang, or none.
+// createPods creates all pods of a gang, or none.
 func (e *Engine) create(ctx context.Context, g *gang) error {
 	for i := range g.members {
 		m := &g.members[i]
 		var made pod
 		err := e.client.Create(ctx, e.path("pods"), m.manifest, &made)
-		if apiserver.Refused(err, http.StatusConflict) { // by a request whose answer was lost
+		if apiserver.Refused(err, http.StatusConflict) { // an earlier request succeeded, but its response was lost
 			err = e.client.Get(ctx, e.path("pods/"+m.name), nil, &made)
 		}
 		if err == nil {
@@ -38,13 +38,14 @@ func (e *Engine) create(ctx context.Context, g *gang) error {
 	return nil
 }
 
-// final reports whether the API server would refuse a pod again. A quota may have room later.
+// isPermanent reports whether the API server would reject the pod again. An exhausted quota may be freed later.
 func final(err error) bool {
 	return apiserver.Refused(err, http.StatusBadRequest, http.StatusUnprocessableEntity) ||
 		apiserver.Refused(err, http.StatusForbidden) && !waitsForQuota(err.Error())
 }
 
-// begin gives the pods their orders. Each Secret goes with its pod.
+// startPods creates the Secrets with the orders, which lets the pods start. Each Secret is owned by its pod, and so is
+// deleted with it.
 func (e *Engine) begin(ctx context.Context, g *gang) error {
 	for _, m := range g.members {
 		err := e.client.Create(ctx, e.path("secrets"), object{
@@ -61,7 +62,7 @@ func (e *Engine) begin(ctx context.Context, g *gang) error {
 	return nil
 }
 
-// delete ends the pods of a gang that has not begun.
+// deletePods deletes the pods of a gang that has not started.
 func (e *Engine) delete(ctx context.Context, g *gang) {
 	for _, m := range g.members {
 		if m.uid == "" {
@@ -73,7 +74,7 @@ func (e *Engine) delete(ctx context.Context, g *gang) {
 	}
 }
 
-// review does what is due for gangs that wait.
+// reconcileGangs performs the next action for each waiting gang.
 func (e *Engine) review(ctx context.Context) {
 	e.mu.Lock()
 	for id, g := range e.gangs {
@@ -113,7 +114,8 @@ func (e *Engine) review(ctx context.Context) {
 	}
 }
 
-// dropOrphans deletes pods that wait for an order which an earlier agent has not given any more. The leader finds new places for them.
+// deleteOrphans deletes the pending pods whose Secret an earlier agent never created. The leader then replaces their
+// tasks.
 func (e *Engine) dropOrphans(ctx context.Context) {
 	e.mu.Lock()
 	var waiting []pod

@@ -1,8 +1,8 @@
-// Package kubernetes runs tasks as Kubernetes pods. It submits, ends and watches them, and passes on why they wait or
-// are gone; all else happens in the pod, by `weir task run`.
+// Package kubernetes runs tasks as Kubernetes pods. It creates, deletes and watches the pods, and reports why they are
+// pending or gone. Everything else is done inside the pod by `weir task run`.
 //
-// Start with New. What a pod looks like is decided in pod.go, what becomes of it is read in seen.go, and what there is room for in room.go: all
-// of them are pure, as is gang.go, by which pods begin together; begin.go does it.
+// Start with New. The decisions are pure functions: pod.go builds a pod's manifest, podstatus.go interprets its status,
+// capacity.go sums the nodes, and gang.go implements gang scheduling, whose actions reconcile.go performs.
 package kubernetes
 
 import (
@@ -23,20 +23,21 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Config says where pods run, and what they look like.
+// Config specifies where and how pods run.
 type Config struct {
-	// Node is the name of the agent's node. Pods have it as a label, so that the next agent of that name finds them.
+	// Node is the name of the agent's node. Pods are labeled with it, so that the next agent with that name finds them.
 	Node string
-	// Namespace is for the pods. Default: that of the client.
+	// Namespace is the namespace of the pods. Default: the client's.
 	Namespace string
-	// Image has Weir's own program as its entry point. Pods with another image get the program from it.
+	// Image has the Weir binary as its entry point. Pods with another image copy the binary from it.
 	Image string
-	// Template is a Pod as YAML, for all that Weir does not decide: machines, tolerations, volumes, variables, accounts. Its container "task", or
-	// the first one, becomes that of the task. Default: none.
+	// Template is a Pod in YAML with the settings that Weir does not control, such as node selectors, tolerations,
+	// volumes, variables and the service account. Its container "task", or else its first one, runs the task. Default:
+	// none.
 	Template []byte
-	// Limit is what all tasks may have together, whatever machines there are now. Default: what the machines have.
+	// Limit is the total capacity for tasks, regardless of the current nodes. Default: the capacity of the nodes.
 	Limit *weirv1.Resources
-	// Logger is for what the engine notices. Default: none.
+	// Logger receives the engine's log. Default: none.
 	Logger *slog.Logger
 }
 
@@ -45,26 +46,26 @@ type Engine struct {
 	cfg      Config
 	client   *apiserver.Client
 	template template
-	news     chan struct{} // holds a value while something has changed that Watch does not see
+	news     chan struct{} // signaled for changes that do not come from the pod watch
 
 	mu sync.Mutex // guards the fields below
-	// pods are those of this node, by uid; nil before they are known.
+	// pods are this agent's pods by uid; nil until the first list.
 	pods map[string]pod
-	// gangs have pods that wait for others, by name. Once they are here, only Watch changes them.
+	// gangs are the gangs that have not started, by id. Only Watch modifies a gang once it is here.
 	gangs map[string]*gang
-	// dropped are tasks that no gang shall wait for any more.
+	// dropped are removed tasks that their gangs must stop waiting for.
 	dropped []string
-	// gone are tasks whose pods vanished, until somebody removes them.
+	// gone holds the tasks whose pods have disappeared, until Remove is called for them.
 	gone map[string]engine.Seen
-	// devices are those that the machines were last seen to have.
+	// devices has the device resource names that were last seen on the nodes.
 	devices kinds
-	// removed are the pods that shall vanish, by uid.
+	// removed is the set of uids of the pods that this engine has deleted.
 	removed map[string]bool
 }
 
 var _ engine.Engine = (*Engine)(nil)
 
-// New returns an engine that asks this API server.
+// New returns an engine that uses the given API server.
 func New(cfg Config, client *apiserver.Client) (*Engine, error) {
 	if cfg.Namespace == "" {
 		cfg.Namespace = client.Namespace
@@ -112,7 +113,7 @@ func (e *Engine) path(kind string) string {
 	return "/api/v1/namespaces/" + e.cfg.Namespace + "/" + kind
 }
 
-// Submit makes the pods of a gang.
+// Submit creates the pods of a gang. A single pod starts immediately; Watch starts larger gangs.
 func (e *Engine) Submit(ctx context.Context, submitted engine.Gang) error {
 	id := hash(submitted.Tasks[0].Spec.GetTaskId())
 	e.mu.Lock()
@@ -150,13 +151,13 @@ func (e *Engine) end(ctx context.Context, name, uid string, options object) erro
 	e.removed[uid] = true
 	e.mu.Unlock()
 	err := e.client.Delete(ctx, e.path("pods/"+name), over(object{"preconditions": object{"uid": uid}}, options))
-	if apiserver.Refused(err, http.StatusConflict) { // another pod has its name
+	if apiserver.Refused(err, http.StatusConflict) { // another pod has the name now
 		return nil
 	}
 	return err
 }
 
-// Remove deletes pods.
+// Remove deletes the pods of the given tasks.
 func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	e.mu.Lock()
 	var doomed []pod
@@ -178,10 +179,10 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	return err
 }
 
-// reviewEvery is how often gangs that wait are looked at, if nothing changes.
+// reconcileInterval is how often waiting gangs are checked if nothing changes.
 const reviewEvery = 5 * time.Second
 
-// Watch tells what becomes of the pods of this node, and lets gangs begin.
+// Watch implements engine.Engine. It also starts the gangs whose pods are all scheduled.
 func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 	var following sync.WaitGroup
 	defer following.Wait()
@@ -218,7 +219,7 @@ func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 	}
 }
 
-// learn takes what there is now. The caller holds e.mu.
+// setPods replaces the known pods, and records those that disappeared unexpectedly. The caller holds e.mu.
 func (e *Engine) learn(pods map[string]pod) {
 	for uid, before := range e.pods {
 		if _, ok := pods[uid]; ok {
@@ -232,7 +233,7 @@ func (e *Engine) learn(pods map[string]pod) {
 	e.pods = maps.Clone(pods)
 }
 
-// seen returns what is known of all tasks.
+// taskInfos returns the state of all known tasks.
 func (e *Engine) seen() []engine.Seen {
 	e.mu.Lock()
 	defer e.mu.Unlock()

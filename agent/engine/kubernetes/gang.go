@@ -6,54 +6,55 @@ import (
 	"time"
 )
 
-// gang is a set of pods that wait for machines. Kubernetes places each pod by itself, so two gangs may hold half of the machines each and wait
-// for ever. Therefore no task begins before all have a machine, and a gang that gets a part of them only gives that back after a while.
+// gang is a set of pods that must start together. Kubernetes schedules pods individually, so two gangs could deadlock
+// with half of the nodes each. No task therefore starts until all pods are scheduled, and a gang that stays partially
+// scheduled releases its pods and backs off.
 //
-// A pod begins when it gets its order, as a Secret.
+// A scheduled pod cannot start until the Secret with its order exists.
 type gang struct {
 	members []member
-	// placed is how many pods have a machine, since when no more have got one.
+	// scheduled is the number of pods that have a node, and since is when it last changed.
 	placed int
 	since  time.Time
-	// retryAt is when the pods are made again; zero while they are there.
+	// retryAt is when to recreate the pods; zero while they exist.
 	retryAt time.Time
 	tries   int
-	reason  string // of the scheduler, when it was last tried
+	reason  string // the scheduler's most recent reason
 }
 
-// member is a pod that waits with others.
+// member is one pod of a gang.
 type member struct {
 	taskID   string
 	name     string
 	manifest object
 	order    []byte
-	uid      string // empty while there is no pod
+	uid      string // empty while the pod does not exist
 }
 
 const (
-	// patience is how long a gang holds a part of its machines without getting more.
+	// partialTimeout is how long a partially scheduled gang keeps its nodes without progress.
 	patience = time.Minute
-	// firstRetry is how long a gang that has given them back lets others go first: doubled each time, up to lastRetry.
+	// The backoff after a gang has released its pods doubles from minBackoff to maxBackoff.
 	firstRetry, lastRetry = 15 * time.Second, 5 * time.Minute
 )
 
-// step is what shall happen with a gang.
+// action is the next thing to do for a gang.
 type step int
 
 const (
 	rest     step = iota
-	begin         // all have a machine
-	giveBack      // the pods are deleted
-	again         // the pods are made again
+	begin         // all pods are scheduled
+	giveBack      // delete the pods
+	again         // create the pods again
 )
 
-// next decides what follows. pods are all that there are, by uid.
+// nextAction decides what to do for the gang, given all pods by uid.
 func (g *gang) next(pods map[string]pod, now time.Time) step {
 	if !g.retryAt.IsZero() {
 		if now.Before(g.retryAt) {
 			return rest
 		}
-		for _, p := range pods { // the names of the old ones are taken until they are gone
+		for _, p := range pods { // the old pods keep their names until they are gone
 			for _, m := range g.members {
 				if p.Metadata.Name == m.name {
 					return rest
@@ -66,7 +67,7 @@ func (g *gang) next(pods map[string]pod, now time.Time) step {
 	for _, m := range g.members {
 		p, ok := pods[m.uid]
 		if !ok {
-			lost = true // or not told yet
+			lost = true // or the watch has not reported it yet
 			continue
 		}
 		if p.Metadata.DeletedAt != nil || p.ended() {
@@ -94,7 +95,8 @@ func (g *gang) next(pods map[string]pod, now time.Time) step {
 	return rest
 }
 
-// retry notes that the pods were deleted. share, from 0 to 1, lets gangs that do so together come back one after the other.
+// backOff records that the pods were deleted. jitter, from 0 to 1, spreads out the retries of gangs that back off
+// together.
 func (g *gang) retry(now time.Time, share float64) {
 	pause := min(firstRetry<<min(g.tries, 10), lastRetry)
 	g.tries++
@@ -105,7 +107,7 @@ func (g *gang) retry(now time.Time, share float64) {
 	}
 }
 
-// waits says for people why the gang does not begin.
+// waitReason explains to the user why the gang has not started.
 func (g *gang) waits() string {
 	if !g.retryAt.IsZero() {
 		return "the gang was only partially scheduled, so it released its pods and will retry: " + g.reason

@@ -22,35 +22,35 @@ func TestGangsBeginTogether(t *testing.T) {
 		t.Helper()
 		now = now.Add(after)
 		if got := g.next(pods, now); got != want {
-			t.Fatalf("%s: step %d, want %d", what, got, want)
+			t.Fatalf("%s: action %d, want %d", what, got, want)
 		}
 	}
 	set("1", "a", "")
 	set("2", "b", "")
-	expect("none has a machine", 0, rest)
-	expect("they hold nothing, so they wait", time.Hour, rest)
+	expect("no pod is scheduled", 0, rest)
+	expect("a gang that holds no nodes keeps waiting", time.Hour, rest)
 	set("1", "a", "m1")
-	expect("one has a machine", 0, rest)
+	expect("one pod is scheduled", 0, rest)
 	if got := g.waits(); got != "1 of 2 pods are scheduled: Unschedulable: no room" {
-		t.Errorf("people read %q", got)
+		t.Errorf("wait reason = %q", got)
 	}
-	expect("it waits for the other", patience-1, rest)
-	expect("but not for ever", 1, giveBack)
+	expect("just before the timeout", patience-1, rest)
+	expect("at the timeout", 1, giveBack)
 	g.retry(now, 0)
 	if !strings.Contains(g.waits(), "no room") {
-		t.Errorf("people read %q", g.waits())
+		t.Errorf("wait reason = %q", g.waits())
 	}
-	expect("others go first", 0, rest)
-	expect("the old pods have their names yet", lastRetry, rest)
+	expect("during the backoff", 0, rest)
+	expect("the old pods still exist", lastRetry, rest)
 	clear(pods)
-	expect("they come back", 0, again)
+	expect("the old pods are gone", 0, again)
 	g.retryAt = time.Time{}
 	g.members[0].uid, g.members[1].uid = "3", "4"
 	set("3", "a", "m1")
 	set("4", "b", "m2")
-	expect("all have machines", 0, begin)
+	expect("all pods are scheduled", 0, begin)
 	deleted := pods["3"]
 	deleted.Metadata.DeletedAt = &now
 	pods["3"] = deleted
-	expect("one is taken away before it begins", 0, giveBack)
+	expect("a pod is deleted before the start", 0, giveBack)
 }

@@ -9,7 +9,7 @@ import (
 // This file mirrors the filters of kube-scheduler that depend only on a pod spec and a node. Rules that depend on
 // other pods (pod affinity, topology spread) or on volumes are left to the scheduler.
 
-// takes reports whether the node is ready, not cordoned, and eligible for pods with this spec.
+// accepts reports whether the node is ready, not cordoned, and eligible for pods with this spec.
 func (m machine) takes(spec object) bool {
 	ready := slices.ContainsFunc(m.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
 	if name := text(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
@@ -88,7 +88,7 @@ func compares(left, operator, right string) bool {
 	return errA == nil && errB == nil && (operator == "Gt" && a > b || operator == "Lt" && a < b)
 }
 
-// text returns a YAML scalar as a string, and "" for an absent one.
+// scalar returns a YAML scalar as a string, and "" for an absent one.
 func text(value any) string {
 	if value == nil {
 		return ""

@@ -11,41 +11,42 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// What pods say of themselves.
+// Labels and annotations of task pods.
 const (
 	prefix = "weir-ml.github.io/"
-	// nodeLabel has the node whose agent made the pod, and gangLabel what begins together with it.
+	// nodeLabel identifies the agent that created the pod, and gangLabel the pod's gang.
 	nodeLabel, gangLabel = prefix + "node", prefix + "gang"
-	// taskAnnotation has the id of the task, and sizeAnnotation how many pods its gang has.
+	// taskAnnotation has the task id, and sizeAnnotation the number of pods in the gang.
 	taskAnnotation, sizeAnnotation = prefix + "task", prefix + "gang-size"
-	// queueLabel is that of Kueue, which lets the pods of a group begin together if it knows them.
+	// If the template has Kueue's queueLabel, the group label and annotation make Kueue admit the gang as a whole.
 	queueLabel, groupLabel, groupSizeAnnotation = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/pod-group-name", "kueue.x-k8s.io/pod-group-total-count"
 )
 
-// Folders of a pod, none of which an image has.
+// Mount points in a pod, chosen not to collide with any image's files.
 const (
-	orderFolder   = "/run/weir/order"   // the Secret with the order of the task
-	workFolder    = "/run/weir/work"    // for the files of the task
-	programFolder = "/run/weir/program" // Weir's program, for images without
+	orderFolder   = "/run/weir/order"   // the Secret with the task's order
+	workFolder    = "/run/weir/work"    // the task's files
+	programFolder = "/run/weir/program" // the Weir binary, for images that lack it
 	orderFile     = "order.json"
 )
 
 const (
-	// nobody is the user and group of tasks, unless the template has others.
+	// nonRootID is the user and group id of tasks, unless the template sets others.
 	nobody = 65532
-	// ownMemory is what a pod has beside the task: for the process that looks after it.
+	// runnerMemory is the memory that a pod requests for `weir task run`, in addition to the task's.
 	ownMemory = 128 << 20
-	// ownGrace is the time, in seconds, for log, checkpoint and status, once the task itself has ended.
+	// runnerGrace is the extra grace period, in seconds, for uploading the log, checkpoint and status after the task
+	// has exited.
 	ownGrace = 60
 )
 
-// hash returns letters and digits that follow from a text.
+// hash returns a short hexadecimal hash of text.
 func hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:5])
 }
 
-// labelValue makes a text fit for a label.
+// labelValue converts text to a valid label value.
 func labelValue(text string) string {
 	safe := strings.Map(func(c rune) rune {
 		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune("-_.", c) {
@@ -53,13 +54,14 @@ func labelValue(text string) string {
 		}
 		return '-'
 	}, text)
-	if safe != text || len(safe) > 63 { // others may have the same letters
+	if safe != text || len(safe) > 63 { // the hash keeps different inputs distinct
 		safe = safe[:min(len(safe), 50)] + "-" + hash(text)
 	}
 	return strings.Trim(safe, "-_.")
 }
 
-// podName says which task a pod is: digits-7-train-worker-0-4f1c2a9b07. Equal tasks have equal names, so none gets two pods.
+// podName returns a name such as digits-7-train-worker-0-4f1c2a9b07. It is deterministic, so a task cannot get two
+// pods.
 func podName(gang, taskID string) string {
 	role := ""
 	if parts := strings.Split(taskID, "/"); len(parts) == 6 {
@@ -79,14 +81,14 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 	volumes := []any{
 		object{"name": "weir-order", "secret": object{"secretName": name}},
 		object{"name": "weir-work", "emptyDir": object{}},
-		object{"name": "weir-shared-memory", "emptyDir": object{"medium": "Memory"}}, // 64 MB are too few for PyTorch
+		object{"name": "weir-shared-memory", "emptyDir": object{"medium": "Memory"}}, // the default of 64 MB is too small for PyTorch
 	}
 	container, prepare := c.container(t, task.Spec, devices)
 	if prepare != nil {
 		volumes = append(volumes, object{"name": "weir-program", "emptyDir": object{}})
 	}
 	spec := over(object{
-		"restartPolicy":                 "Never", // the leader decides what follows
+		"restartPolicy":                 "Never", // the leader decides about restarts
 		"terminationGracePeriodSeconds": int(task.Spec.GetGraceMs()/1000) + ownGrace,
 		"containers":                    with(t.others, container),
 		"initContainers":                with(prepare, t.init...),
@@ -103,12 +105,12 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 	}
 }
 
-// restricted is what containers may not do.
+// restricted returns the default security context of containers.
 func restricted() object {
 	return object{"allowPrivilegeEscalation": false, "capabilities": object{"drop": []any{"ALL"}}}
 }
 
-// container returns that of a task, and what has to run before it.
+// container returns a task's container, and the init containers that it needs.
 func (c Config) container(t template, spec *weirv1.TaskSpec, devices kinds) (task object, before []any) {
 	image, _ := t.container["image"].(string)
 	image = cmp.Or(image, c.Image)
@@ -159,7 +161,8 @@ func initResources(task object) object {
 	return resources
 }
 
-// resources returns what a container asks for. More CPU than that is taken where it is free, as on Weir's own nodes.
+// resources returns a container's requests and limits. There is no CPU limit, so a task can use idle CPUs, as on Weir's
+// own nodes.
 func resources(r *weirv1.Resources, devices kinds) object {
 	requests, limits := object{}, object{}
 	if millis := r.GetCpuMillis(); millis > 0 {

@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// built returns the pod of a task as a kubelet would read it.
+// buildPod returns the manifest of a task's pod after a JSON round trip.
 func built(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any) {
 	t.Helper()
 	template, err := parseTemplate([]byte(yaml))
@@ -28,7 +28,7 @@ func built(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any
 	return pod
 }
 
-// at follows names and indices to a value.
+// lookup returns the value at a space-separated path. A list item is selected by its name field.
 func at(value any, path string) any {
 	for name := range strings.SplitSeq(path, " ") {
 		switch v := value.(type) {
@@ -74,29 +74,29 @@ spec:
 		path string
 		want any
 	}{
-		{"it says what it is", plain, "metadata name", "digits-7-train-worker-0-" + hash(worker.TaskId)},
-		{"its end is decided elsewhere", plain, "spec restartPolicy", "Never"},
-		{"it has no account", plain, "spec automountServiceAccountToken", false},
-		{"it is not root", plain, "spec securityContext runAsNonRoot", true},
-		{"the task asks for CPU", plain, "spec containers task resources requests cpu", "1500m"},
-		{"and may take more", plain, "spec containers task resources limits cpu", nil},
-		{"memory has a bound, with room for what looks after the task", plain, "spec containers task resources limits memory", "1207959552"},
-		{"it gets GPUs of its own", plain, "spec containers task resources limits amd.com/gpu", "2"},
-		{"there is time to store what is left", plain, "spec terminationGracePeriodSeconds", 80.0},
-		{"an image of Weir starts it", plain, "spec containers task command", nil},
-		{"another image gets the program", own, "spec containers task command", []any{"/run/weir/program/weir"}},
-		{"from Weir's", own, "spec initContainers weir-program image", "weir:1"},
-		{"the template chooses machines", own, "spec nodeSelector gpu", "h100"},
-		{"and users", own, "spec securityContext runAsUser", 1000.0},
-		{"what it does not say stays", own, "spec securityContext runAsNonRoot", true},
-		{"it cannot take away time", own, "spec terminationGracePeriodSeconds", 80.0},
-		{"its variables are kept", own, "spec containers task env HTTP_PROXY value", "http://proxy"},
-		{"beside ours", own, "spec containers task env TMPDIR value", workFolder},
-		{"its volumes too", own, "spec containers task volumeMounts data mountPath", "/data"},
-		{"and further limits", own, "spec containers task resources limits ephemeral-storage", "10Gi"},
-		{"other containers stay", own, "spec containers logs image", "logs:1"},
-		{"Kueue hears of the gang", own, "metadata annotations kueue.x-k8s.io/pod-group-total-count", "2"},
-		{"if it is asked", plain, "metadata annotations kueue.x-k8s.io/pod-group-total-count", nil},
+		{"descriptive name", plain, "metadata name", "digits-7-train-worker-0-" + hash(worker.TaskId)},
+		{"no restarts", plain, "spec restartPolicy", "Never"},
+		{"no service account token", plain, "spec automountServiceAccountToken", false},
+		{"non-root user", plain, "spec securityContext runAsNonRoot", true},
+		{"CPU request", plain, "spec containers task resources requests cpu", "1500m"},
+		{"no CPU limit", plain, "spec containers task resources limits cpu", nil},
+		{"memory limit includes the runner", plain, "spec containers task resources limits memory", "1207959552"},
+		{"GPU limit", plain, "spec containers task resources limits amd.com/gpu", "2"},
+		{"grace period includes the uploads", plain, "spec terminationGracePeriodSeconds", 80.0},
+		{"Weir's image keeps its entry point", plain, "spec containers task command", nil},
+		{"another image runs the copied binary", own, "spec containers task command", []any{"/run/weir/program/weir"}},
+		{"the binary comes from Weir's image", own, "spec initContainers weir-program image", "weir:1"},
+		{"template sets the node selector", own, "spec nodeSelector gpu", "h100"},
+		{"template sets the user", own, "spec securityContext runAsUser", 1000.0},
+		{"other defaults remain", own, "spec securityContext runAsNonRoot", true},
+		{"template cannot shorten the grace period", own, "spec terminationGracePeriodSeconds", 80.0},
+		{"template variables are kept", own, "spec containers task env HTTP_PROXY value", "http://proxy"},
+		{"Weir's variables are added", own, "spec containers task env TMPDIR value", workFolder},
+		{"template mounts are kept", own, "spec containers task volumeMounts data mountPath", "/data"},
+		{"template limits are kept", own, "spec containers task resources limits ephemeral-storage", "10Gi"},
+		{"sidecars are kept", own, "spec containers logs image", "logs:1"},
+		{"Kueue gets the gang size", own, "metadata annotations kueue.x-k8s.io/pod-group-total-count", "2"},
+		{"no Kueue annotation without a queue", plain, "metadata annotations kueue.x-k8s.io/pod-group-total-count", nil},
 	} {
 		got, _ := json.Marshal(at(test.pod, test.path))
 		want, _ := json.Marshal(test.want)

@@ -9,8 +9,8 @@ import (
 // "requests.cpu=2,requests.memory=1Gi".
 var exceededQuota = regexp.MustCompile(`exceeded quota: \S+, requested: (\S+), used: \S*, limited: (\S+)`)
 
-// waitsForQuota reports whether a pod that was forbidden with this message can be admitted later: either the usage of
-// a new quota is not computed yet, or other pods use the quota. A pod that exceeds the quota by itself never fits.
+// waitsForQuota reports whether a pod that was forbidden with this message can be admitted later: either the usage of a
+// new quota is not computed yet, or other pods use the quota. A pod that alone exceeds the quota never fits.
 func waitsForQuota(message string) bool {
 	match := exceededQuota.FindStringSubmatch(message)
 	if match == nil {

@@ -41,7 +41,7 @@ func TestOnlyTemporaryQuotaErrorsAreRetried(t *testing.T) {
 	} {
 		err := &apiserver.Refusal{Code: http.StatusForbidden, Message: `pods "p" is forbidden: ` + message}
 		if got := final(err); got != want {
-			t.Errorf("%s: final is %v, want %v", message, got, want)
+			t.Errorf("%s: isPermanent = %v, want %v", message, got, want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// machine is what the engine reads of a node of Kubernetes.
+// machine has the fields of a Kubernetes Node that the engine reads.
 type machine struct {
 	Metadata struct {
 		Name   string            `json:"name"`
@@ -36,7 +36,7 @@ type taint struct {
 	Effect string `json:"effect"`
 }
 
-// Room returns what the machines have on which pods of the template can run.
+// Capacity returns the resources of the nodes that can run pods with the template.
 func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
 	var machines struct{ Items []machine }
 	err := e.client.Get(ctx, "/api/v1/nodes", nil, &machines)
@@ -51,7 +51,7 @@ func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
 	e.mu.Lock()
 	e.devices = devices
 	e.mu.Unlock()
-	if limited { // Kubernetes may get more machines when they are needed
+	if limited { // the cluster may autoscale
 		room.Capacity, room.Largest = e.cfg.Limit, nil
 	}
 	if room.Capacity.GetCpuMillis() == 0 {
@@ -60,7 +60,8 @@ func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
 	return room, nil
 }
 
-// roomOf adds up the machines on which pods with this spec can run.
+// capacityOf sums the resources of the nodes that accept pods with this spec. It keeps only the labels that all of them
+// share.
 func roomOf(machines []machine, spec object) (engine.Room, kinds) {
 	room := engine.Room{Capacity: new(weirv1.Resources), Largest: new(weirv1.Resources)}
 	devices := make(kinds)
@@ -91,13 +92,14 @@ func roomOf(machines []machine, spec object) (engine.Room, kinds) {
 func sum(a, b uint64) uint64  { return a + b }
 func most(a, b uint64) uint64 { return max(a, b) }
 
-// kinds are the names of devices in Kubernetes, such as nvidia.com/gpu, by what people call them: the part behind the slash.
+// deviceNames maps a device kind to its Kubernetes resource name, such as "gpu" to "nvidia.com/gpu". The kind is the
+// part after the slash.
 type kinds map[string]string
 
-// gpu is the kind of device for which steps have a setting of its own.
+// gpu is the device kind that resources.gpus requests.
 const gpu = "gpu"
 
-// name returns what Kubernetes calls a kind of device.
+// name returns the Kubernetes resource name of a device kind.
 func (k kinds) name(kind string) string {
 	if name, ok := k[kind]; ok {
 		return name
@@ -108,7 +110,7 @@ func (k kinds) name(kind string) string {
 	return kind
 }
 
-// resources returns what a machine has for tasks.
+// resources returns what a node can allocate to tasks, and adds its device names to devices.
 func (m machine) resources(devices kinds) *weirv1.Resources {
 	cpu, memory := quantity(m.Status.Allocatable["cpu"]), quantity(m.Status.Allocatable["memory"])
 	has := &weirv1.Resources{CpuMillis: uint32(cpu * 1000), MemoryBytes: uint64(max(memory-ownMemory, 0))}
@@ -131,13 +133,13 @@ func (m machine) resources(devices kinds) *weirv1.Resources {
 	return has
 }
 
-// units are the endings of numbers in Kubernetes.
+// units are the suffixes of Kubernetes quantities.
 var units = map[string]float64{
 	"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "E": 1e18,
 	"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50, "Ei": 1 << 60,
 }
 
-// quantity reads a number as Kubernetes writes it, such as 7910m, 16Gi or 2e3. It returns 0 for what is none.
+// quantity parses a Kubernetes quantity, such as 7910m, 16Gi or 2e3. It returns 0 for invalid input.
 func quantity(text string) float64 {
 	number := strings.TrimRight(text, "numkMGTPEi")
 	unit, ok := units[text[len(number):]]

@@ -32,10 +32,10 @@ func TestRoomOfMachines(t *testing.T) {
 		millis uint32
 		labels int
 	}{
-		"plain pods":               {"{}", 7910, 2},
-		"pods that may go to GPUs": {"tolerations: [{key: gpu, operator: Exists}]", 71910, 1},
-		"pods that need GPUs":      {"{tolerations: [{operator: Exists}], nodeSelector: {gpu: h100}}", 64000, 2},
-		"the wrong toleration":     {"{tolerations: [{key: gpu, value: 'no'}], nodeSelector: {gpu: h100}}", 0, 0},
+		"plain pods":                   {"{}", 7910, 2},
+		"pods that tolerate GPU nodes": {"tolerations: [{key: gpu, operator: Exists}]", 71910, 1},
+		"pods that need GPUs":          {"{tolerations: [{operator: Exists}], nodeSelector: {gpu: h100}}", 64000, 2},
+		"the wrong toleration":         {"{tolerations: [{key: gpu, value: 'no'}], nodeSelector: {gpu: h100}}", 0, 0},
 	} {
 		var spec object
 		if err := yaml.Unmarshal([]byte(test.spec), &spec); err != nil {
@@ -43,7 +43,7 @@ func TestRoomOfMachines(t *testing.T) {
 		}
 		room, devices := roomOf(machines, spec)
 		if gpus := room.Capacity.Gpus; gpus != 0 && (gpus != 8 || room.Largest.Devices["fpga"] != 1 || devices.name("fpga") != "xilinx.com/fpga") {
-			t.Errorf("%s: it has the devices %v", name, room.Capacity)
+			t.Errorf("%s: wrong devices in %v", name, room.Capacity)
 		}
 		if room.Capacity.CpuMillis != test.millis || len(room.Labels) != test.labels {
 			t.Errorf("%s: %+v", name, room)

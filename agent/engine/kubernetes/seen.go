@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// pod is what the engine reads of a pod.
+// pod has the fields of a Kubernetes Pod that the engine reads.
 type pod struct {
 	Metadata struct {
 		Name        string            `json:"name"`
@@ -56,16 +56,16 @@ type containerStatus struct {
 
 func (p pod) task() string { return p.Metadata.Annotations[taskAnnotation] }
 
-// placed reports whether the pod has a machine.
+// isScheduled reports whether the pod is bound to a node.
 func (p pod) placed() bool { return p.Spec.NodeName != "" }
 
-// ended reports whether the task has ended. Other containers of the pod may go on.
+// hasEnded reports whether the task has exited. Other containers of the pod may still run.
 func (p pod) ended() bool {
 	return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" ||
 		slices.ContainsFunc(p.Status.Containers, func(c containerStatus) bool { return c.Name == taskContainer && c.State.Terminated != nil })
 }
 
-// condition returns one that holds, or does not.
+// condition returns the pod's condition with the given type and status, or nil.
 func (p pod) condition(kind, status string) *condition {
 	i := slices.IndexFunc(p.Status.Conditions, func(c condition) bool { return c.Type == kind && c.Status == status })
 	if i < 0 {
@@ -74,7 +74,7 @@ func (p pod) condition(kind, status string) *condition {
 	return &p.Status.Conditions[i]
 }
 
-// words joins what Kubernetes says: a word for programs and a sentence for people, either of which may be missing.
+// joinReason combines a Kubernetes reason and message, either of which may be empty.
 func words(reason, message string) string {
 	message = strings.TrimSpace(message)
 	if reason == "" || message == "" || strings.Contains(message, reason) {
@@ -83,10 +83,10 @@ func words(reason, message string) string {
 	return reason + ": " + message
 }
 
-// usual are the reasons of containers that will begin by themselves.
+// startingReasons are the waiting reasons of a container that is starting normally.
 var usual = []string{"ContainerCreating", "PodInitializing"}
 
-// waits says why a pod does not run yet; empty if nothing is amiss.
+// waitReason returns why a pod is not running yet, or "" if it is starting normally.
 func (p pod) waits() string {
 	if c := p.condition("PodScheduled", "False"); c != nil {
 		return words(c.Reason, c.Message)
@@ -99,7 +99,7 @@ func (p pod) waits() string {
 	return ""
 }
 
-// taken says why a machine takes a pod away; empty if it does not.
+// disruptionReason returns why a pod is being evicted, preempted or deleted, or "" if it is not.
 func (p pod) taken() string {
 	if c := p.condition("DisruptionTarget", "True"); c != nil {
 		return words(c.Reason, c.Message)
@@ -113,10 +113,10 @@ func (p pod) taken() string {
 	return ""
 }
 
-// deleted is all that is known of pods that somebody has deleted.
+// deletedReason is the reason for a pod that was deleted without a disruption condition.
 const deleted = "its pod was deleted"
 
-// seen says what the engine knows of the pod's task.
+// taskInfo returns the state of the pod's task.
 func (p pod) seen() engine.Seen {
 	s := engine.Seen{TaskID: p.task(), State: engine.Waiting, Machine: p.Spec.NodeName}
 	switch {
@@ -131,7 +131,7 @@ func (p pod) seen() engine.Seen {
 	return s
 }
 
-// exit says how the pod has ended.
+// exit returns the exit of a pod that has ended.
 func (p pod) exit() *weirv1.Exit {
 	if reason := p.taken(); reason != "" {
 		return &weirv1.Exit{WithNode: true, Message: reason}
@@ -153,16 +153,16 @@ func (p pod) exit() *weirv1.Exit {
 	return &weirv1.Exit{}
 }
 
-// The words of a kubelet for containers that have failed.
+// The kubelet's reasons for failed containers.
 const outOfMemory, plainError = "OOMKilled", "Error"
 
-// lastLine returns the end of what a container has written, where errors stand.
+// lastLine returns the last line of a termination message, which usually has the error.
 func lastLine(text string) string {
 	text = strings.TrimSpace(text)
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
 
-// vanished says what became of a task whose pod is not there any more.
+// deletedInfo returns the state of a task whose pod no longer exists.
 func (p pod) vanished() engine.Seen {
 	s := p.seen()
 	if s.State == engine.Gone {

@@ -29,39 +29,39 @@ func TestWhatPodsSay(t *testing.T) {
 		reason string
 		exit   *weirv1.Exit
 	}{
-		"no machine has room": {
+		"unschedulable": {
 			"status: {phase: Pending, conditions: [{type: PodScheduled, status: 'False', reason: Unschedulable, message: '0/3 nodes are available: 3 Insufficient cpu.'}]}",
 			engine.Waiting, "Unschedulable: 0/3 nodes are available: 3 Insufficient cpu.", nil,
 		},
-		"it is about to begin": {
+		"container is being created": {
 			"status: {phase: Pending, containerStatuses: [{name: task, state: {waiting: {reason: ContainerCreating}}}]}", engine.Waiting, "", nil,
 		},
-		"its image is not there": {
+		"image pull fails": {
 			"status: {phase: Pending, containerStatuses: [{name: task, state: {waiting: {reason: ImagePullBackOff, message: 'Back-off pulling image \"x\"'}}}]}",
 			engine.Waiting, `ImagePullBackOff: Back-off pulling image "x"`, nil,
 		},
-		"it runs": {"status: {phase: Running}", engine.Running, "", nil},
-		"it ended well": {
+		"running": {"status: {phase: Running}", engine.Running, "", nil},
+		"succeeded": {
 			"status: {phase: Succeeded, containerStatuses: [{name: task, state: {terminated: {exitCode: 0, reason: Completed}}}]}", engine.Gone, "", &weirv1.Exit{},
 		},
-		"it ended while another container goes on": {
+		"failed while a sidecar runs": {
 			`status: {phase: Running, containerStatuses: [{name: task, state: {terminated: {exitCode: 2, reason: Error, message: "one\ntwo\n"}}}, {name: logs}]}`,
 			engine.Gone, "two", &weirv1.Exit{Code: 2, Message: "two"},
 		},
-		"it had too little memory": {
+		"out of memory": {
 			"status: {phase: Failed, containerStatuses: [{name: task, state: {terminated: {exitCode: 137, reason: OOMKilled}}}]}", engine.Gone,
 			"it exceeded its memory limit; raise resources.memory",
 			&weirv1.Exit{Code: 137, OutOfMemory: true, Message: "it exceeded its memory limit; raise resources.memory"},
 		},
-		"its machine had no room any more": {
+		"evicted": {
 			"status: {phase: Failed, reason: Evicted, message: 'The node was low on resource: memory.', containerStatuses: [{name: task, state: {terminated: {exitCode: 137}}}]}",
 			engine.Gone, "Evicted: The node was low on resource: memory.", &weirv1.Exit{WithNode: true, Message: "Evicted: The node was low on resource: memory."},
 		},
-		"somebody deletes it": {
+		"deleted": {
 			"{metadata: {deletionTimestamp: '2026-01-01T00:00:00Z'}, status: {phase: Failed, containerStatuses: [{name: task, state: {terminated: {exitCode: 143, reason: Error}}}]}}",
 			engine.Gone, deleted, &weirv1.Exit{WithNode: true, Message: deleted},
 		},
-		"somebody more important came": {
+		"preempted": {
 			"status: {phase: Failed, conditions: [{type: DisruptionTarget, status: 'True', reason: PreemptionByScheduler, message: 'preempted'}]}",
 			engine.Gone, "PreemptionByScheduler: preempted", &weirv1.Exit{WithNode: true, Message: "PreemptionByScheduler: preempted"},
 		},
@@ -74,6 +74,6 @@ func TestWhatPodsSay(t *testing.T) {
 		})
 	}
 	if gone := podOf(t, "status: {phase: Running}").vanished(); gone.State != engine.Gone || !gone.Exit.GetWithNode() {
-		t.Errorf("a pod that somebody has deleted is %+v", gone)
+		t.Errorf("a deleted pod is reported as %+v", gone)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// object is a part of what the API server takes.
+// object is an untyped Kubernetes object, or a part of one.
 type object = map[string]any
 
 // taskContainer is the name of the container in which a task runs.
@@ -16,17 +16,17 @@ const taskContainer = "task"
 // programContainer is the name of the init container that copies Weir's binary into pods with another image.
 const programContainer = "weir-program"
 
-// template is what pods have that Weir does not decide.
+// template is the user's pod template, split into the parts that are merged separately.
 type template struct {
 	labels, annotations object
 	spec                object
 	container           object
-	others              []any  // containers beside that of the task
+	others              []any  // sidecar containers
 	program             object // overrides for programContainer
 	init                []any  // all other init containers
 }
 
-// parseTemplate reads a Pod. Its container with the name of taskContainer, or else the first one, is that of the task.
+// parseTemplate parses a Pod. The container named taskContainer, or else the first one, runs the task.
 func parseTemplate(text []byte) (template, error) {
 	var pod object
 	if err := yaml.Unmarshal(text, &pod); err != nil {
@@ -64,7 +64,7 @@ func parseTemplate(text []byte) (template, error) {
 	return t, nil
 }
 
-// section returns the values below a name, an empty object if there are none.
+// section returns the named child object, or an empty object if there is none.
 func section(in object, name string) object {
 	if values, ok := in[name].(object); ok {
 		return values
@@ -77,7 +77,7 @@ func list(in object, name string) []any {
 	return values
 }
 
-// over returns the values of both; those of the upper one win, and objects are joined in the same way.
+// merge merges two objects recursively. The values of upper take precedence.
 func over(upper, lower object) object {
 	joined := make(object, len(upper)+len(lower))
 	for name, value := range lower {
@@ -94,7 +94,7 @@ func over(upper, lower object) object {
 	return joined
 }
 
-// with returns a list and more, without changing it.
+// concat returns a new list with the elements of items and more.
 func with(items []any, more ...any) []any {
 	return append(append(make([]any, 0, len(items)+len(more)), items...), more...)
 }

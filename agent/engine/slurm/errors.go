@@ -41,7 +41,7 @@ var transient = []string{
 // policyViolation is the message of ESLURM_ACCOUNTING_POLICY, which Slurm returns for every limit.
 const policyViolation = "Job violates accounting/QOS policy"
 
-// passes reports whether a submission that failed with this result of explain should be retried.
+// isTransient reports whether a submission that failed with this result of explain should be retried.
 func passes(message string) bool {
 	lines := strings.Split(message, lineSeparator)
 	last := lines[len(lines)-1]

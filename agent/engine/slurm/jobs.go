@@ -15,13 +15,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// job is what squeue says of one.
+// job is one line of squeue's output.
 type job struct {
 	id, state, reason, machines string
 	tasks                       []string
 }
 
-// ended reports whether a job will never run again.
+// hasEnded reports whether the job is in a terminal state.
 func (j job) ended() bool {
 	switch j.state {
 	case "PENDING", "RUNNING", "SUSPENDED", "COMPLETING", "CONFIGURING", "RESIZING", "SIGNALING", "STAGE_OUT", "STOPPED", "REQUEUED", "REQUEUE_HOLD", "REQUEUE_FED", "SPECIAL_EXIT", "RESV_DEL_HOLD":
@@ -30,10 +30,10 @@ func (j job) ended() bool {
 	return true
 }
 
-// listFormat asks for id, state, reason, machines and comment.
+// listFormat selects the id, state, reason, node list and comment.
 const listFormat = "%i|%T|%r|%N|%k"
 
-// jobs returns the jobs of this node that Slurm knows: those that have ended for some minutes, usually five.
+// listJobs returns this node's jobs. Slurm lists finished jobs for a few minutes, usually five.
 func (e *Engine) jobs(ctx context.Context) ([]job, error) {
 	printed, err := e.run(ctx, "", "squeue", "--noheader", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--format="+listFormat)
 	if err != nil {
@@ -55,7 +55,8 @@ func parseJobs(printed, node string) (jobs []job) {
 	return jobs
 }
 
-// A comment names the node and the tasks of a job: "weir NODE RUN/STEP/TRY ps.1:0-1 worker.1:0-3,5", where 1 is the incarnation.
+// commentPrefix starts a job's comment, which lists its node and tasks: "weir NODE RUN/STEP/ATTEMPT ps.1:0-1
+// worker.1:0-3,5", where 1 is the incarnation.
 const commentMark = "weir"
 
 func comment(node string, taskIDs []string) string {
@@ -69,7 +70,7 @@ func comment(node string, taskIDs []string) string {
 		parts := strings.Split(id, "/") // run, step, attempt, role, index, incarnation
 		index, err := strconv.Atoi(parts[max(0, len(parts)-2)])
 		if len(parts) != 6 || err != nil {
-			continue // the cluster makes no such ids
+			continue // the leader never generates such an id
 		}
 		gang = strings.Join(parts[:3], "/")
 		groups = append(groups, group{parts[3] + "." + parts[5], index})
@@ -96,7 +97,7 @@ func comment(node string, taskIDs []string) string {
 	return strings.Join(words, " ")
 }
 
-// maxTasks bounds what a comment may claim: people can write them, too.
+// maxTasks bounds the tasks in a parsed comment, since users can write comments too.
 const maxTasks = 1 << 16
 
 func parseComment(text string) (node string, taskIDs []string) {
@@ -128,18 +129,19 @@ func parseComment(text string) (node string, taskIDs []string) {
 	return words[1], taskIDs
 }
 
-// watchEvery is the time between two looks at the list of jobs: controllers are shared by thousands of people. After a look that took long it
-// is watchShare times as long as that.
+// watchInterval is the time between polls of the job list; a controller may serve thousands of users. After a slow
+// poll, the delay is watchFactor times the poll's duration.
 const (
 	watchEvery = 2 * time.Second
 	watchShare = 20
-	// maxIdlePause bounds the polling interval, which doubles while no job is pending or running. A submission resets it.
+	// maxIdleInterval bounds the polling interval, which doubles while no job is pending or running. A submission
+	// resets it.
 	maxIdlePause = 10 * time.Minute
 )
 
-// Watch tells of all tasks of the node that Slurm knows, until ctx ends or Slurm does not answer.
+// Watch implements engine.Engine by polling squeue.
 func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
-	details := make(map[string]*weirv1.Exit) // of ended jobs, by id
+	details := make(map[string]*weirv1.Exit) // exits of finished jobs, by job id
 	pause := watchEvery
 	for {
 		e.mu.Lock()
@@ -185,7 +187,7 @@ func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 	}
 }
 
-// drop forgets what was noted of jobs that Slurm has forgotten.
+// prune drops the state of the jobs that Slurm no longer lists.
 func (e *Engine) drop(known map[string]bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -193,7 +195,7 @@ func (e *Engine) drop(known map[string]bool) {
 	maps.DeleteFunc(e.keys, func(id string, _ []byte) bool { return !known[id] })
 }
 
-// seenOf says of every task of a job what is known of the job.
+// taskInfos returns the state of each task of a job, which is the state of the job.
 func seenOf(j job, exit *weirv1.Exit) []engine.Seen {
 	seen := engine.Seen{Machine: j.machines}
 	switch {

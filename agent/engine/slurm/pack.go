@@ -7,9 +7,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// size is what a task needs of a machine.
+// size is the resource request of a task or unit.
 type size struct {
-	millis    uint64 // thousandths of a processor
+	millis    uint64 // thousandths of a CPU
 	mebibytes uint64
 	gpus      uint64
 }
@@ -31,14 +31,16 @@ func (s size) holds(o size) bool {
 	return s.millis >= o.millis && s.mebibytes >= o.mebibytes && s.gpus >= o.gpus
 }
 
-// cpus are whole processors: Slurm gives no parts of them.
+// cpus returns the CPU request rounded up, since Slurm allocates only whole CPUs.
 func (s size) cpus() uint64 { return max((s.millis+999)/1000, 1) }
 
-// pack puts the tasks of a gang into units of equal size, since a job has such alone: so that a small task does not take what the largest one
-// needs. It returns the indices of the tasks in each unit, and the size of the units.
+// pack bin-packs the tasks of a gang into units, each of which becomes one Slurm task. Slurm tasks of a job are all the
+// same size, so without packing a small task would occupy as much as the largest. It returns the task indexes of each
+// unit, and the common size.
 //
-// A unit is as large as it has to be for the largest task, in whole processors, and may have the memory that belongs to these on a machine of this
-// size. Where there are devices, all units have some: so there are only as many as tasks with devices need, and the other tasks are spread over them.
+// A unit is filled up to the largest task's request, rounded up to whole CPUs, and up to those CPUs' share of the
+// machine's memory. If any task needs GPUs, every unit gets some, so only tasks with GPUs open new units, and the
+// others are spread over them.
 func pack(tasks []size, machine size) (units [][]int, each size) {
 	var largest size
 	for _, t := range tasks {

@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// waitReasons explain what Slurm says of jobs that wait. All others stand for themselves.
+// waitReasons explains the common reason codes of pending jobs. Other codes are shown without an explanation.
 var waitReasons = map[string]string{
 	"Resources":              "the nodes that it needs are in use",
 	"Priority":               "higher-priority jobs are ahead of it",
@@ -35,7 +35,7 @@ var waitReasons = map[string]string{
 	"InvalidQOS":             "its QOS is invalid; choose another with --qos",
 }
 
-// waiting says why a job has no machines.
+// waitReason explains why a job is pending.
 func waiting(j job) string {
 	reason, _, _ := strings.Cut(j.reason, ",")
 	text := "pending as Slurm job " + j.id
@@ -53,13 +53,13 @@ func waiting(j job) string {
 	return text
 }
 
-// Codes with which a shell says that it could not start a program.
+// The exit codes of a shell that could not start a program.
 const (
 	codeNotExecutable = 126
 	codeNotFound      = 127
 )
 
-// exitOf says how a job has ended, for tasks that could not say so themselves.
+// exitOf derives an exit from the state of a finished job, for tasks that stored no final status.
 func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	exit := &weirv1.Exit{}
 	text := "Slurm job " + j.id
@@ -96,7 +96,7 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	return exit
 }
 
-// exitCode asks for the code of an ended job; 0 if nobody knows it any more.
+// exitCode returns the exit code of a finished job, or 0 if it is unknown.
 func (e *Engine) exitCode(ctx context.Context, id string) int32 {
 	printed, err := e.run(ctx, "", "scontrol", "--oneliner", "show", "job", id)
 	if err != nil {
@@ -105,7 +105,7 @@ func (e *Engine) exitCode(ctx context.Context, id string) int32 {
 	for field := range strings.FieldsSeq(printed) {
 		if value, ok := strings.CutPrefix(field, "ExitCode="); ok {
 			code, _, _ := strings.Cut(value, ":")
-			number, _ := strconv.ParseInt(code, 10, 32) // 0 if it is none
+			number, _ := strconv.ParseInt(code, 10, 32) // 0 if it is invalid
 			return int32(number)
 		}
 	}

@@ -11,20 +11,20 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// machine is what sinfo says of one.
+// machine is one line of sinfo's output.
 type machine struct {
 	name, partition, state string
 	isDefault              bool
 	cpus                   uint32
-	// mebibytes is 0 where Slurm does not know the memory, and jobs need not ask for it.
+	// mebibytes is 0 if Slurm does not know the node's memory, in which case jobs need not request it.
 	mebibytes uint64
 	gpus      uint32
 }
 
-// roomFormat asks for name, partition, processors, memory, state and devices.
+// sinfoFormat selects the name, partition, CPUs, memory, state and generic resources.
 const roomFormat = "%N|%P|%c|%m|%T|%G"
 
-// unknownMemory is what Slurm says of machines whose memory nobody has told it.
+// unknownMemory is the memory that Slurm reports for a node on which it is not configured.
 const unknownMemory = 1
 
 func parseMachines(printed string) (machines []machine) {
@@ -47,7 +47,7 @@ func parseMachines(printed string) (machines []machine) {
 	return machines
 }
 
-// gpusOf counts those in a list of devices such as "gpu:a100:4(S:0-1),gpu:1,license:3".
+// gpusOf counts the GPUs in a GRES list such as "gpu:a100:4(S:0-1),gpu:1,license:3".
 func gpusOf(devices string) (count uint32) {
 	for device := range strings.SplitSeq(devices, ",") {
 		device, _, _ = strings.Cut(device, "(")
@@ -59,7 +59,7 @@ func gpusOf(devices string) (count uint32) {
 	return count
 }
 
-// works reports whether a machine takes jobs, now or when others have ended.
+// isUsable reports whether a machine accepts jobs, whether or not it is busy.
 func (m machine) works() bool {
 	switch m.state {
 	case "down", "drained", "draining", "drng", "drain", "fail", "failing", "error", "unknown", "inval", "future", "maint":
@@ -68,7 +68,8 @@ func (m machine) works() bool {
 	return true
 }
 
-// ofPartition returns the machines of a partition, or of a list of them; without a name, those of the default one.
+// inPartition returns the machines in a comma-separated list of partitions, or in the default partition if the list is
+// empty.
 func ofPartition(machines []machine, partition string) (found []machine) {
 	wanted := strings.Split(partition, ",")
 	known := make(map[string]bool)
@@ -85,13 +86,13 @@ func ofPartition(machines []machine, partition string) (found []machine) {
 	return found
 }
 
-// runnerMebibytes is what `weir task run` needs beside its tasks.
+// runnerMebibytes is the memory that `weir task run` needs in addition to its tasks.
 const runnerMebibytes = 128
 
-// unlimited is the memory of a machine of which Slurm does not know it.
+// unlimited is the memory, in bytes, that is assumed if Slurm does not know it.
 const unlimited = 1 << 50
 
-// Room returns what all machines of the partition have that work, used or not, within the limit of this agent.
+// Capacity returns the resources of the partition's usable machines, busy or not, within Config.Limit.
 func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
 	printed, err := e.run(ctx, "", "sinfo", "--noheader", "--Node", "--format="+roomFormat)
 	if err != nil {

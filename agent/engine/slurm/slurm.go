@@ -1,10 +1,11 @@
 // Package slurm runs a node's tasks as jobs of a Slurm cluster, as an unprivileged user.
 //
-// A gang is one job, so Slurm gives room to all of its tasks or to none. Jobs have tasks of equal size, and those of a gang differ: small ones
-// therefore share a unit, see pack. One step of the job starts `weir task run` in every unit. The comment of a job says which tasks it has: so
-// the next agent finds them again, and nothing else has to remember them.
+// A gang is one job, so Slurm allocates resources to all of its tasks or to none. Slurm tasks are equal in size and
+// Weir's are not, so small tasks share a unit; see pack. One job step starts `weir task run` in every unit. A job's
+// comment lists its tasks, so the next agent needs no other state to find them.
 //
-// Start with New. Slurm is asked by its own programs (sbatch, squeue, scancel, sinfo), which stay the same where its interfaces change.
+// Start with New. The package runs Slurm's commands (sbatch, squeue, scancel, sinfo, scontrol), which are more stable
+// than its APIs.
 package slurm
 
 import (
@@ -23,42 +24,43 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Config says what is asked of Slurm. The zero value of a field leaves it to Slurm.
+// Config specifies how jobs are submitted. An empty field leaves the choice to Slurm.
 type Config struct {
-	// Node is the one of the cluster that stands for Slurm. Jobs of others are left alone.
+	// Node is the name of the Weir node that represents Slurm. Jobs of other nodes are ignored.
 	Node string
-	// Program is where the machines of Slurm have Weir.
+	// Program is the path of the Weir binary on Slurm's machines.
 	Program string
-	// Partition, Account and QOS are those of all jobs.
+	// Partition, Account and QOS apply to all jobs.
 	Partition, Account, QOS string
 	// Options are added to every sbatch, such as "--time=2-0".
 	Options []string
-	// Store has the letters by which tasks get successors in their place. Default: a successor gets a job of its own.
+	// Store carries the messages that start a replacement task inside an existing job. Default: each replacement is a
+	// new job.
 	Store blob.Store
-	// Limit bounds what all jobs have together.
+	// Limit bounds the total resources of all jobs.
 	Limit *weirv1.Resources
-	// Logger takes what people should know of jobs. Default: none.
+	// Logger receives the engine's log. Default: none.
 	Logger *slog.Logger
 }
 
-// Engine implements the interface of that name.
+// Engine implements engine.Engine for Slurm.
 type Engine struct {
 	cfg Config
-	// run calls a program of Slurm.
+	// run runs a Slurm command. Tests replace it.
 	run func(ctx context.Context, input, name string, arguments ...string) (string, error)
 
 	mu sync.Mutex // guards the fields below
-	// removed are tasks that shall end, by job.
+	// removed is the set of tasks that must stop, by job id.
 	removed map[string]map[string]bool
-	// machine is the largest one, as Room has seen it last.
+	// machine is the size of the largest machine, as of the last call to Capacity.
 	machine size
-	// keys are those of the letters of running jobs, by job.
+	// keys caches the message keys of running jobs, by job id.
 	keys map[string][]byte
-	// news is closed when the list of jobs is worth a look.
+	// refresh is closed and replaced to make Watch poll immediately.
 	news chan struct{}
 }
 
-// New returns an engine if the programs of Slurm are there.
+// New returns an engine. It fails if Slurm's commands are not on the PATH.
 func New(cfg Config) (*Engine, error) {
 	if cfg.Node == "" || cfg.Program == "" {
 		return nil, errors.New("slurm: the node name and the path of the task executable are required")
@@ -68,7 +70,7 @@ func New(cfg Config) (*Engine, error) {
 			return nil, fmt.Errorf("slurm: %s not found on this machine; start the agent on a login node", program)
 		}
 	}
-	cfg.Node = strings.Map(func(c rune) rune { // a word in comments and scripts
+	cfg.Node = strings.Map(func(c rune) rune { // it must be a single word in comments and scripts
 		if strings.ContainsRune("-_.", c) || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
 			return c
 		}
@@ -88,10 +90,10 @@ func New(cfg Config) (*Engine, error) {
 // Name returns "slurm".
 func (*Engine) Name() string { return "slurm" }
 
-// callWithin is how long a program of Slurm may take: a controller that is busy answers late.
+// commandTimeout bounds a Slurm command. A busy controller responds slowly.
 const callWithin = time.Minute
 
-// call runs a program of Slurm, and returns what it prints. An error has its own words.
+// runCommand runs a Slurm command and returns its standard output. An error includes the command's message.
 func call(ctx context.Context, input, name string, arguments ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callWithin)
 	defer cancel()
@@ -110,7 +112,7 @@ func call(ctx context.Context, input, name string, arguments ...string) (string,
 	return "", fmt.Errorf("%s: %s", name, explain(said.String(), err))
 }
 
-// Remove ends tasks. A job ends when none of its tasks is wished.
+// Remove stops tasks. A job is canceled once all of its tasks have been removed.
 func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	jobs, err := e.jobs(ctx)
 	if err != nil {
@@ -121,7 +123,7 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 		wanted[id] = true
 	}
 	var cancelled []string
-	stopped := make(map[string]job) // tasks of jobs that go on
+	stopped := make(map[string]job) // tasks whose jobs keep running
 	e.mu.Lock()
 	for _, job := range jobs {
 		removed := e.removed[job.id]
@@ -158,7 +160,7 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	return errors.Join(err, cancelErr)
 }
 
-// look makes Watch ask Slurm at once.
+// triggerPoll makes Watch poll Slurm immediately.
 func (e *Engine) look() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

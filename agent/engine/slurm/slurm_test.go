@@ -26,10 +26,10 @@ func TestTasksShareUnits(t *testing.T) {
 		units int
 		each  size
 	}{
-		{"small ones share a processor", []size{small, small, small, small}, 1, size{1000, 1024, 0}},
-		{"what is small goes beside each other into units of the largest", []size{{2000, 4000, 0}, {1000, 1000, 0}, {1000, 1000, 0}}, 2, size{2000, 4000, 0}},
-		{"no unit has a device for nobody", []size{worker, worker, {2000, 1000, 0}, {2000, 1000, 0}}, 2, size{6000, 9000, 1}},
-		{"one alone", []size{{1500, 10, 0}}, 1, size{1500, 10, 0}},
+		{"small tasks share a CPU", []size{small, small, small, small}, 1, size{1000, 1024, 0}},
+		{"small tasks are packed up to the largest task's size", []size{{2000, 4000, 0}, {1000, 1000, 0}, {1000, 1000, 0}}, 2, size{2000, 4000, 0}},
+		{"no unit has an unused GPU", []size{worker, worker, {2000, 1000, 0}, {2000, 1000, 0}}, 2, size{6000, 9000, 1}},
+		{"single task", []size{{1500, 10, 0}}, 1, size{1500, 10, 0}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if units, each := pack(test.tasks, size{millis: 16000, mebibytes: 32000}); len(units) != test.units || each != test.each {
@@ -163,14 +163,14 @@ func TestRefusalsAreToldFromTroubleThatPasses(t *testing.T) {
 	} {
 		reason := explain(said, errors.New("exit status 1"))
 		if strings.Contains(reason, "sbatch") || strings.Contains(reason, "\n") || passes(reason) == refused {
-			t.Errorf("%q became %q, which passes: %v", said, reason, passes(reason))
+			t.Errorf("explain(%q) = %q, isTransient = %v", said, reason, passes(reason))
 		}
 	}
 }
 
-// controller plays the programs of Slurm.
+// fakeSlurm simulates Slurm's commands.
 type controller struct {
-	// jobs are lines of squeue without the id, and scripts what jobs run, by id.
+	// jobs has the squeue line, without the id, and scripts has the batch script of each job id.
 	jobs    map[string]string
 	scripts map[string]string
 	calls   []string
@@ -216,7 +216,7 @@ func TestSuccessorsTakeThePlacesInTheirJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &controller{jobs: make(map[string]string), scripts: make(map[string]string)}
-	open := func() *Engine { // as every agent does
+	open := func() *Engine { // a new engine, as after an agent restart
 		return &Engine{
 			cfg: Config{Node: "hpc", Program: "/opt/weir", Store: store, Logger: slog.New(slog.DiscardHandler)},
 			run: c.run, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), news: make(chan struct{}),
@@ -241,25 +241,25 @@ func TestSuccessorsTakeThePlacesInTheirJob(t *testing.T) {
 	}
 	letters := e.lettersOf(t.Context(), job{id: "1"})
 	if _, order, err := letters.Box("R/train/1/worker/1/1").Look(t.Context()); err != nil || string(order) != `{"task":"R/train/1/worker/1/2"}` {
-		t.Errorf("the place of the lost worker goes to %s, %v", order, err)
+		t.Errorf("the lost worker's replacement = %s, %v", order, err)
 	}
-	// One that has given its place back has none for a successor.
+	// A released slot cannot be reused.
 	if _, err := letters.Box("R/train/1/worker/0/1").Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	submit(e, "R/train/1/worker/0/2")
 	if len(c.jobs) != 2 || !strings.HasSuffix(c.jobs["1"], "worker.1:0 worker.2:1") || !strings.HasSuffix(c.jobs["2"], "worker.2:0") {
-		t.Errorf("after a place was given back the jobs are %v", c.jobs)
+		t.Errorf("jobs after a slot was released = %v", c.jobs)
 	}
 
 	c.calls = nil
 	if err := e.Remove(t.Context(), "R/train/1/worker/1/2", "R/train/1/worker/0/2"); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"scancel 2"}; !slices.Equal(c.calls, want) { // the first has another task
+	if want := []string{"scancel 2"}; !slices.Equal(c.calls, want) { // job 1 still has another task
 		t.Errorf("calls %q, want %q", c.calls, want)
 	}
 	if stop, _, err := letters.Box("R/train/1/worker/1/2").Look(t.Context()); err != nil || !stop {
-		t.Errorf("the task beside others shall go on, %v", err)
+		t.Errorf("the removed task of a running job got no stop message: %v", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 )
 
-// Submit asks for a job with room for all tasks of a gang.
+// Submit submits one job for all tasks of a gang, unless they can replace tasks of a running job.
 func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 	jobs, err := e.jobs(ctx)
 	if err != nil {
@@ -22,7 +22,7 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 			known[id] = true
 		}
 	}
-	// The answer to an earlier try may have been lost.
+	// An earlier attempt may have succeeded although its response was lost.
 	tasks := slices.DeleteFunc(slices.Clone(gang.Tasks), func(task engine.Task) bool { return known[task.Spec.GetTaskId()] })
 	if len(tasks) > 0 && e.cfg.Store != nil {
 		if tasks, err = e.succeed(ctx, jobs, tasks); err != nil {
@@ -57,18 +57,18 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 		}
 		return fmt.Errorf("was %w by Slurm: %s", engine.ErrRefused, strings.TrimPrefix(err.Error(), "sbatch: "))
 	}
-	id, _, _ := strings.Cut(strings.TrimSpace(printed), ";") // a cluster may follow
+	id, _, _ := strings.Cut(strings.TrimSpace(printed), ";") // a cluster name may follow
 	e.cfg.Logger.Info("submitted to Slurm", "job", id, "name", gang.Name, "tasks", len(ids), "units", len(units))
 	e.look()
 	return nil
 }
 
-// arguments are those of sbatch.
+// sbatchArguments returns the arguments of sbatch for a job with the given units.
 func (e *Engine) arguments(name, comment string, units int, each size) []string {
 	arguments := []string{
 		"--parsable", "--job-name=" + name, "--comment=" + comment,
 		fmt.Sprintf("--ntasks=%d", units), fmt.Sprintf("--cpus-per-task=%d", each.cpus()),
-		"--no-requeue", // a try that follows gets new tasks from the cluster
+		"--no-requeue", // the leader restarts lost tasks under new ids
 		"--output=/dev/null", "--chdir=/", "--export=ALL",
 	}
 	if each.mebibytes > 0 {
@@ -85,14 +85,14 @@ func (e *Engine) arguments(name, comment string, units int, each size) []string 
 	return append(arguments, e.cfg.Options...)
 }
 
-// perCPU is the memory for each processor of a unit: Slurm knows no other way to give every task of a job the same.
+// memoryPerCPU returns a unit's memory per CPU in MiB. Slurm has no option for memory per task.
 func perCPU(each size) uint64 {
 	cpus := each.cpus()
 	return (each.mebibytes + runnerMebibytes + cpus - 1) / cpus
 }
 
-// script is what the first machine of a job runs. It starts one step with all units. Each reads the orders of all, and follows its own. A unit
-// fails only if nobody is left there who could say what became of its tasks: then all of the gang begins again.
+// script returns the batch script, which starts one step with all units. Each unit reads all orders and runs its own. A
+// unit fails only if it cannot report the status of its tasks, and then the whole gang is killed and restarted.
 func (e *Engine) script(orders [][][]byte, each size) (string, error) {
 	packed, err := engine.Pack(orders)
 	if err != nil {
@@ -116,5 +116,5 @@ func (e *Engine) script(orders [][][]byte, each size) (string, error) {
 `, key, step, run, quote(e.cfg.Program), end, packed, end), nil
 }
 
-// quote makes one word for a shell.
+// quote quotes a word for the shell.
 func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

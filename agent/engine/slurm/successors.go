@@ -13,15 +13,17 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// A job keeps its machines while one of its tasks lives. So the successors of lost tasks go where those were, and wait in no queue.
+// A job keeps its machines while any of its tasks runs, so replacements reuse the slots of lost tasks instead of
+// queueing (EN3).
 
-// keyMark stands before the key of the job's letters in its script. Slurm shows that to nobody but its owner, who finds the key there again.
+// keyPrefix precedes the message key in a job's script. Slurm shows the script only to its owner, so the next agent can
+// recover the key from it.
 const keyMark = "WEIR_LETTERS_KEY="
 
-// letterBox names the letters of a job.
+// mailboxName returns the name under which a job's messages are stored.
 func letterBox(node, job string) string { return node + "-" + job }
 
-// lettersOf returns those of a running job, or nil if it has none.
+// messagesOf returns the message channel of a running job, or nil if it has none.
 func (e *Engine) lettersOf(ctx context.Context, j job) *engine.Letters {
 	if e.cfg.Store == nil {
 		return nil
@@ -44,12 +46,12 @@ func (e *Engine) lettersOf(ctx context.Context, j job) *engine.Letters {
 	}
 	letters, err := engine.OpenLetters(e.cfg.Store, letterBox(e.cfg.Node, j.id), key)
 	if err != nil {
-		return nil // somebody has written into the script
+		return nil // the script has been modified
 	}
 	return letters
 }
 
-// keyOf finds the key in the script of a job.
+// keyOf extracts the message key from a job's script.
 func keyOf(script string) []byte {
 	_, rest, _ := strings.Cut(script, keyMark)
 	word, _, _ := strings.Cut(rest, "\n")
@@ -60,7 +62,7 @@ func keyOf(script string) []byte {
 	return key
 }
 
-// predecessor returns the id of the task that had the place before, or "".
+// predecessor returns the id of the task's previous incarnation, or "".
 func predecessor(taskID string) string {
 	place := strings.LastIndexByte(taskID, '/')
 	incarnation, err := strconv.Atoi(taskID[place+1:])
@@ -70,7 +72,8 @@ func predecessor(taskID string) string {
 	return fmt.Sprintf("%s/%d", taskID[:max(place, 0)], incarnation-1)
 }
 
-// succeed gives the tasks of a gang the places of their predecessors, if one running job has all of these. It returns the tasks that need a job.
+// replaceInJob assigns tasks to the slots of their predecessors, if one running job has all of those. It returns the
+// tasks that still need a job.
 func (e *Engine) succeed(ctx context.Context, jobs []job, tasks []engine.Task) (left []engine.Task, err error) {
 	before := make(map[string]engine.Task) // by the id of the predecessor
 	for _, task := range tasks {
@@ -93,7 +96,7 @@ func (e *Engine) succeed(ctx context.Context, jobs []job, tasks []engine.Task) (
 	if letters == nil {
 		return tasks, nil
 	}
-	// The job has to be known by its new tasks before one of them begins.
+	// The comment must list the new tasks before any of them starts.
 	if err := e.rename(ctx, &j, before); err != nil {
 		return nil, err
 	}
@@ -113,7 +116,7 @@ func (e *Engine) succeed(ctx context.Context, jobs []job, tasks []engine.Task) (
 	return left, err
 }
 
-// rename puts other tasks in the place of some that the comment of a job names.
+// updateComment replaces task ids in a job's comment. others maps each old id to its replacement.
 func (e *Engine) rename(ctx context.Context, j *job, others map[string]engine.Task) error {
 	tasks := slices.Clone(j.tasks)
 	for i, id := range tasks {

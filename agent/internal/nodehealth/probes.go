@@ -95,7 +95,8 @@ func DiskError(dir string, err error) error {
 	return fmt.Errorf("cannot write to %s: %w", dir, err)
 }
 
-// Executable returns a probe function that fails if a program is missing or not executable. what names its purpose.
+// Executable returns a probe function that fails if a program is missing or not executable. description names the
+// program in the error.
 func Executable(what, program string) func(recovering bool) error {
 	return func(bool) error {
 		if _, err := exec.LookPath(program); err != nil {

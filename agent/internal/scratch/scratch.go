@@ -33,7 +33,7 @@ type Task struct {
 	Kill func()
 }
 
-// Tracker knows the scratch space of the running tasks of a node. The zero value is ready for concurrent use.
+// Tracker tracks the scratch space of a node's running tasks. The zero value is ready for concurrent use.
 type Tracker struct {
 	mu    sync.Mutex // guards tasks and their mutable fields
 	tasks map[*tracked]bool
@@ -43,7 +43,7 @@ type tracked struct {
 	Task
 	// shared is set once another task has had the same home, which then no longer counts toward the limit.
 	shared bool
-	// reason says why the task was killed.
+	// reason is why the task was killed.
 	reason string
 }
 

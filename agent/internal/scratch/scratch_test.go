@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 )
 
-// filled returns a new directory with a file named data. Random bytes defeat file system compression.
+// dirWithData returns a new directory with a file named data. Random bytes defeat file system compression.
 func filled(t *testing.T, mebibytes int) string {
 	t.Helper()
 	dir, content := t.TempDir(), make([]byte, mebibytes<<20)

@@ -1,5 +1,5 @@
 // Package apiserver is a minimal Kubernetes API client: JSON objects over HTTP, and lists kept current by watches. It
-// knows no kinds of objects: whoever asks has types of his own for the fields that he reads.
+// defines no resource types; callers declare structs with the fields that they read.
 //
 // Start with Open.
 package apiserver
@@ -18,31 +18,31 @@ import (
 	"time"
 )
 
-// Client asks one API server in the name of one user. Its methods may be called from several goroutines at once.
+// Client calls one API server as one user. Its methods are safe for concurrent use.
 type Client struct {
-	// Namespace is that of the kubeconfig's context, or of the pod in which this program runs.
+	// Namespace is the namespace of the kubeconfig's context, or of the pod in which this program runs.
 	Namespace string
 
-	server string // https://host:port, and a path if there is one
+	server string // https://host:port, with an optional path
 	http   *http.Client
 	user   *credentials
 }
 
-// Refusal is an answer other than success.
+// StatusError is an error response of the API server.
 type Refusal struct {
-	// Code is that of HTTP.
+	// Code is the HTTP status code.
 	Code int `json:"code"`
-	// Reason is one word for programs, such as "AlreadyExists".
+	// Reason is a machine-readable cause, such as "AlreadyExists".
 	Reason string `json:"reason"`
-	// Message is for people.
+	// Message is a human-readable description.
 	Message string `json:"message"`
 
-	after time.Duration // to wait before another try, if the server says so
+	after time.Duration // from the Retry-After header, or 0
 }
 
 func (r *Refusal) Error() string { return r.Message }
 
-// Refused reports whether an error is an answer with one of these codes.
+// HasStatus reports whether err is an error response with one of the given HTTP status codes.
 func Refused(err error, codes ...int) bool {
 	var refusal *Refusal
 	if !errors.As(err, &refusal) {
@@ -56,7 +56,7 @@ func Refused(err error, codes ...int) bool {
 	return false
 }
 
-// The ways to change an object.
+// Content types of request bodies.
 const (
 	merge = "application/strategic-merge-patch+json"
 	apply = "application/apply-patch+yaml"
@@ -68,23 +68,23 @@ func (c *Client) Get(ctx context.Context, path string, query url.Values, into an
 	return c.do(ctx, http.MethodGet, path, query, "", nil, into)
 }
 
-// Create makes an object in the list at a path. into may be nil.
+// Create creates an object in the collection at path. into may be nil.
 func (c *Client) Create(ctx context.Context, path string, object, into any) error {
 	return c.do(ctx, http.MethodPost, path, url.Values{"fieldValidation": {"Strict"}}, plain, object, into)
 }
 
-// Merge changes the fields of an object that are given. Lists whose items have names are merged too.
+// Merge updates the given fields of an object with a strategic merge patch.
 func (c *Client) Merge(ctx context.Context, path string, fields, into any) error {
 	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, merge, fields, into)
 }
 
-// Apply makes an object as it is given, or changes the one that is there to it. Unknown fields are refused.
+// Apply creates or updates an object with a forced server-side apply. Unknown fields are rejected.
 func (c *Client) Apply(ctx context.Context, path, manager string, object, into any) error {
 	query := url.Values{"fieldManager": {manager}, "force": {"true"}, "fieldValidation": {"Strict"}}
 	return c.do(ctx, http.MethodPatch, path, query, apply, object, into)
 }
 
-// Delete ends an object. options may be nil. One that is not there is no error.
+// Delete deletes an object. options may be nil. A missing object is not an error.
 func (c *Client) Delete(ctx context.Context, path string, options any) error {
 	err := c.do(ctx, http.MethodDelete, path, nil, plain, options, nil)
 	if Refused(err, http.StatusNotFound) {
@@ -96,7 +96,8 @@ func (c *Client) Delete(ctx context.Context, path string, options any) error {
 const (
 	// requestTimeout bounds every request but a watch.
 	requestTimeout = 30 * time.Second
-	// busyTries is how often a request is sent to a server that is too busy for it, and busyPause the time between, unless it says another.
+	// A throttled request is sent up to throttledAttempts times, throttledDelay apart unless the server sends
+	// Retry-After.
 	busyTries, busyPause = 5, time.Second
 	maxAnswerBytes       = 256 << 20
 )
@@ -144,7 +145,8 @@ func (c *Client) once(ctx context.Context, method, path string, query url.Values
 	return nil
 }
 
-// send returns a successful answer, whose body the caller closes. If the user is not known, his credentials are made anew, once.
+// send returns a successful response, whose body the caller closes. After a 401 it reloads the credentials and retries
+// once.
 func (c *Client) send(ctx context.Context, method, path string, query url.Values, kind string, body []byte) (*http.Response, error) {
 	address := c.server + path
 	if len(query) > 0 {
@@ -178,9 +180,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	}
 }
 
-// read makes an error of an answer.
+// readError converts an error response to a StatusError.
 func read(answer *http.Response) *Refusal {
-	content, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<20)) // part of it may say enough
+	content, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<20)) // a partial body is good enough
 	refusal := new(Refusal)
 	if err := json.Unmarshal(content, refusal); err != nil || refusal.Message == "" {
 		refusal.Message = fmt.Sprintf("the Kubernetes API server returned %s: %s", answer.Status, bytes.TrimSpace(content))

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// userSettings say who asks, in one of several ways.
+// userSettings is a user entry of a kubeconfig.
 type userSettings struct {
 	Certificate     string  `yaml:"client-certificate"`
 	CertificateText string  `yaml:"client-certificate-data"`
@@ -30,7 +30,7 @@ type userSettings struct {
 	Plugin          *plugin `yaml:"exec"`
 }
 
-// plugin is a program that knows who asks, such as those of cloud providers.
+// execPlugin is a credential plugin, such as those of cloud providers.
 type plugin struct {
 	Version   string   `yaml:"apiVersion"`
 	Command   string   `yaml:"command"`
@@ -42,7 +42,8 @@ type plugin struct {
 	Hint string `yaml:"installHint"`
 }
 
-// either returns what a file holds, or what a kubeconfig has in place of one.
+// inlineOrFile returns the base64-decoded inline data if there is any, or else the contents of the file at path, if
+// set.
 func either(encoded, path string) ([]byte, error) {
 	if encoded != "" {
 		return base64.StdEncoding.DecodeString(encoded)
@@ -53,17 +54,17 @@ func either(encoded, path string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// rereadAfter is how long the content of a file counts: whoever gives out credentials replaces them now and then.
+// rereadAfter is how long credentials from files are cached, since they are rotated periodically.
 const rereadAfter = time.Minute
 
-// credentials prove who asks. They are read again when they are old.
+// credentials caches a user's token and client certificate, and reloads them when they expire.
 type credentials struct {
 	settings userSettings
 
 	mu    sync.Mutex // guards the fields below
 	token string
 	pair  *tls.Certificate
-	until time.Time // when they have to be read again
+	until time.Time // when the cache expires
 }
 
 func (s userSettings) credentials() (*credentials, error) {
@@ -73,7 +74,7 @@ func (s userSettings) credentials() (*credentials, error) {
 	return &credentials{settings: s}, nil
 }
 
-// authorize puts into a request who asks.
+// authorize sets the Authorization header of a request.
 func (c *credentials) authorize(ctx context.Context, request *http.Request) error {
 	token, _, err := c.current(ctx)
 	if err != nil {
@@ -88,13 +89,13 @@ func (c *credentials) authorize(ctx context.Context, request *http.Request) erro
 	return nil
 }
 
-// certificate is asked for each new connection.
+// certificate returns the client certificate for a TLS handshake.
 func (c *credentials) certificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	_, pair, err := c.current(request.Context())
 	return cmp.Or(pair, new(tls.Certificate)), err
 }
 
-// renew forgets what was read, and reports whether reading again can help.
+// invalidate clears the cache, and reports whether reloading may yield new credentials.
 func (c *credentials) renew() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +140,7 @@ func (c *credentials) current(ctx context.Context) (token string, pair *tls.Cert
 	return token, pair, nil
 }
 
-// ask runs the program. Its answer counts until it expires, and for ever if it does not say when.
+// run executes the plugin. Credentials without an expiration time are valid for a year.
 func (p *plugin) ask(ctx context.Context) (token string, certificate, key []byte, until time.Time, err error) {
 	fail := func(err error) (string, []byte, []byte, time.Time, error) {
 		return "", nil, nil, time.Time{}, fmt.Errorf("%s: %w", p.Command, err)

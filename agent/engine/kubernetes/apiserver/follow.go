@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// pageSize is how many objects are asked for at once.
+	// pageSize is the number of objects per list request.
 	pageSize = 500
-	// watchTime is how long the server keeps a watch; then the next one goes on.
+	// watchTimeout is how long the server keeps one watch open. The next watch resumes where it ended.
 	watchTime = 5 * time.Minute
-	// gatherTime is how long a change waits for others, so that the change of a thousand pods is no thousand lists.
+	// debounceDelay coalesces changes, so that a thousand changed pods do not cause a thousand updates.
 	gatherTime = 50 * time.Millisecond
-	// Pause before another try, doubled after each failure.
+	// The retry backoff doubles after each failure.
 	firstPause, maxPause = 100 * time.Millisecond, 10 * time.Second
 )
 
-// Follow keeps a list of objects current until ctx ends, through all breaks. tell gets them by uid, at once and after changes, and must not change
-// the map.
+// ListAndWatch keeps a list of objects current until ctx is canceled, and reconnects after errors. It calls update with
+// the objects by uid, after the first list and after changes. update must not modify the map.
 func Follow[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, tell func(map[string]T)) {
 	f := &follower[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
 	var following sync.WaitGroup
@@ -52,7 +52,7 @@ type follower[T any] struct {
 	client  *Client
 	path    string
 	query   url.Values
-	changed chan struct{} // holds a value while a change has not been told
+	changed chan struct{} // signaled when there is an unreported change
 
 	mu      sync.Mutex // guards objects
 	objects map[string]T
@@ -64,7 +64,7 @@ func (f *follower[T]) snapshot() map[string]T {
 	return maps.Clone(f.objects)
 }
 
-// change lets the objects be others, and wakes whoever tells of them.
+// change modifies the objects under the lock and signals the change.
 func (f *follower[T]) change(by func()) {
 	f.mu.Lock()
 	by()
@@ -75,7 +75,7 @@ func (f *follower[T]) change(by func()) {
 	}
 }
 
-// run lists and watches, again and again.
+// run lists and watches in a loop until ctx is canceled.
 func (f *follower[T]) run(ctx context.Context, logger *slog.Logger) {
 	pause, said := firstPause, false
 	version := ""
@@ -93,7 +93,7 @@ func (f *follower[T]) run(ctx context.Context, logger *slog.Logger) {
 			said = true
 			logger.Warn("cannot list or watch Kubernetes objects", "path", f.path, "error", err)
 		}
-		select { // after a success too: a server that is starting may end each watch at once
+		select { // wait after a success too: a starting server may close each watch immediately
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
@@ -103,7 +103,7 @@ func (f *follower[T]) run(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// metadata is what all objects have.
+// metadata has the fields that all objects and lists share.
 type metadata struct {
 	Metadata struct {
 		UID      string `json:"uid"`
@@ -112,7 +112,7 @@ type metadata struct {
 	} `json:"metadata"`
 }
 
-// list reads all objects, and returns the version from which a watch goes on.
+// list reads all objects, and returns the resource version from which to watch.
 func (f *follower[T]) list(ctx context.Context) (version string, err error) {
 	objects := make(map[string]T)
 	query := maps.Clone(f.query)
@@ -153,8 +153,8 @@ func decode[T any](encoded json.RawMessage) (about metadata, object T, err error
 	return about, object, err
 }
 
-// watch takes changes until the server ends it, and returns the version from which the next one goes on: none if the server does not remember it
-// any more.
+// watch applies events until the server closes the watch. It returns the resource version from which to resume, or ""
+// if the objects must be listed again.
 func (f *follower[T]) watch(ctx context.Context, version string) (next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, watchTime+requestTimeout)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// opened returns a client of a server in this process.
+// newTestClient returns a client of an in-process server.
 func opened(t *testing.T, handler http.Handler, user string) *Client {
 	t.Helper()
 	server := httptest.NewServer(handler)
@@ -46,10 +46,10 @@ func TestFollowGoesOnAfterBreaks(t *testing.T) {
 				fmt.Fprintf(w, `{"metadata": {"resourceVersion": "5", "continue": "more"}, "items": [%s]}`, item("1", "1"))
 			case 2:
 				if r.URL.Query().Get("continue") != "more" {
-					t.Errorf("the second page was asked by %s", r.URL)
+					t.Errorf("the second page was requested with %s", r.URL)
 				}
 				fmt.Fprintf(w, `{"metadata": {"resourceVersion": "5"}, "items": [%s]}`, item("2", "2"))
-			default: // what happened while nobody watched
+			default: // the state after the events that the watch missed
 				fmt.Fprintf(w, `{"metadata": {"resourceVersion": "9"}, "items": [%s, %s]}`, item("3", "7"), item("4", "8"))
 			}
 			return
@@ -59,12 +59,12 @@ func TestFollowGoesOnAfterBreaks(t *testing.T) {
 			fmt.Fprintf(w, `{"type": "DELETED", "object": %s}{"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "6"}}}`, item("1", "6"))
 		case 2:
 			if version != "6" {
-				t.Errorf("the watch goes on from %s", version)
+				t.Errorf("the watch resumes from version %s", version)
 			}
 			fmt.Fprint(w, `{"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}}`)
 		default:
 			if version != "9" {
-				t.Errorf("the watch goes on from %s", version)
+				t.Errorf("the watch resumes from version %s", version)
 			}
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
@@ -104,7 +104,7 @@ func TestCredentialsAreReadAgain(t *testing.T) {
 	write("stolen")
 	valid = "third"
 	if err := client.Get(t.Context(), "/", nil, nil); !Refused(err, http.StatusUnauthorized) || err.Error() != "Unauthorized" {
-		t.Errorf("a wrong token gives %v", err)
+		t.Errorf("Get with a wrong token: got %v, want 401", err)
 	}
 }
 

@@ -18,10 +18,10 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// podFolder has what Kubernetes gives each pod that may ask its API server.
+// serviceAccountDir is where Kubernetes mounts a pod's service account credentials.
 const podFolder = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-// kubeconfig is the file by which kubectl finds clusters.
+// kubeconfig is kubectl's configuration file.
 type kubeconfig struct {
 	Current  string                   `yaml:"current-context"`
 	Contexts []named[contextOf]       `yaml:"contexts"`
@@ -51,8 +51,9 @@ type clusterSettings struct {
 	Proxy         string `yaml:"proxy-url"`
 }
 
-// Open finds a cluster as kubectl does: by the file that is named, or those in KUBECONFIG, else by what a pod has, else by ~/.kube/config.
-// context names one of the file; empty for its current one.
+// Open returns a client that is configured from the first of these that is available: the file at path, the files in
+// KUBECONFIG, the pod's service account, and ~/.kube/config. context selects a kubeconfig context; if it is empty, the
+// current one is used.
 func Open(path, context string) (*Client, error) {
 	paths := filepath.SplitList(cmp.Or(path, os.Getenv("KUBECONFIG")))
 	if len(paths) == 0 {
@@ -80,7 +81,7 @@ func Open(path, context string) (*Client, error) {
 	return config.open(context)
 }
 
-// add reads a file. What an earlier one says stays.
+// add merges a file into k. Entries from earlier files take precedence.
 func (k *kubeconfig) add(path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -108,7 +109,7 @@ func (k *kubeconfig) add(path string) error {
 	return nil
 }
 
-// absolute lets paths begin at the folder of the file that names them.
+// resolvePaths resolves relative paths against dir, the directory of the kubeconfig.
 func absolute(folder string, paths ...*string) {
 	for _, path := range paths {
 		if *path != "" && !filepath.IsAbs(*path) {
@@ -143,7 +144,7 @@ func (k *kubeconfig) open(context string) (*Client, error) {
 	return newClient(cluster.Cluster, user.User, cmp.Or(chosen.Context.Namespace, "default"))
 }
 
-// inPod uses the account of the pod in which this program runs.
+// inPod returns a client that uses the service account of the pod in which this program runs.
 func inPod() (*Client, error) {
 	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
@@ -182,7 +183,7 @@ func newClient(cluster clusterSettings, settings userSettings, namespace string)
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: secured, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 		DialContext: (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 15 * time.Second}).DialContext, IdleConnTimeout: 90 * time.Second,
-		// A watch is silent for long: only this tells that nobody is there any more.
+		// A watch can be idle for long, so only pings detect a dead connection.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second},
 	}
 	if cluster.Proxy != "" {
