@@ -145,35 +145,35 @@ type Agent struct {
 	coordinators Coordinators
 	connected    atomic.Bool // a leader has responded on the current stream
 
-	dispatcher *dispatcher // nil if tasks run on this machine
+	dispatcher *Dispatcher // nil if tasks run on this machine
 
 	// Run sets these if Config.Serving is set.
-	keeper  Keeper
-	gateway *gateway
-	routes  *routes
+	detacher Detacher
+	gateway  *Supervisor
+	routes   *Routes
 
-	tasksEnded sync.WaitGroup
+	supervisors sync.WaitGroup
 	// drained is closed at shutdown, once all tasks have exited and only their exits remain to be reported.
-	leaving chan struct{}
+	drained chan struct{}
 	// reportPending is signaled when there is something to send to the leader.
-	news chan struct{}
+	reportPending chan struct{}
 
 	mu sync.Mutex // guards the fields below and the mutable ones of every task
 	// tasks holds the running tasks, and exited ones until the leader has recorded their exit.
 	tasks map[string]*task
 	// desired is the set of task ids in the leader's latest desired state.
-	wished map[string]bool
+	desired map[string]bool
 	// unreported is the set of tasks whose current status has not been sent on this stream.
-	untold map[string]bool
+	unreported map[string]bool
 	// These are used with an engine: its current capacity, the capacity last reported, why each task is queued, and the
 	// tasks whose wait reason has not been sent on this stream.
-	room, toldRoom *engine.Room
-	reasons        map[string]string
-	waiting        map[string]bool
+	engineCapacity, reportedCapacity *engine.Capacity
+	waitReasons                      map[string]string
+	unreportedWaits                  map[string]bool
 	// fileReplies are unsent replies to the leader's file queries on this stream.
-	seen []*weirv1.FilesSeen
+	fileReplies []*weirv1.FilesSeen
 	// diagnostics are unsent results of the leader's diagnostic requests.
-	examined []*weirv1.ExaminationAnswer
+	diagnostics []*weirv1.ExaminationAnswer
 	// healthUnreported is set if the latest probe result has not been sent on this stream.
 	healthUnreported bool
 	// load is the gateway's latest load report, or nil if it has been sent.
@@ -182,7 +182,7 @@ type Agent struct {
 	// place the replacement tasks on this node.
 	closing bool
 	// goodbyeSent is set once the shutdown has been announced on this stream.
-	goodbye bool
+	goodbyeSent bool
 }
 
 // New returns an agent that writes its tasks' output to store. Nothing is started before Run.
@@ -191,7 +191,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 		return nil, err
 	}
 	if cfg.Engine == nil {
-		offer(cfg.Resources, cfg.Devices)
+		SetCapacity(cfg.Resources, cfg.Devices)
 	}
 	cfg.TaskLogLevel, cfg.TaskLogFormat = cmp.Or(cfg.TaskLogLevel, "info"), cmp.Or(cfg.TaskLogFormat, "text")
 	logger := cfg.Logger
@@ -199,26 +199,26 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 		logger = slog.New(slog.DiscardHandler)
 	}
 	taskPorts := cfg.ServePorts
-	if _, ok := launcher.(Keeper); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
+	if _, ok := launcher.(Detacher); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
 		taskPorts.First++ // the first port is the gateway's
 	}
-	ports, err := newPorts(taskPorts, cfg.Cache, canListen(cfg.Host))
+	ports, err := newPortTable(taskPorts, cfg.Cache, canListen(cfg.Host))
 	if err != nil {
 		logger.Warn("cannot read saved ports; deployments may get different ports", "error", err)
 	}
 	a := &Agent{
 		runner: runner{
-			devices: newDevices(cfg.Devices),
+			devices: NewAllocator(cfg.Devices),
 			cfg:     cfg, addresses: func() []string { return coordinators.Addresses() }, authority: cfg.Keys.Authority,
-			store: store, launcher: launcher, logger: logger, ports: ports, records: telemetry.NewTasks(),
+			store: store, launcher: launcher, logger: logger, ports: ports, telemetry: telemetry.NewTasks(),
 		},
-		coordinators: coordinators,
-		leaving:      make(chan struct{}),
-		news:         make(chan struct{}, 1),
-		tasks:        make(map[string]*task),
-		untold:       make(map[string]bool),
-		reasons:      make(map[string]string),
-		waiting:      make(map[string]bool),
+		coordinators:    coordinators,
+		drained:         make(chan struct{}),
+		reportPending:   make(chan struct{}, 1),
+		tasks:           make(map[string]*task),
+		unreported:      make(map[string]bool),
+		waitReasons:     make(map[string]string),
+		unreportedWaits: make(map[string]bool),
 	}
 	a.health = nodehealth.NewMonitor(a.healthChanged)
 	if cfg.Engine != nil {
@@ -234,7 +234,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 
 // finalReportTimeout bounds how long a stopping agent tries to report the last exits. Without those reports, the leader
 // notices the shutdown only when the node's lease expires.
-const farewellTimeout = time.Second
+const finalReportTimeout = time.Second
 
 // Run keeps the node registered until ctx is canceled. It then stops the tasks that do not outlive the agent, and
 // returns when they have exited. It may be called once.
@@ -254,43 +254,43 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer remove()
 	a.cfg.Directory = directory
 	a.cfg.Faults.At(fault.AgentStarted, fault.Whenever)
-	a.copies = &copies{
-		folder: filepath.Join(cmp.Or(a.cfg.Cache, directory), "files"), maxBytes: int64(a.cfg.CacheBytes), objects: cas.In(a.store),
+	a.copies = &Cache{
+		Dir: filepath.Join(cmp.Or(a.cfg.Cache, directory), "files"), MaxBytes: int64(a.cfg.CacheBytes), Objects: cas.In(a.store),
 	}
 
 	if err := a.awaitDisk(ctx, func() (err error) {
-		a.users, err = openUsers(a.cfg.UserIDs, directory)
+		a.users, err = openUserPool(a.cfg.UserIDs, directory)
 		return err
 	}); err != nil {
 		return fmt.Errorf("agent: %w", err)
 	}
-	a.users.warn(a.logger)
+	a.users.checkInterpreter(a.logger)
 	a.isolateRuns()
-	defer a.keepParent()() // runs after all tasks have exited
+	defer a.startForkServer()() // runs after all tasks have exited
 
-	endCompany, err := a.openCompany()
+	stopServing, err := a.startServing()
 	if err != nil {
 		return fmt.Errorf("agent: %w", err)
 	}
 	defer a.serving.close() // runs after all tasks have exited
-	defer endCompany()
+	defer stopServing()
 	defer a.watchHealth()()
 
 	// The stream outlives ctx, because it must carry the exits of the tasks that the shutdown stops.
 	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
 	defer disconnect()
 	var connection sync.WaitGroup
-	connection.Go(func() { a.keepConnected(connected) })
+	connection.Go(func() { a.maintainStream(connected) })
 
 	<-ctx.Done()
 	if a.cfg.EndsAll { // drain the gateway while the serving processes are still running
-		endCompany()
+		stopServing()
 	}
-	a.endAll()
-	a.tasksEnded.Wait()
+	a.stopTasks()
+	a.supervisors.Wait()
 
-	close(a.leaving)
-	timeout := time.AfterFunc(farewellTimeout, disconnect)
+	close(a.drained)
+	timeout := time.AfterFunc(finalReportTimeout, disconnect)
 	defer timeout.Stop()
 	connection.Wait()
 	return nil
@@ -305,47 +305,47 @@ func openDirectory(path string) (directory string, remove func(), err error) {
 	if path, err = filepath.Abs(path); err != nil { // commands have other working directories
 		return "", nil, err
 	}
-	killStrays(path)
-	return path, func() {}, emptyDirectory(path)
+	KillStrays(path)
+	return path, func() {}, Clear(path)
 }
 
 // stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others, and prevents new
 // ones from starting.
-func (a *Agent) endAll() {
+func (a *Agent) stopTasks() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closing = true
-	wake(a.news)
-	for _, id := range a.staying() {
-		a.tasks[id].end(errStays)
+	Notify(a.reportPending)
+	for _, id := range a.survivors() {
+		a.tasks[id].cancel(ErrDetach)
 	}
 	for _, t := range a.tasks {
-		t.end(errAgentEnds)
+		t.cancel(errAgentStopped)
 	}
 }
 
 // reconcile applies the leader's desired state. Tasks start and stop asynchronously.
-func (a *Agent) follow(order *weirv1.NodeOrder) {
+func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closing {
 		return
 	}
 	if !order.GetOnlyChanges() {
-		a.wished = make(map[string]bool, len(order.GetTasks()))
+		a.desired = make(map[string]bool, len(order.GetTasks()))
 	}
 	for _, id := range order.GetUnwished() {
-		delete(a.wished, id)
+		delete(a.desired, id)
 	}
 	for _, spec := range order.GetTasks() {
 		id := spec.GetTaskId()
-		a.wished[id] = true
+		a.desired[id] = true
 		// A known id is never restarted, even if its process has exited: a replacement has a new id.
 		if a.tasks[id] == nil {
-			a.begin(spec)
+			a.startTask(spec)
 		}
 	}
-	a.jobs.follow(order, func(id string) bool { return a.tasks[id] != nil })
+	a.jobs.Apply(order, func(id string) bool { return a.tasks[id] != nil })
 	for _, size := range order.GetSizes() {
 		a.resize(size)
 	}
@@ -355,29 +355,29 @@ func (a *Agent) follow(order *weirv1.NodeOrder) {
 		}
 	}
 	for id, t := range a.tasks {
-		if a.wished[id] {
+		if a.desired[id] {
 			continue
 		}
-		t.end(errNotWished)
+		t.cancel(ErrUnwanted)
 		if t.confirmed {
 			delete(a.tasks, id)
-			a.jobs.forget(id)
+			a.jobs.Forget(id)
 			if a.dispatcher != nil {
-				a.dispatcher.forget(id)
+				a.dispatcher.Forget(id)
 			}
 		}
 	}
 }
 
 // setStatus records a task's new status and queues it for the leader.
-func (a *Agent) tell(t *task, status *weirv1.TaskStatus) {
+func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	status.Saved = t.saved
 	t.status = status
 	t.ended = status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
-	a.untold[status.GetTaskId()] = true
-	wake(a.news)
+	a.unreported[status.GetTaskId()] = true
+	Notify(a.reportPending)
 }
 
 // hello returns the first report of a new stream. It registers the node and includes all state that the leader may have
@@ -385,9 +385,9 @@ func (a *Agent) tell(t *task, status *weirv1.TaskStatus) {
 func (a *Agent) hello() *weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	clear(a.untold)
-	a.seen, a.examined = nil, nil
-	a.goodbye = a.closing && len(a.staying()) == 0 // otherwise a goodbye must still list the tasks that keep running
+	clear(a.unreported)
+	a.fileReplies, a.diagnostics = nil, nil
+	a.goodbyeSent = a.closing && len(a.survivors()) == 0 // otherwise a goodbye must still list the tasks that keep running
 	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, Resizes: a.serving != nil, Node: &weirv1.Node{
 		Name:     a.cfg.Node,
 		Host:     a.cfg.Host,
@@ -401,10 +401,10 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	}}
 	hello.Fault, a.healthUnreported = a.nodeFault(), false
 	if a.gateway != nil {
-		hello.Gateway = a.gateway.listen
+		hello.Gateway = a.gateway.address
 	}
 	if a.dispatcher != nil {
-		a.introduceEngine(hello)
+		a.addEngineInfo(hello)
 	}
 	labels := map[string]string{slurm.JobsLabel: "yes", edition.DiskLimitsLabel: "yes"}
 	maps.Copy(labels, hello.Node.Labels)
@@ -421,7 +421,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 
 // takeReports returns the queued reports and marks them as sent. Health and the goodbye precede task statuses, so that
 // the leader does not place a replacement task on this node (NH1).
-func (a *Agent) takeUntold() []*weirv1.NodeReport {
+func (a *Agent) takeReports() []*weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var reports []*weirv1.NodeReport
@@ -429,29 +429,29 @@ func (a *Agent) takeUntold() []*weirv1.NodeReport {
 		a.healthUnreported = false
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Health{Health: &weirv1.NodeHealth{Fault: a.nodeFault()}}})
 	}
-	if a.closing && !a.goodbye {
-		a.goodbye = true
+	if a.closing && !a.goodbyeSent {
+		a.goodbyeSent = true
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Goodbye{
-			Goodbye: &weirv1.NodeGoodbye{Staying: slices.Sorted(slices.Values(a.staying()))},
+			Goodbye: &weirv1.NodeGoodbye{Staying: slices.Sorted(slices.Values(a.survivors()))},
 		}})
 	}
-	for _, id := range slices.Sorted(maps.Keys(a.untold)) {
+	for _, id := range slices.Sorted(maps.Keys(a.unreported)) {
 		if t := a.tasks[id]; t != nil {
 			reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: t.status}})
 		}
 	}
-	clear(a.untold)
-	for _, id := range slices.Sorted(maps.Keys(a.waiting)) {
-		waits := &weirv1.TaskWaits{TaskId: id, Reason: a.reasons[id]}
+	clear(a.unreported)
+	for _, id := range slices.Sorted(maps.Keys(a.unreportedWaits)) {
+		waits := &weirv1.TaskWaits{TaskId: id, Reason: a.waitReasons[id]}
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Waits{Waits: waits}})
 	}
-	clear(a.waiting)
-	for _, seen := range a.seen {
+	clear(a.unreportedWaits)
+	for _, seen := range a.fileReplies {
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_FilesSeen{FilesSeen: seen}})
 	}
-	for _, answer := range a.examined {
-		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Examined{Examined: answer}})
+	for _, response := range a.diagnostics {
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Examined{Examined: response}})
 	}
-	a.seen, a.examined = nil, nil
+	a.fileReplies, a.diagnostics = nil, nil
 	return reports
 }

@@ -38,14 +38,14 @@ func TestMain(m *testing.M) {
 			fmt.Fprintln(os.Stderr, "bye")
 			os.Exit(0)
 		case "hog":
-			hoard := bytes.Repeat([]byte{1}, 64<<20)
+			ballast := bytes.Repeat([]byte{1}, 64<<20)
 			sleepUntilTerminated()
-			runtime.KeepAlive(hoard)
+			runtime.KeepAlive(ballast)
 			os.Exit(0)
 		}
 	}
 	if len(os.Args) == 6 && os.Args[1] == "gateway" {
-		if err := playGateway(os.Args[3], os.Args[5]); err != nil {
+		if err := runFakeGateway(os.Args[3], os.Args[5]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -61,12 +61,12 @@ func sleepUntilTerminated() {
 }
 
 // startAgent runs an agent with real processes. stop shuts it down and waits; the test's cleanup does so too.
-func start(t *testing.T, change func(*Config)) (l *leader, store *memory, stop func()) {
+func startAgent(t *testing.T, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
-	return startWith(t, Processes{}, change)
+	return startAgentWith(t, Processes{}, change)
 }
 
-func startWith(t *testing.T, launcher Launcher, change func(*Config)) (l *leader, store *memory, stop func()) {
+func startAgentWith(t *testing.T, launcher Launcher, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
 	cfg := Config{
 		Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30},
@@ -77,7 +77,7 @@ func startWith(t *testing.T, launcher Launcher, change func(*Config)) (l *leader
 	if change != nil {
 		change(&cfg)
 	}
-	l, store = newLeader(), newMemory()
+	l, store = newFakeLeader(), newFakeStore()
 	a, err := New(cfg, l, store, launcher)
 	if err != nil {
 		t.Fatal(err)
@@ -95,18 +95,18 @@ func startWith(t *testing.T, launcher Launcher, change func(*Config)) (l *leader
 	return l, store, stop
 }
 
-func cmd(id string, arguments ...string) *weirv1.TaskSpec {
+func commandTask(id string, arguments ...string) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_COMMAND, Operator: "command", Command: arguments}
 }
 
-func TestCommandLeavesOutputsAndLog(t *testing.T) {
-	l, store, _ := start(t, nil)
+func TestCommandProducesOutputsAndLog(t *testing.T) {
+	l, store, _ := startAgent(t, nil)
 	s, hello := l.accept(t)
 	if hello.GetNode().GetName() != "n1" || hello.GetNode().GetCapacity().GetCpuMillis() != 2000 || len(hello.GetTasks()) != 0 {
 		t.Errorf("hello = %v", hello)
 	}
 	const id = "r/show/1/command/0/1"
-	spec := cmd(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
+	spec := commandTask(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
 	spec.Directory = t.TempDir()
 	spec.Environment = map[string]string{"COLOUR": "red"}
 	s.order(t, nil, spec)
@@ -117,7 +117,7 @@ func TestCommandLeavesOutputsAndLog(t *testing.T) {
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" || exit.GetOutputs()["s"] != `"x"` {
 		t.Errorf("exit = %v", exit)
 	}
-	log := store.texts(id) // the log is complete once the exit is reported
+	log := store.logLines(id) // the log is complete once the exit is reported
 	for _, line := range []string{"stdout: out", "stderr: err", "stdout: COLOUR=red", "stdout: HOME=/h", "stdout: WEIR_RUN_ID=r", "stdout: WEIR_STEP=show", "stdout: PYTHONUNBUFFERED=1", "stdout: " + spec.Directory} {
 		if !slices.Contains(log, line) {
 			t.Errorf("the log lacks %q:\n%s", line, strings.Join(log, "\n"))
@@ -131,14 +131,14 @@ func TestCommandLeavesOutputsAndLog(t *testing.T) {
 }
 
 func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
-	l, store, _ := start(t, nil)
+	l, store, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/train/1/worker/0/1"
 	s.order(t, nil, &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_WORKER, Token: "t", Fault: "version=3"})
 	if exit := s.exit(t, id); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
-	log := store.texts(id)
+	log := store.logLines(id)
 	for _, variable := range []string{
 		"WEIR_COORDINATORS=127.0.0.1:1,127.0.0.1:2", "WEIR_TASK_ID=" + id, "WEIR_TASK_TOKEN=t", "WEIR_STORAGE=file:///srv", "WEIR_HOST=127.0.0.1",
 		"WEIR_FAULT=version=3", "WEIR_PORT=0", "WEIR_LOG_LEVEL=info", "WEIR_CPU=portable", "WEIR_PYTHON=python3.12", "CREDENTIAL=x",
@@ -152,12 +152,12 @@ func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
 	}
 }
 
-func TestExitIsToldInFull(t *testing.T) {
+func TestExitDetailsAreReported(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, _, _ := start(t, nil)
+	l, _, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	tests := []struct {
 		name    string
@@ -175,7 +175,7 @@ func TestExitIsToldInFull(t *testing.T) {
 	for i, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			id := fmt.Sprintf("r/step/%d/command/0/1", i+1)
-			spec := cmd(id, test.command...)
+			spec := commandTask(id, test.command...)
 			if test.want.GetOutOfMemory() {
 				spec.Resources = &weirv1.Resources{MemoryBytes: 16 << 20}
 			}
@@ -194,20 +194,20 @@ func TestExitIsToldInFull(t *testing.T) {
 }
 
 // pipeWatcher detects whether any process still has its FIFO open for writing.
-type witness struct {
+type pipeWatcher struct {
 	path string
 	// opened is closed after the first write, and closed once the last writer has exited.
-	opened, gone chan struct{}
+	opened, closed chan struct{}
 }
 
-func newWitness(t *testing.T) *witness {
+func newPipeWatcher(t *testing.T) *pipeWatcher {
 	t.Helper()
-	w := &witness{path: filepath.Join(t.TempDir(), "pipe"), opened: make(chan struct{}), gone: make(chan struct{})}
+	w := &pipeWatcher{path: filepath.Join(t.TempDir(), "pipe"), opened: make(chan struct{}), closed: make(chan struct{})}
 	if err := syscall.Mkfifo(w.path, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		defer close(w.gone)
+		defer close(w.closed)
 		file, err := os.Open(w.path)
 		if err != nil {
 			t.Error(err)
@@ -223,7 +223,7 @@ func newWitness(t *testing.T) *witness {
 	return w
 }
 
-func happens(t *testing.T, event <-chan struct{}, what string) {
+func awaitClosed(t *testing.T, event <-chan struct{}, what string) {
 	t.Helper()
 	select {
 	case <-event:
@@ -232,33 +232,33 @@ func happens(t *testing.T, event <-chan struct{}, what string) {
 	}
 }
 
-func TestNothingOutlivesItsTask(t *testing.T) {
-	l, _, stop := start(t, nil)
+func TestChildProcessesAreKilledWithTheirTask(t *testing.T) {
+	l, _, stop := startAgent(t, nil)
 	s, _ := l.accept(t)
 	// This child would outlive its parent.
 	const child = `sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; `
 
-	w := newWitness(t)
-	s.order(t, nil, cmd("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
+	w := newPipeWatcher(t)
+	s.order(t, nil, commandTask("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
 	if exit := s.exit(t, "r/a/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
-	happens(t, w.gone, "the child of an exited command is still running")
+	awaitClosed(t, w.closed, "the child of an exited command is still running")
 
-	w = newWitness(t)
-	s.order(t, nil, cmd("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
-	happens(t, w.opened, "the command did not start")
+	w = newPipeWatcher(t)
+	s.order(t, nil, commandTask("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	awaitClosed(t, w.opened, "the command did not start")
 	s.order(t, nil)
 	if exit := s.exit(t, "r/b/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetExit().GetSignal() != "SIGTERM" {
 		t.Errorf("exit of a task that is no longer desired = %v", exit)
 	}
-	happens(t, w.gone, "the child of a stopped command is still running")
+	awaitClosed(t, w.closed, "the child of a stopped command is still running")
 
-	w = newWitness(t)
-	s.order(t, nil, cmd("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
-	happens(t, w.opened, "the command did not start")
+	w = newPipeWatcher(t)
+	s.order(t, nil, commandTask("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	awaitClosed(t, w.opened, "the command did not start")
 	stop()
-	happens(t, w.gone, "the child of a command outlives the agent")
+	awaitClosed(t, w.closed, "the child of a command outlives the agent")
 	exit := s.exit(t, "r/c/1/command/0/1")
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !strings.Contains(exit.GetExit().GetMessage(), "agent") {
 		t.Errorf("exit at agent shutdown = %v", exit)
@@ -266,30 +266,30 @@ func TestNothingOutlivesItsTask(t *testing.T) {
 }
 
 // A leader that received the exit first would place the task on this node again.
-func TestGoodbyeComesBeforeTheExits(t *testing.T) {
-	l, _, stop := start(t, nil)
+func TestShutdownIsReportedBeforeExits(t *testing.T) {
+	l, _, stop := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/show/1/command/0/1"
-	s.order(t, nil, cmd(id, "sleep", "1000"))
+	s.order(t, nil, commandTask(id, "sleep", "1000"))
 	s.status(t)
 	stop()
-	for said := false; !said; {
+	for gotGoodbye := false; !gotGoodbye; {
 		r := s.report(t)
 		if r.GetStatus() != nil {
 			t.Fatalf("before the goodbye: %v", r)
 		}
-		said = r.GetGoodbye() != nil
+		gotGoodbye = r.GetGoodbye() != nil
 	}
 	if exit := s.exit(t, id); !exit.GetExit().GetWithNode() {
 		t.Errorf("exit = %v", exit)
 	}
 }
 
-func TestTasksLiveOnWithoutLeader(t *testing.T) {
-	l, _, _ := start(t, nil)
+func TestTasksKeepRunningWithoutLeader(t *testing.T) {
+	l, _, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	ps := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}
-	show := cmd("r/show/1/command/0/1", "sleep", "1000")
+	show := commandTask("r/show/1/command/0/1", "sleep", "1000")
 	s.order(t, nil, ps, show)
 	pid := map[string]uint32{}
 	for range 2 {
@@ -328,7 +328,7 @@ func TestTasksLiveOnWithoutLeader(t *testing.T) {
 	}
 }
 
-func TestConfigNamesWhatIsWrong(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	good := Config{Node: "n", Host: "h", Resources: &weirv1.Resources{CpuMillis: 1, MemoryBytes: 1}}
 	tests := []struct {
 		change func(*Config)

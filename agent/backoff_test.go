@@ -13,14 +13,14 @@ import (
 
 func TestRejectedSubmissionsBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &dispatcher{engine: new(lender), logger: slog.New(slog.DiscardHandler), waits: func(string, string) {}}
+		d := &Dispatcher{engine: new(fakeEngine), logger: slog.New(slog.DiscardHandler), onWait: func(string, string) {}}
 		gang := []*charge{{spec: &weirv1.TaskSpec{TaskId: "r/train/1/worker/0/1"}}}
 		var pauses []int
 		for attempt := range 8 {
 			if attempt == 2 {
 				gang = append(gang, &charge{spec: &weirv1.TaskSpec{TaskId: "r/train/1/worker/1/1"}})
 			}
-			d.submitted(t.Context(), gang, errors.New("QOSMaxSubmitJobPerUserLimit"))
+			d.finishSubmit(t.Context(), gang, errors.New("QOSMaxSubmitJobPerUserLimit"))
 			if first, last := gang[0].due, gang[len(gang)-1].due; !first.Equal(last) {
 				t.Fatalf("the tasks of one gang are due at %v and %v", first, last)
 			}

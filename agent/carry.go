@@ -13,30 +13,30 @@ import (
 // After a process exits, its pipe is drained completely, however slow the destination is. If another process keeps the
 // pipe open, each read waits at most drainReadTimeout, and at most maxDrainBytes are read.
 const (
-	lastOutputPause = 200 * time.Millisecond
-	lastOutputBytes = 4 << 20
+	drainReadTimeout = 200 * time.Millisecond
+	maxDrainBytes    = 4 << 20
 )
 
 // pipeTo returns the write end of a pipe whose contents are copied to a writer. The caller closes it once the child
 // process has inherited it. wait must be called after the process exits, and returns after the last write.
-func carry(to io.Writer) (end *os.File, wait func(), err error) {
+func pipeTo(to io.Writer) (end *os.File, wait func(), err error) {
 	from, end, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
-	return end, carryFrom(from, to), nil
+	return end, copyFrom(from, to), nil
 }
 
 // copyFrom is like pipeTo for a file that is already open. wait closes the file.
-func carryFrom(from *os.File, to io.Writer) (wait func()) {
+func copyFrom(from *os.File, to io.Writer) (wait func()) {
 	var ended atomic.Bool
-	var carrying sync.WaitGroup
-	carrying.Go(func() {
+	var copying sync.WaitGroup
+	copying.Go(func() {
 		buffer := make([]byte, 32<<10)
-		for left := lastOutputBytes; left > 0; {
+		for left := maxDrainBytes; left > 0; {
 			last := ended.Load()
 			if last {
-				_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // pipes and terminals support deadlines
+				_ = from.SetReadDeadline(time.Now().Add(drainReadTimeout)) // pipes and terminals support deadlines
 			}
 			n, err := from.Read(buffer)
 			if n > 0 {
@@ -52,8 +52,8 @@ func carryFrom(from *os.File, to io.Writer) (wait func()) {
 	})
 	return func() {
 		ended.Store(true)
-		_ = from.SetReadDeadline(time.Now().Add(lastOutputPause)) // pipes and terminals support deadlines
-		carrying.Wait()
+		_ = from.SetReadDeadline(time.Now().Add(drainReadTimeout)) // pipes and terminals support deadlines
+		copying.Wait()
 		closeAll(from)
 	}
 }
@@ -80,9 +80,9 @@ func (f *outputFile) Write(p []byte) (int, error) {
 	if f.stuck.Load() {
 		return 0, os.ErrDeadlineExceeded
 	}
-	piece := slices.Clone(p) // the write may outlast this call
+	chunk := slices.Clone(p) // the write may outlast this call
 	err := f.await(func() error {
-		_, err := f.file.Write(piece)
+		_, err := f.file.Write(chunk)
 		return err
 	})
 	if err != nil {
@@ -110,7 +110,7 @@ func (f *outputFile) await(call func() error) error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(outputDelay):
+	case <-time.After(OutputDelay):
 		f.stuck.Store(true)
 		return os.ErrDeadlineExceeded
 	}

@@ -15,54 +15,54 @@ import (
 // startServing locks the serving directory, adopts the processes that earlier agents left running, and starts
 // supervising the gateway. stop ends the supervision. It leaves the gateway running unless Config.StopServingOnExit is
 // set.
-func (a *Agent) openCompany() (end func(), err error) {
-	keeper, ok := a.launcher.(Keeper)
+func (a *Agent) startServing() (stop func(), err error) {
+	detacher, ok := a.launcher.(Detacher)
 	if a.cfg.Serving == "" || !ok {
 		return func() {}, nil
 	}
-	if a.serving, err = openServing(a.cfg.Serving); err != nil {
+	if a.serving, err = openServingDir(a.cfg.Serving); err != nil {
 		return nil, err
 	}
-	a.keeper = keeper
-	a.routes = newRoutes(a.serving.path, a.logger)
-	if a.gateway, err = a.openGateway(keeper); err != nil {
+	a.detacher = detacher
+	a.routes = NewRoutes(a.serving.path, a.logger)
+	if a.gateway, err = a.openGateway(detacher); err != nil {
 		a.serving.close()
 		return nil, err
 	}
-	a.records.Begin(filepath.Join(a.serving.path, discovery.MetricsFile), "gateway")
-	outdated := a.resume()
-	ctx, stop := context.WithCancel(context.Background())
-	var company sync.WaitGroup
-	company.Go(func() { a.gateway.run(ctx, a.takeLoad) })
-	company.Go(func() { a.routes.run(ctx) })
-	company.Go(func() { a.routes.confirm(ctx, a.gateway.reloadRoutes, a.news) })
-	company.Go(func() { a.storeFeedback(ctx) })
-	company.Go(func() { a.renew(ctx, outdated) })
+	a.telemetry.Begin(filepath.Join(a.serving.path, discovery.MetricsFile), "gateway")
+	outdated := a.adoptServing()
+	ctx, cancel := context.WithCancel(context.Background())
+	var background sync.WaitGroup
+	background.Go(func() { a.gateway.Run(ctx, a.setLoad) })
+	background.Go(func() { a.routes.Run(ctx) })
+	background.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
+	background.Go(func() { a.uploadFeedback(ctx) })
+	background.Go(func() { a.upgradeServing(ctx, outdated) })
 	return sync.OnceFunc(func() {
-		stop()
-		company.Wait()
-		if a.cfg.EndsAll || !a.routes.exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
-			a.gateway.end()
+		cancel()
+		background.Wait()
+		if a.cfg.EndsAll || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
+			a.gateway.Stop()
 		} else {
-			a.gateway.leave()
+			a.gateway.Detach()
 		}
 	}), nil
 }
 
 // uploadFeedback periodically moves the gateway's rollout feedback to the blob store, and a last time when ctx is
 // canceled.
-func (a *Agent) storeFeedback(ctx context.Context) {
-	const lastTry = 3 * time.Second
-	folder, level := filepath.Join(a.serving.path, feedback.Folder), slog.LevelWarn
+func (a *Agent) uploadFeedback(ctx context.Context) {
+	const finalTimeout = 3 * time.Second
+	dir, level := filepath.Join(a.serving.path, feedback.Folder), slog.LevelWarn
 	for ended := false; !ended; {
 		pass, cancel := ctx, context.CancelFunc(func() {})
 		select {
 		case <-ctx.Done():
 			ended = true
-			pass, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastTry)
+			pass, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
 		case <-time.After(feedback.Every):
 		}
-		err := feedback.Upload(pass, folder, a.store, a.cfg.Node)
+		err := feedback.Upload(pass, dir, a.store, a.cfg.Node)
 		cancel()
 		if err == nil {
 			level = slog.LevelWarn
@@ -75,7 +75,7 @@ func (a *Agent) storeFeedback(ctx context.Context) {
 
 // setLoad records the gateway's load over the last second, to be sent in place of the next heartbeat. A report that has
 // not been sent by then is dropped.
-func (a *Agent) takeLoad(load *weirv1.ServingLoad) {
+func (a *Agent) setLoad(load *weirv1.ServingLoad) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.load = load
@@ -83,7 +83,7 @@ func (a *Agent) takeLoad(load *weirv1.ServingLoad) {
 
 // heartbeat returns the report that is sent every second: the gateway's load if there is a new one, or else a plain
 // heartbeat.
-func (a *Agent) sign() *weirv1.NodeReport {
+func (a *Agent) heartbeat() *weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	load := a.load

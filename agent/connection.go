@@ -18,44 +18,44 @@ import (
 const (
 	heartbeatInterval = time.Second
 	// The reconnection backoff doubles after each failure and is reset by a success.
-	firstPause = 50 * time.Millisecond
-	maxPause   = time.Second
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = time.Second
 )
 
 // maintainStream keeps a stream open to the current leader until ctx is canceled or the last exit has been reported.
-func (a *Agent) keepConnected(ctx context.Context) {
-	pause := firstPause
-	var quiet complaint
+func (a *Agent) maintainStream(ctx context.Context) {
+	backoff := minBackoff
+	var errorLog connectLogger
 	for {
-		introduced, err := a.converse(ctx)
-		if introduced {
-			pause, quiet = firstPause, complaint{}
+		registered, err := a.runStream(ctx)
+		if registered {
+			backoff, errorLog = minBackoff, connectLogger{}
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.leaving:
+		case <-a.drained:
 			return
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
-		if !errors.Is(err, errNewRoom) {
-			quiet.say(a.logger, err)
+		if !errors.Is(err, errCapacityChanged) {
+			errorLog.log(a.logger, err)
 		}
-		pause = min(2*pause, maxPause)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
 // rejectionLogInterval is how often a rejection by the coordinators is logged. It repeats because only an operator can
 // fix it.
-const refusalInterval = time.Minute
+const rejectionLogInterval = time.Minute
 
 // connectLogger rate-limits the logging of connection errors. An outage is logged once, a rejection periodically.
-type complaint struct {
-	said    bool
-	refused time.Time
+type connectLogger struct {
+	warned        bool
+	lastRejection time.Time
 }
 
-func (c *complaint) say(logger *slog.Logger, err error) {
+func (c *connectLogger) log(logger *slog.Logger, err error) {
 	advice := ""
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
@@ -64,11 +64,11 @@ func (c *complaint) say(logger *slog.Logger, err error) {
 		advice = "give it a unique --name"
 	}
 	switch {
-	case advice != "" && time.Since(c.refused) >= refusalInterval:
-		c.refused = time.Now()
+	case advice != "" && time.Since(c.lastRejection) >= rejectionLogInterval:
+		c.lastRejection = time.Now()
 		logger.Error("the coordinators rejected this agent; "+advice, "error", err)
-	case advice == "" && !c.said:
-		c.said = true
+	case advice == "" && !c.warned:
+		c.warned = true
 		logger.Warn("no leader; tasks keep running", "error", err)
 	default:
 		logger.Debug("still no leader", "error", err)
@@ -76,7 +76,7 @@ func (c *complaint) say(logger *slog.Logger, err error) {
 }
 
 // runStream opens one stream and serves it until it fails. registered reports whether the leader responded on it.
-func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
+func (a *Agent) runStream(ctx context.Context) (registered bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
@@ -90,7 +90,7 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 		}
 	}
 	if a.routes != nil {
-		a.routes.begin()
+		a.routes.Reset()
 	}
 	if err := stream.Send(a.hello()); err != nil && !errors.Is(err, io.EOF) { // Recv returns the cause of an EOF
 		return false, fmt.Errorf("register the node: %w", err)
@@ -102,24 +102,24 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 			if err != nil {
 				return fmt.Errorf("receive task assignments: %w", err)
 			}
-			if !introduced {
-				introduced = true
+			if !registered {
+				registered = true
 				a.connected.Store(true)
 				a.logger.Info("connected to the leader", "tasks", len(order.GetTasks()))
 			}
-			if question := order.GetFilesSought(); question != nil {
-				go a.look(question) // not awaited: a hung network file system must not block shutdown
+			if request := order.GetFilesSought(); request != nil {
+				go a.checkFiles(request) // not awaited: a hung network file system must not block shutdown
 				continue
 			}
-			if question := order.GetExamine(); question != nil {
-				go a.examine(ctx, question) // not awaited, for the same reason
+			if request := order.GetExamine(); request != nil {
+				go a.diagnose(ctx, request) // not awaited, for the same reason
 				continue
 			}
-			if news := order.GetRoutes(); news != nil {
+			if update := order.GetRoutes(); update != nil {
 				if a.routes == nil {
 					continue
 				}
-				if err := a.routes.take(news); err != nil {
+				if err := a.routes.Update(update); err != nil {
 					return err // the next stream starts with the full table
 				}
 				continue
@@ -130,17 +130,17 @@ func (a *Agent) converse(ctx context.Context) (introduced bool, err error) {
 			if len(order.GetConfirmed()) > 0 {
 				a.cfg.Faults.At(fault.StatusKept, fault.Whenever)
 			}
-			a.follow(order)
+			a.reconcile(order)
 		}
 	})
-	group.Go(func() error { return a.report(ctx, stream) })
+	group.Go(func() error { return a.sendReports(ctx, stream) })
 	err = group.Wait()
 	a.connected.Store(false)
-	return introduced, err
+	return registered, err
 }
 
 // sendReports sends changes and heartbeats until ctx is canceled or, at shutdown, everything has been sent.
-func (a *Agent) report(ctx context.Context, stream weirv1.NodeService_ConnectClient) error {
+func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_ConnectClient) error {
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	for {
@@ -150,18 +150,18 @@ func (a *Agent) report(ctx context.Context, stream weirv1.NodeService_ConnectCli
 		case <-ctx.Done():
 			return nil
 		case <-heartbeat.C:
-			reports = append(reports, a.sign())
-		case <-a.news:
-			if err := a.checkRoom(); err != nil {
+			reports = append(reports, a.heartbeat())
+		case <-a.reportPending:
+			if err := a.checkCapacity(); err != nil {
 				return err
 			}
-		case <-a.leaving:
+		case <-a.drained:
 			leaving = true
 		}
-		if applied := a.routes.report(); applied != nil {
+		if applied := a.routes.Report(); applied != nil {
 			reports = append(reports, applied)
 		}
-		for _, r := range append(reports, a.takeUntold()...) {
+		for _, r := range append(reports, a.takeReports()...) {
 			if err := stream.Send(r); errors.Is(err, io.EOF) {
 				return nil // Recv returns the reason
 			} else if err != nil {

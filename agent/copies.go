@@ -20,45 +20,45 @@ import (
 // Cache is a node-local LRU cache of files from the blob store. Each entry is a directory named after the digest, which
 // contains the file under its own name. Readers hold a shared flock on that directory, so the agents of one machine can
 // share a cache. Commands get copies, never cache paths, because they could modify what others read.
-type copies struct {
-	folder string
+type Cache struct {
+	Dir string
 	// MaxBytes limits the total size. 0 means half of the space that would be free without the cache.
-	maxBytes int64
-	objects  cas.Store
+	MaxBytes int64
+	Objects  cas.Store
 
 	mu sync.Mutex // serializes downloads, so that each gets the full bandwidth
 }
 
 // acquire returns the path of a cached file, and downloads the file if necessary. The entry is pinned until release is
 // called, and must not be modified.
-func (c *copies) take(ctx context.Context, f cas.File) (path string, release func(), err error) {
+func (c *Cache) acquire(ctx context.Context, f cas.File) (path string, release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	folder := filepath.Join(c.folder, f.Digest)
-	lock, err := c.lock(ctx, folder)
+	dir := filepath.Join(c.Dir, f.Digest)
+	lock, err := c.lock(ctx, dir)
 	if err != nil {
 		return "", nil, err
 	}
 	release = func() { _ = lock.Close() } // only releases the lock
-	path = filepath.Join(folder, f.Name)
+	path = filepath.Join(dir, f.Name)
 	if !isIntact(path, f) {
-		if err := c.make(ctx, f, path); err != nil {
+		if err := c.download(ctx, f, path); err != nil {
 			release()
 			return "", nil, fmt.Errorf("fetch %s from the store: %w", f.Name, err)
 		}
 	}
 	now := time.Now()
-	_ = os.Chtimes(folder, now, now) // LRU order affects only performance
+	_ = os.Chtimes(dir, now, now) // LRU order affects only performance
 	return path, release, nil
 }
 
 // lock creates and opens an entry's directory and takes a shared lock on it.
-func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
+func (c *Cache) lock(ctx context.Context, dir string) (*os.File, error) {
 	for {
-		if err := os.MkdirAll(folder, 0o700); err != nil {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
-		file, err := os.Open(folder)
+		file, err := os.Open(dir)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // it was evicted in the meantime
 		}
@@ -67,7 +67,7 @@ func (c *copies) lock(ctx context.Context, folder string) (*os.File, error) {
 		}
 		if unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil {
 			opened, err := file.Stat()
-			named, namedErr := os.Stat(folder)
+			named, namedErr := os.Stat(dir)
 			if err == nil && namedErr == nil && os.SameFile(opened, named) {
 				return file, nil
 			}
@@ -103,27 +103,27 @@ func isIntact(path string, f cas.File) bool {
 }
 
 // download fetches a file into a temporary directory and renames it to path.
-func (c *copies) make(ctx context.Context, f cas.File, path string) error {
-	if err := c.makeRoom(f); err != nil {
+func (c *Cache) download(ctx context.Context, f cas.File, path string) error {
+	if err := c.evictFor(f); err != nil {
 		return err
 	}
-	unfinished, err := os.MkdirTemp(filepath.Dir(path), "~")
+	tempDir, err := os.MkdirTemp(filepath.Dir(path), "~")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(unfinished) // leftovers are evicted with the entry
-	made := filepath.Join(unfinished, f.Name)
-	if err := c.objects.Fetch(ctx, f, made); err != nil {
+	defer os.RemoveAll(tempDir) // leftovers are evicted with the entry
+	fetched := filepath.Join(tempDir, f.Name)
+	if err := c.Objects.Fetch(ctx, f, fetched); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(path); err != nil { // a modified copy
 		return err
 	}
-	return os.Rename(made, path)
+	return os.Rename(fetched, path)
 }
 
 // evictFor evicts unpinned entries, least recently used first, until f fits.
-func (c *copies) makeRoom(f cas.File) error {
+func (c *Cache) evictFor(f cas.File) error {
 	type entry struct {
 		path  string
 		bytes int64
@@ -131,16 +131,16 @@ func (c *copies) makeRoom(f cas.File) error {
 	}
 	var entries []entry
 	total := int64(0)
-	folders, err := os.ReadDir(c.folder)
+	dirs, err := os.ReadDir(c.Dir)
 	if err != nil {
 		return err
 	}
-	for _, folder := range folders {
-		info, err := folder.Info()
-		if err != nil || folder.Name() == f.Digest {
+	for _, dir := range dirs {
+		info, err := dir.Info()
+		if err != nil || dir.Name() == f.Digest {
 			continue
 		}
-		e := entry{path: filepath.Join(c.folder, folder.Name()), used: info.ModTime()}
+		e := entry{path: filepath.Join(c.Dir, dir.Name()), used: info.ModTime()}
 		_ = filepath.WalkDir(e.path, func(_ string, found fs.DirEntry, err error) error {
 			if err == nil { // otherwise it is being deleted
 				if info, err := found.Info(); err == nil {
@@ -152,10 +152,10 @@ func (c *copies) makeRoom(f cas.File) error {
 		entries = append(entries, e)
 		total += e.bytes
 	}
-	limit := c.maxBytes
+	limit := c.MaxBytes
 	if limit <= 0 {
 		var space unix.Statfs_t
-		if err := unix.Statfs(c.folder, &space); err != nil {
+		if err := unix.Statfs(c.Dir, &space); err != nil {
 			return err
 		}
 		limit = (int64(space.Bavail)*int64(space.Bsize) + total) / 2
@@ -170,17 +170,17 @@ func (c *copies) makeRoom(f cas.File) error {
 		}
 	}
 	if total+f.Bytes > limit {
-		return fmt.Errorf("not enough cache space: %d MiB are needed, but %s is limited to %d MiB and %d MiB are in use", f.Bytes>>20, c.folder, limit>>20, total>>20)
+		return fmt.Errorf("not enough cache space: %d MiB are needed, but %s is limited to %d MiB and %d MiB are in use", f.Bytes>>20, c.Dir, limit>>20, total>>20)
 	}
 	return nil
 }
 
 // removeUnused deletes an entry unless it is locked, and reports whether the entry is gone.
-func removeUnused(folder string) bool {
-	file, err := os.Open(folder)
+func removeUnused(dir string) bool {
+	file, err := os.Open(dir)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	defer file.Close() // only releases the lock
-	return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && os.RemoveAll(folder) == nil
+	return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && os.RemoveAll(dir) == nil
 }

@@ -33,7 +33,7 @@ type Device struct {
 }
 
 // SetCapacity sets the device counts in a node's capacity.
-func offer(r *weirv1.Resources, devices []Device) {
+func SetCapacity(r *weirv1.Resources, devices []Device) {
 	r.Gpus, r.Devices = 0, nil
 	for _, d := range devices {
 		if d.Kind == KindGPU {
@@ -50,7 +50,7 @@ func offer(r *weirv1.Resources, devices []Device) {
 // Allocator assigns a machine's devices to tasks. The leader only counts devices; the Allocator picks them, and reuses
 // a device only after the processes of its previous owner have exited, whatever the leader's view (GA1). It is safe for
 // concurrent use. A nil Allocator allocates nothing and hides no devices.
-type devices struct {
+type Allocator struct {
 	all []Device
 
 	mu     sync.Mutex        // guards the fields below
@@ -65,29 +65,29 @@ type grant struct {
 }
 
 // NewAllocator returns an allocator for the given devices, or nil if there are none.
-func newDevices(all []Device) *devices {
+func NewAllocator(all []Device) *Allocator {
 	if len(all) == 0 {
 		return nil
 	}
-	return &devices{all: all, grants: make(map[string]*grant), freed: make(chan struct{})}
+	return &Allocator{all: all, grants: make(map[string]*grant), freed: make(chan struct{})}
 }
 
 // Acquire blocks until the devices that a task requests are free, and holds them until release is called.
-func (d *devices) take(ctx context.Context, spec *weirv1.TaskSpec) (found allotment, release func(), err error) {
+func (d *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found Allocation, release func(), err error) {
 	needs := needsOf(spec.GetResources())
 	if d == nil || len(needs) == 0 {
-		return allotment{managed: d != nil}, func() {}, nil
+		return Allocation{managed: d != nil}, func() {}, nil
 	}
 	found.managed = true
 	holder, together := spec.GetTaskId(), 1
 	if gang := spec.GetGang(); gang.GetLocalSize() > 1 {
-		holder, together = roundOf(spec.GetTaskId()), int(gang.GetLocalSize())
+		holder, together = RoundID(spec.GetTaskId()), int(gang.GetLocalSize())
 	}
 	for {
 		d.mu.Lock()
 		g := d.grants[holder]
 		if g == nil {
-			if free := d.choose(needs, together); free != nil {
+			if free := d.pickFree(needs, together); free != nil {
 				g = &grant{devices: free}
 				d.grants[holder] = g
 			}
@@ -95,7 +95,7 @@ func (d *devices) take(ctx context.Context, spec *weirv1.TaskSpec) (found allotm
 		if g != nil {
 			g.users++
 			d.mu.Unlock()
-			found.choose(g.devices, needs, spec.GetGang())
+			found.selectForRank(g.devices, needs, spec.GetGang())
 			return found, sync.OnceFunc(func() { d.release(holder) }), nil
 		}
 		freed := d.freed
@@ -109,17 +109,17 @@ func (d *devices) take(ctx context.Context, spec *weirv1.TaskSpec) (found allotm
 }
 
 // Claim reserves the devices of a process that an earlier agent started.
-func (d *devices) claim(holder string, had []Device) (release func()) {
-	if d == nil || len(had) == 0 {
+func (d *Allocator) Claim(holder string, owned []Device) (release func()) {
+	if d == nil || len(owned) == 0 {
 		return func() {}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.grants[holder] = &grant{devices: had, users: 1}
+	d.grants[holder] = &grant{devices: owned, users: 1}
 	return sync.OnceFunc(func() { d.release(holder) })
 }
 
-func (d *devices) release(holder string) {
+func (d *Allocator) release(holder string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g := d.grants[holder]
@@ -132,7 +132,7 @@ func (d *devices) release(holder string) {
 
 // pickFree returns free devices for the given number of tasks with these needs, grouped by kind and in machine order.
 // It returns nil if there are not enough. The caller holds d.mu.
-func (d *devices) choose(needs []need, tasks int) (found []Device) {
+func (d *Allocator) pickFree(needs []need, tasks int) (found []Device) {
 	taken := make(map[string]bool)
 	for _, g := range d.grants {
 		for _, device := range g.devices {
@@ -175,7 +175,7 @@ func needsOf(r *weirv1.Resources) (needs []need) {
 
 // RoundID returns the part of a task id that all processes of one round of a gang share: run, step, attempt, role and
 // incarnation.
-func roundOf(taskID string) string {
+func RoundID(taskID string) string {
 	parts := strings.Split(taskID, "/")
 	if len(parts) != 6 {
 		return taskID
@@ -184,37 +184,37 @@ func roundOf(taskID string) string {
 }
 
 // Allocation is the set of devices that one process can see.
-type allotment struct {
+type Allocation struct {
 	// managed is set if the agent allocates devices, in which case a task without devices sees none.
 	managed bool
-	devices []Device
+	Devices []Device
 	// Shared is set if Devices includes the GPUs of all the gang's processes on this machine, in local rank order.
-	shared bool
+	Shared bool
 }
 
 // selectForRank selects one process's devices from its gang's grant. With one GPU per process, every process sees all
 // of them and picks one by LOCAL_RANK: torch.distributed scripts expect that, and peer-to-peer transfers between GPUs
 // require it. MIG instances are never shared, because CUDA would give every process the first one.
-func (a *allotment) choose(all []Device, needs []need, gang *weirv1.GangPlace) {
+func (a *Allocation) selectForRank(all []Device, needs []need, gang *weirv1.GangPlace) {
 	from, tasks := 0, max(int(gang.GetLocalSize()), 1)
 	for _, n := range needs {
 		part := all[from : from+n.count*tasks]
 		from += len(part)
 		if n.kind == KindGPU && n.count == 1 && tasks > 1 && !slices.ContainsFunc(part, Device.isMIG) {
-			a.shared = true
+			a.Shared = true
 		} else {
 			first := int(gang.GetLocalRank()) * n.count
 			part = part[first : first+n.count]
 		}
-		a.devices = append(a.devices, part...)
+		a.Devices = append(a.Devices, part...)
 	}
 }
 
 func (d Device) isMIG() bool { return d.MIG != "" }
 
 // Warning returns a line for the task's log if CUDA may hide some of its GPUs, or else "".
-func (a allotment) warning() string {
-	gpus := slices.DeleteFunc(slices.Clone(a.devices), func(d Device) bool { return d.Kind != KindGPU })
+func (a Allocation) Warning() string {
+	gpus := slices.DeleteFunc(slices.Clone(a.Devices), func(d Device) bool { return d.Kind != KindGPU })
 	if len(gpus) < 2 || !slices.ContainsFunc(gpus, Device.isMIG) {
 		return ""
 	}
@@ -222,37 +222,37 @@ func (a allotment) warning() string {
 }
 
 // GPUVariables select the GPUs that a program sees: the first for NVIDIA, the second for AMD.
-var gpuVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"}
+var GPUVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"}
 
 // Environment adds the variables that select the allocated devices to environment. A task without GPUs sees none,
 // unless its step sets the variable explicitly.
-func (a allotment) in(environment []string, spec *weirv1.TaskSpec) []string {
+func (a Allocation) Environment(environment []string, spec *weirv1.TaskSpec) []string {
 	if !a.managed {
 		return environment
 	}
 	ids := make(map[string][]string) // by variable
-	for _, d := range a.devices {
+	for _, d := range a.Devices {
 		name := "WEIR_DEVICES_" + strings.ToUpper(strings.ReplaceAll(d.Kind, "-", "_"))
 		if d.Kind == KindGPU && !d.AMD {
-			name = gpuVariables[0]
+			name = GPUVariables[0]
 		} else if d.Kind == KindGPU {
-			name = gpuVariables[1]
+			name = GPUVariables[1]
 		}
 		ids[name] = append(ids[name], d.ID)
 	}
-	hasGPU := ids[gpuVariables[0]] != nil || ids[gpuVariables[1]] != nil
+	hasGPU := ids[GPUVariables[0]] != nil || ids[GPUVariables[1]] != nil
 	environment = slices.DeleteFunc(environment, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		_, stated := spec.GetEnvironment()[name]
-		return slices.Contains(gpuVariables, name) && (hasGPU || !stated)
+		_, explicit := spec.GetEnvironment()[name]
+		return slices.Contains(GPUVariables, name) && (hasGPU || !explicit)
 	})
-	for _, name := range gpuVariables {
-		if ids[name] == nil && !has(environment, name) {
+	for _, name := range GPUVariables {
+		if ids[name] == nil && !Has(environment, name) {
 			ids[name] = []string{""}
 		}
 	}
-	if ids[gpuVariables[1]] != nil && ids[gpuVariables[1]][0] != "" {
-		delete(ids, gpuVariables[0]) // ROCm also reads it, as indexes into the GPUs that its own variable selects
+	if ids[GPUVariables[1]] != nil && ids[GPUVariables[1]][0] != "" {
+		delete(ids, GPUVariables[0]) // ROCm also reads it, as indexes into the GPUs that its own variable selects
 	}
 	for name, values := range ids {
 		environment = append(environment, name+"="+strings.Join(values, ","))
@@ -261,16 +261,16 @@ func (a allotment) in(environment []string, spec *weirv1.TaskSpec) []string {
 }
 
 // Has reports whether environment sets the named variable.
-func has(environment []string, name string) bool {
+func Has(environment []string, name string) bool {
 	return slices.ContainsFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, name+"=") })
 }
 
 // saveDevices records the devices of a serving process for the next agent. It is called before the process starts.
-func (r residence) keepDevices(had []Device) error {
-	if len(had) == 0 {
+func (r processDir) saveDevices(owned []Device) error {
+	if len(owned) == 0 {
 		return nil
 	}
-	content, err := json.Marshal(had)
+	content, err := json.Marshal(owned)
 	if err != nil {
 		return err
 	}
@@ -278,23 +278,23 @@ func (r residence) keepDevices(had []Device) error {
 }
 
 // loadDevices returns the devices that saveDevices recorded, if any.
-func (r residence) hadDevices() (had []Device, err error) {
+func (r processDir) loadDevices() (owned []Device, err error) {
 	content, err := os.ReadFile(r.devices())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(content, &had)
+		err = json.Unmarshal(content, &owned)
 	}
-	return had, err
+	return owned, err
 }
 
 // Numbered returns count devices of a kind that cannot be discovered. Their ids are their indexes.
-func StatedDevices(kind string, count int) (stated []Device) {
+func StatedDevices(kind string, count int) (devices []Device) {
 	for i := range count {
-		stated = append(stated, Device{Kind: kind, ID: strconv.Itoa(i)})
+		devices = append(devices, Device{Kind: kind, ID: strconv.Itoa(i)})
 	}
-	return stated
+	return devices
 }
 
 // Parse parses a declaration of devices other than GPUs, such as "fpga=2".

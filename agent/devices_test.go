@@ -30,9 +30,9 @@ func variables(environment []string, prefixes ...string) string {
 	return strings.Join(found, " ")
 }
 
-func TestNoDeviceIsGivenTwice(t *testing.T) {
+func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 	const gpus = 4
-	d := newDevices(StatedDevices(KindGPU, gpus))
+	d := NewAllocator(StatedDevices(KindGPU, gpus))
 	var mu sync.Mutex
 	holders := make(map[string]string)
 	var tasks sync.WaitGroup
@@ -40,13 +40,13 @@ func TestNoDeviceIsGivenTwice(t *testing.T) {
 		id := fmt.Sprintf("R/s/1/worker/%d/1", i)
 		need := 1 + rand.Uint32N(gpus)
 		tasks.Go(func() {
-			found, release, err := d.take(t.Context(), gpuSpec(id, need))
-			if err != nil || len(found.devices) != int(need) {
-				t.Errorf("%d GPUs wanted: %v, %v", need, found.devices, err)
+			found, release, err := d.Acquire(t.Context(), gpuSpec(id, need))
+			if err != nil || len(found.Devices) != int(need) {
+				t.Errorf("%d GPUs wanted: %v, %v", need, found.Devices, err)
 				return
 			}
 			mu.Lock()
-			for _, device := range found.devices {
+			for _, device := range found.Devices {
 				if other := holders[device.ID]; other != "" {
 					t.Errorf("%s has GPU %s, and %s too", other, device.ID, id)
 				}
@@ -54,7 +54,7 @@ func TestNoDeviceIsGivenTwice(t *testing.T) {
 			}
 			mu.Unlock()
 			mu.Lock()
-			for _, device := range found.devices {
+			for _, device := range found.Devices {
 				delete(holders, device.ID)
 			}
 			mu.Unlock()
@@ -65,25 +65,25 @@ func TestNoDeviceIsGivenTwice(t *testing.T) {
 	tasks.Wait()
 }
 
-func TestDevicesOfEarlierProcessesAreTaken(t *testing.T) {
-	d := newDevices(StatedDevices(KindGPU, 2))
-	release := d.claim("deployment/x/1/serve/0/1", StatedDevices(KindGPU, 1))
-	found, _, err := d.take(t.Context(), gpuSpec("a", 1))
-	if err != nil || found.devices[0].ID != "1" {
-		t.Fatalf("with one GPU claimed by an adopted process: %v, %v", found.devices, err)
+func TestClaimedDevicesAreNotAllocated(t *testing.T) {
+	d := NewAllocator(StatedDevices(KindGPU, 2))
+	release := d.Claim("deployment/x/1/serve/0/1", StatedDevices(KindGPU, 1))
+	found, _, err := d.Acquire(t.Context(), gpuSpec("a", 1))
+	if err != nil || found.Devices[0].ID != "1" {
+		t.Fatalf("with one GPU claimed by an adopted process: %v, %v", found.Devices, err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(errNotWished)
-	if _, _, err := d.take(ctx, gpuSpec("b", 1)); !errors.Is(err, errNotWished) {
+	cancel(ErrUnwanted)
+	if _, _, err := d.Acquire(ctx, gpuSpec("b", 1)); !errors.Is(err, ErrUnwanted) {
 		t.Errorf("Acquire with a canceled context: %v", err)
 	}
 	release()
-	if found, _, err = d.take(t.Context(), gpuSpec("b", 1)); err != nil || found.devices[0].ID != "0" {
-		t.Errorf("after the adopted process has exited: %v, %v", found.devices, err)
+	if found, _, err = d.Acquire(t.Context(), gpuSpec("b", 1)); err != nil || found.Devices[0].ID != "0" {
+		t.Errorf("after the adopted process has exited: %v, %v", found.Devices, err)
 	}
 }
 
-func TestProgramsSeeTheirDevicesAlone(t *testing.T) {
+func TestEnvironmentExposesOnlyAllocatedDevices(t *testing.T) {
 	gang := func(rank uint32, gpus uint32) *weirv1.TaskSpec {
 		spec := gpuSpec(fmt.Sprintf("R/s/1/command/%d/1", rank), gpus)
 		spec.Gang = &weirv1.GangPlace{Rank: rank, Size: 2, LocalRank: rank, LocalSize: 2}
@@ -111,11 +111,11 @@ func TestProgramsSeeTheirDevicesAlone(t *testing.T) {
 		{"a node without devices keeps Slurm's selection", nil, gpuSpec("g", 1), "CUDA_VISIBLE_DEVICES=5", "CUDA_VISIBLE_DEVICES=5"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			found, _, err := newDevices(test.devices).take(t.Context(), test.spec)
+			found, _, err := NewAllocator(test.devices).Acquire(t.Context(), test.spec)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := variables(found.in(strings.Fields(test.before), test.spec), "CUDA", "ROCR", "WEIR_DEVICES")
+			got := variables(found.Environment(strings.Fields(test.before), test.spec), "CUDA", "ROCR", "WEIR_DEVICES")
 			if got != test.want {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
@@ -123,36 +123,36 @@ func TestProgramsSeeTheirDevicesAlone(t *testing.T) {
 	}
 }
 
-func TestProcessesOfAGangShareWhatTheyHave(t *testing.T) {
-	d := newDevices(StatedDevices(KindGPU, 3))
+func TestGangHoldsDevicesUntilItsLastProcessExits(t *testing.T) {
+	d := NewAllocator(StatedDevices(KindGPU, 3))
 	first := gpuSpec("R/s/1/command/0/1", 1)
 	first.Gang = &weirv1.GangPlace{Size: 2, LocalSize: 2}
 	second := gpuSpec("R/s/1/command/1/1", 1)
 	second.Gang = &weirv1.GangPlace{Rank: 1, Size: 2, LocalRank: 1, LocalSize: 2}
-	_, end, err := d.take(t.Context(), first)
+	_, end, err := d.Acquire(t.Context(), first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, endSecond, err := d.take(t.Context(), second)
+	_, endSecond, err := d.Acquire(t.Context(), second)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if other, _, err := d.take(t.Context(), gpuSpec("x", 1)); err != nil || other.devices[0].ID != "2" {
-		t.Fatalf("another task gets %v, %v", other.devices, err)
+	if other, _, err := d.Acquire(t.Context(), gpuSpec("x", 1)); err != nil || other.Devices[0].ID != "2" {
+		t.Fatalf("another task gets %v, %v", other.Devices, err)
 	}
 	end()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := d.take(ctx, gpuSpec("y", 1)); err == nil {
+	if _, _, err := d.Acquire(ctx, gpuSpec("y", 1)); err == nil {
 		t.Error("a GPU was reallocated while a process of the gang may still use it")
 	}
 	endSecond()
-	if _, _, err := d.take(t.Context(), gpuSpec("y", 2)); err != nil {
+	if _, _, err := d.Acquire(t.Context(), gpuSpec("y", 2)); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestFindsGPUsByTheFilesOfTheirDrivers(t *testing.T) {
+func TestFindGPUsReadsDriverFiles(t *testing.T) {
 	information := func(model, uuid, minor string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte("Model: \t\t " + model + "\nIRQ:   \t\t 63\nGPU UUID: \t " + uuid + "\nBus Type: \t PCIe\nDevice Minor: \t " + minor + "\nGPU Excluded:\t No\n")}
 	}
@@ -205,7 +205,7 @@ func TestFindsGPUsByTheFilesOfTheirDrivers(t *testing.T) {
 	}
 }
 
-func TestGPUsHaveShortNames(t *testing.T) {
+func TestGPULabel(t *testing.T) {
 	for model, want := range map[string]string{
 		"NVIDIA H100 80GB HBM3": "h100", "Tesla V100-SXM2-16GB": "v100", "NVIDIA GeForce RTX 4090": "rtx4090", "NVIDIA A100-SXM4-80GB": "a100",
 		"NVIDIA GH200 480GB": "gh200", "GeForce GTX 1080 Ti": "gtx1080", "AMD Instinct MI300X": "mi300x", "NVIDIA TITAN V": "titanv", "": "",
@@ -216,8 +216,8 @@ func TestGPUsHaveShortNames(t *testing.T) {
 	}
 }
 
-func TestCommandsComputeWithTheirCores(t *testing.T) {
-	got := variables(withThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
+func TestThreadCountFollowsCPURequest(t *testing.T) {
+	got := variables(WithThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
 	if got != "MKL_NUM_THREADS=9 OMP_NUM_THREADS=3" {
 		t.Errorf("environment for 2.5 CPUs = %s", got)
 	}

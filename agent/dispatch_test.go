@@ -18,21 +18,21 @@ import (
 )
 
 // fakeEngine is an engine that runs tasks in the test process.
-type lender struct {
+type fakeEngine struct {
 	store blob.Store
 	place Place
 	// rejections has the error that Submit returns for each gang name.
-	refuses map[string]error
+	rejections map[string]error
 
-	mu     sync.Mutex // guards the fields below
-	seen   map[string]engine.Seen
-	ends   map[string]context.CancelFunc
-	gangs  []string // the task ids of each submitted gang
-	news   chan struct{}
-	places sync.WaitGroup
+	mu      sync.Mutex // guards the fields below
+	tasks   map[string]engine.TaskInfo
+	cancels map[string]context.CancelFunc
+	gangs   []string // the task ids of each submitted gang
+	changed chan struct{}
+	running sync.WaitGroup
 }
 
-func inMemory(t *testing.T) blob.Store {
+func newMemStore(t *testing.T) blob.Store {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -41,28 +41,28 @@ func inMemory(t *testing.T) blob.Store {
 	return store
 }
 
-func newLender(t *testing.T, store blob.Store) *lender {
-	l := &lender{
+func newFakeEngine(t *testing.T, store blob.Store) *fakeEngine {
+	l := &fakeEngine{
 		store: store, place: Place{Host: "127.0.0.1", Cache: t.TempDir(), Environment: []string{"PATH=" + os.Getenv("PATH")}, Logger: slog.New(slog.DiscardHandler)},
-		refuses: make(map[string]error), seen: make(map[string]engine.Seen), ends: make(map[string]context.CancelFunc), news: make(chan struct{}, 1),
+		rejections: make(map[string]error), tasks: make(map[string]engine.TaskInfo), cancels: make(map[string]context.CancelFunc), changed: make(chan struct{}, 1),
 	}
 	t.Cleanup(func() {
-		for _, end := range l.ends {
+		for _, end := range l.cancels {
 			end()
 		}
-		l.places.Wait()
+		l.running.Wait()
 	})
 	return l
 }
 
-func (l *lender) Name() string { return "lender" }
+func (l *fakeEngine) Name() string { return "lender" }
 
-func (l *lender) Room(context.Context) (engine.Room, error) {
-	return engine.Room{Capacity: &weirv1.Resources{CpuMillis: 64000, MemoryBytes: 1 << 36}, Largest: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 1 << 33}}, nil
+func (l *fakeEngine) Capacity(context.Context) (engine.Capacity, error) {
+	return engine.Capacity{Total: &weirv1.Resources{CpuMillis: 64000, MemoryBytes: 1 << 36}, Largest: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 1 << 33}}, nil
 }
 
-func (l *lender) Submit(_ context.Context, gang engine.Gang) error {
-	if err := l.refuses[gang.Name]; err != nil {
+func (l *fakeEngine) Submit(_ context.Context, gang engine.Gang) error {
+	if err := l.rejections[gang.Name]; err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -71,66 +71,66 @@ func (l *lender) Submit(_ context.Context, gang engine.Gang) error {
 	for _, task := range gang.Tasks {
 		id := task.Spec.GetTaskId()
 		ids = append(ids, id)
-		l.seen[id] = engine.Seen{TaskID: id, State: engine.Waiting, Reason: "the queue is long"}
+		l.tasks[id] = engine.TaskInfo{TaskID: id, State: engine.Waiting, Reason: "the queue is long"}
 		if strings.Contains(id, "/waits/") {
 			continue
 		}
 		ctx, end := context.WithCancel(context.Background())
-		l.ends[id] = end
-		l.places.Go(func() {
+		l.cancels[id] = end
+		l.running.Go(func() {
 			values, err := ReadOrders(strings.NewReader(string(task.Order)))
 			if err == nil {
 				if _, err = RunOrders(ctx, values[0], l.store, l.place); err != nil {
 					RefuseOrders(values[0], l.store, err, l.place.Logger)
 				}
 			}
-			l.change(engine.Seen{TaskID: id, State: engine.Gone, Exit: &weirv1.Exit{Message: fmt.Sprint("was taken: ", err), WithNode: true}})
+			l.setTask(engine.TaskInfo{TaskID: id, State: engine.Gone, Exit: &weirv1.Exit{Message: fmt.Sprint("was taken: ", err), WithNode: true}})
 		})
 	}
 	l.gangs = append(l.gangs, strings.Join(ids, " "))
-	wake(l.news)
+	Notify(l.changed)
 	return nil
 }
 
-func (l *lender) change(seen engine.Seen) {
+func (l *fakeEngine) setTask(seen engine.TaskInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.seen[seen.TaskID] = seen
-	wake(l.news)
+	l.tasks[seen.TaskID] = seen
+	Notify(l.changed)
 }
 
-func (l *lender) Remove(_ context.Context, taskIDs ...string) error {
+func (l *fakeEngine) Remove(_ context.Context, taskIDs ...string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range taskIDs {
-		if end := l.ends[id]; end != nil {
+		if end := l.cancels[id]; end != nil {
 			end()
 		} else {
-			delete(l.seen, id)
+			delete(l.tasks, id)
 		}
 	}
-	wake(l.news)
+	Notify(l.changed)
 	return nil
 }
 
-func (l *lender) Watch(ctx context.Context, tell func([]engine.Seen)) error {
+func (l *fakeEngine) Watch(ctx context.Context, onStatus func([]engine.TaskInfo)) error {
 	for {
 		l.mu.Lock()
-		all := slices.Collect(maps.Values(l.seen))
+		all := slices.Collect(maps.Values(l.tasks))
 		l.mu.Unlock()
-		tell(all)
+		onStatus(all)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-l.news:
+		case <-l.changed:
 		}
 	}
 }
 
 // startEngineAgent runs an agent that submits its tasks to an engine.
-func startLent(t *testing.T, e engine.Engine, store blob.Store) (l *leader, stop func()) {
+func startEngineAgent(t *testing.T, e engine.Engine, store blob.Store) (l *fakeLeader, stop func()) {
 	t.Helper()
-	l = newLeader()
+	l = newFakeLeader()
 	a, err := New(Config{Node: "n1", Host: "127.0.0.1", Storage: "file:///srv", Engine: e}, l, store, Processes{})
 	if err != nil {
 		t.Fatal(err)
@@ -161,17 +161,17 @@ func (s *stream) exits(t *testing.T, ids ...string) map[string]*weirv1.TaskStatu
 	return found
 }
 
-func TestEngineCarriesTasks(t *testing.T) {
-	store := inMemory(t)
-	e := newLender(t, store)
-	l, _ := startLent(t, e, store)
+func TestEngineRunsTasks(t *testing.T) {
+	store := newMemStore(t)
+	e := newFakeEngine(t, store)
+	l, _ := startEngineAgent(t, e, store)
 	s, hello := l.accept(t)
 	if node := hello.GetNode(); node.GetEngine() != "lender" || node.GetCapacity().GetCpuMillis() != 64000 || node.GetLargest().GetCpuMillis() != 8000 || hello.GetLooksForFiles() {
 		t.Errorf("hello = %v", hello)
 	}
 	const first, second = "r/pair/1/command/0/1", "r/pair/1/command/1/1"
-	s.order(t, nil, cmd(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
-	s.order(t, nil, cmd(first), cmd(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
+	s.order(t, nil, commandTask(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
+	s.order(t, nil, commandTask(first), commandTask(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
 	exits := s.exits(t, first, second)
 	if exit := exits[first]; exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" {
 		t.Errorf("exit of the first task = %v", exit)
@@ -189,26 +189,26 @@ func TestEngineCarriesTasks(t *testing.T) {
 	}
 }
 
-func TestEngineSaysWhyTasksWaitOrFail(t *testing.T) {
-	store := inMemory(t)
-	e := newLender(t, store)
-	e.refuses["account"] = fmt.Errorf("it has %w the account", engine.ErrRefused)
-	l, _ := startLent(t, e, store)
+func TestEngineReasonsAreReported(t *testing.T) {
+	store := newMemStore(t)
+	e := newFakeEngine(t, store)
+	e.rejections["account"] = fmt.Errorf("it has %w the account", engine.ErrRefused)
+	l, _ := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
 	const waits, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
-	s.order(t, nil, cmd(refused, "true"))
+	s.order(t, nil, commandTask(refused, "true"))
 	if exit := s.exit(t, refused).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
 		t.Errorf("exit of the rejected task = %v", exit)
 	}
-	s.order(t, nil, cmd(waits, "true"))
+	s.order(t, nil, commandTask(waits, "true"))
 	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waits })
 	if report.GetWaits().GetReason() != "the queue is long" {
 		t.Errorf("wait reason = %q", report.GetWaits().GetReason())
 	}
-	s.order(t, nil, cmd(waits, "true"), cmd(taken, "sleep", "1000"))
-	s.runs(t, taken)
+	s.order(t, nil, commandTask(waits, "true"), commandTask(taken, "sleep", "1000"))
+	s.awaitRunning(t, taken)
 	e.mu.Lock()
-	end := e.ends[taken]
+	end := e.cancels[taken]
 	e.mu.Unlock()
 	end()
 	if exit := s.exit(t, taken).GetExit(); !exit.GetWithNode() || !strings.HasPrefix(exit.GetMessage(), "was taken") {
@@ -216,17 +216,17 @@ func TestEngineSaysWhyTasksWaitOrFail(t *testing.T) {
 	}
 }
 
-func TestNextAgentFindsTheTasksOfAnEngine(t *testing.T) {
-	store := inMemory(t)
-	e := newLender(t, store)
-	l, stop := startLent(t, e, store)
+func TestNextAgentAdoptsEngineTasks(t *testing.T) {
+	store := newMemStore(t)
+	e := newFakeEngine(t, store)
+	l, stop := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/long/1/command/0/1"
-	s.order(t, nil, cmd(id, "sleep", "1000"))
-	s.runs(t, id)
+	s.order(t, nil, commandTask(id, "sleep", "1000"))
+	s.awaitRunning(t, id)
 	stop()
 
-	l, _ = startLent(t, e, store)
+	l, _ = startEngineAgent(t, e, store)
 	s, hello := l.accept(t)
 	if tasks := hello.GetTasks(); len(tasks) != 1 || tasks[0].GetTaskId() != id {
 		t.Fatalf("tasks in the next agent's hello = %v", tasks)
@@ -237,60 +237,60 @@ func TestNextAgentFindsTheTasksOfAnEngine(t *testing.T) {
 	}
 }
 
-func TestMachineWithoutRoomSaysSo(t *testing.T) {
-	store := inMemory(t)
-	e := newLender(t, store)
+func TestUnusableTaskDirectoryIsReported(t *testing.T) {
+	store := newMemStore(t)
+	e := newFakeEngine(t, store)
 	e.place.Directory = "/dev/null/full"
-	l, _ := startLent(t, e, store)
+	l, _ := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/work/1/command/0/1"
-	s.order(t, nil, cmd(id, "true"))
+	s.order(t, nil, commandTask(id, "true"))
 	if exit := s.exit(t, id).GetExit(); exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "create the task directory") {
 		t.Errorf("exit = %v", exit)
 	}
 }
 
-func TestAgentWithoutLeaderLeavesTasksOfOthers(t *testing.T) {
-	for _, led := range []bool{true, false} {
-		store := inMemory(t)
-		e := newLender(t, store)
-		a, err := New(Config{Node: "n1", Host: "127.0.0.1", Storage: "file:///srv", Engine: e}, newLeader(), store, Processes{})
+func TestUnknownTasksAreRemovedOnlyWithLeader(t *testing.T) {
+	for _, hasLeader := range []bool{true, false} {
+		store := newMemStore(t)
+		e := newFakeEngine(t, store)
+		a, err := New(Config{Node: "n1", Host: "127.0.0.1", Storage: "file:///srv", Engine: e}, newFakeLeader(), store, Processes{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		const known, unknown = "r/known/1/command/0/1", "r/unknown/1/command/0/1"
 		d := a.newDispatcher(e)
-		d.led = func() bool { return led }
-		d.resume(t.Context(), &weirv1.TaskSpec{TaskId: known})
-		e.change(engine.Seen{TaskID: unknown, State: engine.Running})
-		if err := store.Put(t.Context(), reportsOf(d.reports, unknown)+"1", []byte("{}")); err != nil {
+		d.hasLeader = func() bool { return hasLeader }
+		d.Adopt(t.Context(), &weirv1.TaskSpec{TaskId: known})
+		e.setTask(engine.TaskInfo{TaskID: unknown, State: engine.Running})
+		if err := store.Put(t.Context(), statusPrefix(d.statusRoot, unknown)+"1", []byte("{}")); err != nil {
 			t.Fatal(err)
 		}
 		now := time.Now()
 		d.step(t.Context(), now)
 		d.step(t.Context(), now.Add(time.Minute))
 		d.calls.Wait()
-		if _, there := e.seen[unknown]; there == led {
-			t.Errorf("has leader = %v, but unknown task still in the engine = %v", led, there)
+		if _, there := e.tasks[unknown]; there == hasLeader {
+			t.Errorf("has leader = %v, but unknown task still in the engine = %v", hasLeader, there)
 		}
 	}
 }
 
-func TestSilenceOfAnEngineEndsNoTask(t *testing.T) {
+func TestEngineOutageLosesNoTask(t *testing.T) {
 	submitted := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		answered time.Duration // time of the engine's last list, after the submission
 		lost     bool
 	}{{-time.Second, false}, {missingAfter, false}, {missingAfter + time.Second, true}} {
 		lost := false
-		d := &dispatcher{
-			engine: &lender{}, logger: slog.New(slog.DiscardHandler), news: make(chan struct{}, 1),
-			tell: func(status *weirv1.TaskStatus) { lost = status.GetState() == weirv1.TaskState_TASK_STATE_LOST }, waits: func(string, string) {},
+		d := &Dispatcher{
+			engine: &fakeEngine{}, logger: slog.New(slog.DiscardHandler), wakeup: make(chan struct{}, 1),
+			onStatus: func(status *weirv1.TaskStatus) { lost = status.GetState() == weirv1.TaskState_TASK_STATE_LOST }, onWait: func(string, string) {},
 		}
-		task := &charge{spec: cmd("r/work/1/command/0/1"), ctx: t.Context(), submitted: submitted}
+		task := &charge{spec: commandTask("r/work/1/command/0/1"), ctx: t.Context(), submitted: submitted}
 		for _, now := range []time.Time{submitted.Add(time.Hour), submitted.Add(2 * time.Hour)} {
-			d.judge(task, engine.Seen{}, false, submitted.Add(c.answered), now)
-			d.looked = now.Add(time.Second) // the poll found no status
+			d.checkExit(task, engine.TaskInfo{}, false, submitted.Add(c.answered), now)
+			d.polledAt = now.Add(time.Second) // the poll found no status
 		}
 		if lost != c.lost {
 			t.Errorf("task missing from the list %v after submission: lost = %v", c.answered, lost)

@@ -15,22 +15,22 @@ import (
 )
 
 // newDispatcher returns a dispatcher that runs this agent's tasks on an engine.
-func (a *Agent) newDispatcher(e engine.Engine) *dispatcher {
-	root := reportsRoot(a.cfg.Node)
-	return &dispatcher{
-		engine: e, store: a.store, logger: a.logger, reports: root,
-		order:   func(spec *weirv1.TaskSpec) ([]byte, error) { return a.runner.order(spec, root) },
-		tell:    a.tellDistant,
-		waits:   a.tellWaiting,
-		led:     a.connected.Load,
-		news:    make(chan struct{}, 1),
-		charges: make(map[string]*charge),
-		leaving: make(map[string]time.Time),
+func (a *Agent) newDispatcher(e engine.Engine) *Dispatcher {
+	root := statusRoot(a.cfg.Node)
+	return &Dispatcher{
+		engine: e, store: a.store, logger: a.logger, statusRoot: root,
+		encodeOrder: func(spec *weirv1.TaskSpec) ([]byte, error) { return a.runner.encodeOrder(spec, root) },
+		onStatus:    a.setEngineStatus,
+		onWait:      a.setWaitReason,
+		hasLeader:   a.connected.Load,
+		wakeup:      make(chan struct{}, 1),
+		tasks:       make(map[string]*charge),
+		cleanupAt:   make(map[string]time.Time),
 	}
 }
 
 // setEngineStatus records the status of a task that runs on the engine.
-func (a *Agent) tellDistant(status *weirv1.TaskStatus) {
+func (a *Agent) setEngineStatus(status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	t := a.tasks[status.GetTaskId()]
 	if t != nil && status.GetSaved() != nil {
@@ -38,23 +38,23 @@ func (a *Agent) tellDistant(status *weirv1.TaskStatus) {
 	}
 	a.mu.Unlock()
 	if t != nil {
-		a.tell(t, status)
+		a.setStatus(t, status)
 	}
 }
 
 // setWaitReason queues a report of why a task is waiting in the engine. An empty reason clears it.
-func (a *Agent) tellWaiting(taskID, reason string) {
+func (a *Agent) setWaitReason(taskID, reason string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.reasons[taskID], a.waiting[taskID] = reason, true
+	a.waitReasons[taskID], a.unreportedWaits[taskID] = reason, true
 	if reason == "" {
-		delete(a.reasons, taskID)
+		delete(a.waitReasons, taskID)
 	}
-	wake(a.news)
+	Notify(a.reportPending)
 }
 
 // capacityInterval is how often the engine's capacity is polled.
-const roomEvery = 30 * time.Second
+const capacityInterval = 30 * time.Second
 
 // runEngine implements Run for a node that represents an engine. It stops no task when it returns; the next agent
 // adopts them all.
@@ -64,8 +64,8 @@ func (a *Agent) runEngine(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer disconnect()
-	work.Go(func() { a.dispatcher.watch(connected) })
-	found, err := a.dispatcher.find(ctx)
+	work.Go(func() { a.dispatcher.Watch(connected) })
+	found, err := a.dispatcher.Discover(ctx)
 	if ctx.Err() != nil {
 		return nil
 	} else if err != nil {
@@ -73,87 +73,87 @@ func (a *Agent) runEngine(ctx context.Context) error {
 	}
 	a.mu.Lock()
 	for _, id := range found {
-		a.findAgain(id)
+		a.adoptEngineTask(id)
 	}
 	a.mu.Unlock()
-	if !a.askRoom(ctx) {
+	if !a.refreshCapacity(ctx) {
 		return nil
 	}
-	work.Go(func() { a.dispatcher.run(connected) })
-	work.Go(func() { a.keepConnected(connected) })
-	for a.askRoom(ctx) {
+	work.Go(func() { a.dispatcher.Run(connected) })
+	work.Go(func() { a.maintainStream(connected) })
+	for a.refreshCapacity(ctx) {
 		select {
 		case <-ctx.Done():
-		case <-time.After(roomEvery):
+		case <-time.After(capacityInterval):
 		}
 	}
 	return nil
 }
 
 // adoptEngineTask adopts a task that an earlier agent submitted. The caller holds a.mu.
-func (a *Agent) findAgain(id string) {
+func (a *Agent) adoptEngineTask(id string) {
 	spec := &weirv1.TaskSpec{TaskId: id}
 	if parts := strings.Split(id, "/"); len(parts) == 6 {
 		spec.Role = weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[3])])
 	}
-	ctx, end := context.WithCancelCause(context.Background())
-	a.tasks[id] = &task{spec: spec, end: end, gone: make(chan struct{})}
-	a.dispatcher.resume(ctx, spec)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	a.tasks[id] = &task{spec: spec, cancel: cancel, done: make(chan struct{})}
+	a.dispatcher.Adopt(ctx, spec)
 	a.logger.Info("reattached to task", "task", id)
 }
 
 // refreshCapacity fetches the engine's capacity, with retries, and returns false if ctx is canceled. A change makes the
 // node register again.
-func (a *Agent) askRoom(ctx context.Context) bool {
-	for said := false; ; {
-		room, err := a.dispatcher.engine.Room(ctx)
+func (a *Agent) refreshCapacity(ctx context.Context) bool {
+	for warned := false; ; {
+		capacity, err := a.dispatcher.engine.Capacity(ctx)
 		if ctx.Err() != nil {
 			return false
 		}
 		if err == nil {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			if a.room == nil || !proto.Equal(a.room.Capacity, room.Capacity) || !proto.Equal(a.room.Largest, room.Largest) {
-				a.room = &room
-				wake(a.news)
+			if a.engineCapacity == nil || !proto.Equal(a.engineCapacity.Total, capacity.Total) || !proto.Equal(a.engineCapacity.Largest, capacity.Largest) {
+				a.engineCapacity = &capacity
+				Notify(a.reportPending)
 			}
 			return true
 		}
-		if !said {
-			said = true
+		if !warned {
+			warned = true
 			a.logger.Warn("cannot get the engine's capacity", "engine", a.dispatcher.engine.Name(), "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(enginePause):
+		case <-time.After(RetryInterval):
 		}
 	}
 }
 
 // addEngineInfo adds the engine's capacity and labels to hello. The caller holds a.mu.
-func (a *Agent) introduceEngine(hello *weirv1.NodeHello) {
-	hello.Node.Capacity = a.room.Capacity
+func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
+	hello.Node.Capacity = a.engineCapacity.Total
 	hello.LooksForFiles = false // the engine's machines may have other files than this one
-	hello.Node.Engine, hello.Node.Largest = a.dispatcher.engine.Name(), a.room.Largest
+	hello.Node.Engine, hello.Node.Largest = a.dispatcher.engine.Name(), a.engineCapacity.Largest
 	hello.Node.Labels = make(map[string]string)
-	maps.Copy(hello.Node.Labels, a.room.Labels)
+	maps.Copy(hello.Node.Labels, a.engineCapacity.Labels)
 	maps.Copy(hello.Node.Labels, a.cfg.Labels) // configured labels take precedence
-	a.toldRoom = a.room
-	for id := range a.reasons {
-		a.waiting[id] = true
+	a.reportedCapacity = a.engineCapacity
+	for id := range a.waitReasons {
+		a.unreportedWaits[id] = true
 	}
 }
 
 // errCapacityChanged ends a stream whose hello has an outdated capacity.
-var errNewRoom = errors.New("the engine's capacity changed")
+var errCapacityChanged = errors.New("the engine's capacity changed")
 
 // checkCapacity returns errCapacityChanged if the node must register again.
-func (a *Agent) checkRoom() error {
+func (a *Agent) checkCapacity() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.room != a.toldRoom {
-		return errNewRoom
+	if a.engineCapacity != a.reportedCapacity {
+		return errCapacityChanged
 	}
 	return nil
 }
@@ -162,8 +162,8 @@ func (a *Agent) checkRoom() error {
 func (a *Agent) capacity() *weirv1.Resources {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.room != nil {
-		return a.room.Capacity
+	if a.engineCapacity != nil {
+		return a.engineCapacity.Total
 	}
 	return a.cfg.Resources
 }

@@ -12,12 +12,12 @@ import (
 
 // copyTree copies a cached file or directory to a path that does not exist. The copy is independent of the original. On
 // file systems with reflinks, such as XFS and Btrfs, io.Copy makes the two share their blocks.
-func duplicate(from, to string) error {
+func copyTree(from, to string) error {
 	type permission struct {
 		path string
 		mode fs.FileMode
 	}
-	var folders []permission // applied last, since a mode may forbid writing
+	var dirs []permission // applied last, since a mode may forbid writing
 	err := filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -30,29 +30,29 @@ func duplicate(from, to string) error {
 		if err != nil {
 			return err
 		}
-		made := filepath.Join(to, name)
+		dest := filepath.Join(to, name)
 		switch info.Mode().Type() {
 		case fs.ModeDir:
-			folders = append(folders, permission{made, info.Mode().Perm()})
-			return os.Mkdir(made, 0o700)
+			dirs = append(dirs, permission{dest, info.Mode().Perm()})
+			return os.Mkdir(dest, 0o700)
 		case fs.ModeSymlink:
 			target, err := os.Readlink(path)
 			if err != nil {
 				return err
 			}
-			return os.Symlink(target, made)
+			return os.Symlink(target, dest)
 		default:
-			return duplicateFile(path, made, info.Mode().Perm())
+			return CopyFile(path, dest, info.Mode().Perm())
 		}
 	})
-	for i := len(folders) - 1; i >= 0 && err == nil; i-- {
-		err = os.Chmod(folders[i].path, folders[i].mode)
+	for i := len(dirs) - 1; i >= 0 && err == nil; i-- {
+		err = os.Chmod(dirs[i].path, dirs[i].mode)
 	}
 	return err
 }
 
 // CopyFile copies a regular file to a new file with the given mode and the modification time cas.ArchiveTime.
-func duplicateFile(from, to string, mode fs.FileMode) error {
+func CopyFile(from, to string, mode fs.FileMode) error {
 	source, err := os.Open(from)
 	if err != nil {
 		return err

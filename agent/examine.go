@@ -13,33 +13,33 @@ import (
 )
 
 // probeListenTime is how long the node listens for connectivity probes from other machines.
-const openTime = 30 * time.Second
+const probeListenTime = 30 * time.Second
 
 // diagnose serves a request of 'weir doctor --cluster'. It either probes the connectivity to other machines or checks
 // this one, and queues the result for the leader.
-func (a *Agent) examine(ctx context.Context, question *weirv1.Examination) {
-	answer := &weirv1.ExaminationAnswer{Number: question.GetNumber()}
-	if len(question.GetKnock()) > 0 {
+func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
+	response := &weirv1.ExaminationAnswer{Number: request.GetNumber()}
+	if len(request.GetKnock()) > 0 {
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
-		answer.Knocks = enroll.KnockAll(ctx, dial, question.Knock)
+		response.Knocks = enroll.KnockAll(ctx, dial, request.Knock)
 	} else {
 		machine := enroll.Machine{Store: a.store, Folders: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
-		answer.Findings = append(machine.Look(ctx, question.GetClock().AsTime(), time.Now()), a.lookAtIsolation())
-		answer.Findings = append(append(answer.Findings, a.checkRuns()...), a.examineHealth())
+		response.Findings = append(machine.Look(ctx, request.GetClock().AsTime(), time.Now()), a.checkIsolation())
+		response.Findings = append(append(response.Findings, a.checkRuns()...), a.diagnoseHealth())
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
-			answer.Findings = append(answer.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
+			response.Findings = append(response.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
 			door := enroll.OpenDoor(listener)
-			time.AfterFunc(openTime, door.Close)
-			answer.Door, answer.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Number
+			time.AfterFunc(probeListenTime, door.Close)
+			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Number
 		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.examined = append(a.examined, answer)
-	wake(a.news)
+	a.diagnostics = append(a.diagnostics, response)
+	Notify(a.reportPending)
 }
 
 func (a *Agent) certificate() *tls.Certificate {
@@ -49,7 +49,7 @@ func (a *Agent) certificate() *tls.Certificate {
 	return a.cfg.Certificate()
 }
 
-func (a *Agent) lookAtIsolation() *weirv1.Examined {
+func (a *Agent) checkIsolation() *weirv1.Examined {
 	if processes, ok := a.launcher.(Processes); ok && processes.Groups == nil {
 		return &weirv1.Examined{Check: "isolation", State: enroll.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; memory usage is polled, and a task is killed only if it far exceeds its request"}
 	}

@@ -10,13 +10,13 @@ import (
 )
 
 // Read returns the trimmed contents of a small file, or "" if it cannot be read.
-func read(root fs.FS, name string) string {
+func Read(root fs.FS, name string) string {
 	content, _ := fs.ReadFile(root, name)
 	return string(bytes.TrimSpace(content))
 }
 
 // Field returns the number that follows name in a file of "name number" lines.
-func field(root fs.FS, file, name string) (uint64, error) {
+func Field(root fs.FS, file, name string) (uint64, error) {
 	content, err := fs.ReadFile(root, file)
 	if err != nil {
 		return 0, err

@@ -54,26 +54,26 @@ func findAMD(root fs.FS) (found []Device) {
 	})
 	for _, entry := range entries {
 		properties := path.Join(topology, entry.Name(), "properties")
-		if units, err := field(root, properties, "simd_count"); err != nil || units == 0 {
+		if units, err := Field(root, properties, "simd_count"); err != nil || units == 0 {
 			continue
 		}
 		id := strconv.Itoa(len(found))
-		if unique, err := field(root, properties, "unique_id"); err == nil && unique != 0 {
+		if unique, err := Field(root, properties, "unique_id"); err == nil && unique != 0 {
 			id = fmt.Sprintf("GPU-%016x", unique)
 		}
-		found = append(found, Device{Kind: KindGPU, ID: id, Model: read(root, path.Join(topology, entry.Name(), "name")), AMD: true})
+		found = append(found, Device{Kind: KindGPU, ID: id, Model: Read(root, path.Join(topology, entry.Name(), "name")), AMD: true})
 	}
 	return found
 }
 
 // brandWords are the vendor and brand names that are dropped from a GPU's label.
-var makers = []string{"nvidia", "amd", "tesla", "quadro", "geforce", "radeon", "instinct", "graphics", "device"}
+var brandWords = []string{"nvidia", "amd", "tesla", "quadro", "geforce", "radeon", "instinct", "graphics", "device"}
 
 // gpuLabel returns a short name for a GPU model, or "": "h100" for "NVIDIA H100 80GB HBM3", "v100" for "Tesla
 // V100-SXM2-16GB", "rtx4090" for "NVIDIA GeForce RTX 4090".
 func gpuLabel(model string) string {
 	words := strings.FieldsFunc(strings.ToLower(model), func(r rune) bool { return r == ' ' || r == '-' || r == '_' || r == '/' })
-	words = slices.DeleteFunc(words, func(word string) bool { return slices.Contains(makers, word) })
+	words = slices.DeleteFunc(words, func(word string) bool { return slices.Contains(brandWords, word) })
 	if len(words) == 0 {
 		return ""
 	}

@@ -8,8 +8,8 @@ import (
 
 // A command written for the first release may expect its directory to persist, so the user must be warned that it is
 // deleted.
-func TestFilesThatNobodyHandsOnAreNamed(t *testing.T) {
-	a := newFurnisher(t)
+func TestNotesListDeletedFiles(t *testing.T) {
+	a := newManager(t)
 	for _, c := range []struct {
 		files   map[string]string
 		written []string
@@ -21,16 +21,16 @@ func TestFilesThatNobodyHandsOnAreNamed(t *testing.T) {
 		{nil, []string{"a", "b", "c", "d/e"}, "was deleted, including a, b, c and 1 more; to pass a file"},
 		{map[string]string{"table": "t.csv"}, []string{"t.csv", "log.txt"}, ""},
 	} {
-		w := new(workplace)
-		here, err := a.furnish(t.Context(), commandSpec(t, map[string]any{"command": []string{"make"}, "files": c.files}), w)
+		w := new(Dir)
+		resolved, err := a.Prepare(t.Context(), commandSpec(t, map[string]any{"command": []string{"make"}, "files": c.files}), w)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range c.written {
-			write(t, filepath.Join(here.Directory, name), "new")
+			writeInput(t, filepath.Join(resolved.Directory, name), "new")
 		}
-		outputs, err := a.deliver(t.Context(), here, w)
-		w.leave()
+		outputs, err := a.Collect(t.Context(), resolved, w)
+		w.Remove()
 		if notes := outputs["notes"]; err != nil || !strings.Contains(notes, c.want) || c.want == "" && notes != "" {
 			t.Errorf("%v: %q, %v, want %q", c.written, notes, err, c.want)
 		}

@@ -17,7 +17,7 @@ const ticksPerSecond = 100
 
 // sample records the CPU time of the children of parent that are in the process group, and returns their private memory
 // in bytes. Memory inherited from the fork server is not charged. parent is 0 if there is no fork server.
-func (f forkedPrograms) look(parent, group int) (bytesUsed uint64) {
+func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 	if parent == 0 {
 		return 0
 	}
@@ -38,18 +38,18 @@ func (f forkedPrograms) look(parent, group int) (bytesUsed uint64) {
 		}
 		if common == 0 {
 			if fields := statm(parent); fields != nil {
-				common = ownMemory(fields)
+				common = privateMemory(fields)
 			}
 		}
 		used := treeMemory(pid)
 		bytesUsed += used - min(common, used)
-		f[pid] = max(f[pid], ticks(pid))
+		f[pid] = max(f[pid], cpuTicks(pid))
 	}
 	return bytesUsed
 }
 
 // cpuSeconds returns the total CPU time of all programs that were ever sampled.
-func (f forkedPrograms) seconds() float64 {
+func (f forkedPrograms) cpuSeconds() float64 {
 	var sum uint64
 	for _, t := range f {
 		sum += t
@@ -58,7 +58,7 @@ func (f forkedPrograms) seconds() float64 {
 }
 
 // cpuTicks returns the user and system CPU time of a process.
-func ticks(pid int) uint64 {
+func cpuTicks(pid int) uint64 {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // starts at field 3, the state
 	if len(fields) < 13 {

@@ -9,7 +9,7 @@ import (
 )
 
 // Programs from the fork server are charged only to the task whose process group they are in.
-func TestForkedProgramsCountForTheirTask(t *testing.T) {
+func TestForkedProgramsAreChargedToTheirTask(t *testing.T) {
 	command := exec.Command("sh", "-c", "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; echo done; read end")
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	input, err := command.StdinPipe()
@@ -27,16 +27,16 @@ func TestForkedProgramsCountForTheirTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	mine, others := make(forkedPrograms), make(forkedPrograms)
-	mine.look(os.Getpid(), command.Process.Pid)
-	others.look(os.Getpid(), command.Process.Pid+1)
-	if mine.seconds() <= 0 || others.seconds() != 0 {
-		t.Errorf("charged %g s to its task and %g s to another", mine.seconds(), others.seconds())
+	mine.sample(os.Getpid(), command.Process.Pid)
+	others.sample(os.Getpid(), command.Process.Pid+1)
+	if mine.cpuSeconds() <= 0 || others.cpuSeconds() != 0 {
+		t.Errorf("charged %g s to its task and %g s to another", mine.cpuSeconds(), others.cpuSeconds())
 	}
 	if err := input.Close(); err != nil {
 		t.Fatal(err)
 	}
 	_ = command.Wait() // the shell's read fails at EOF
-	if took := command.ProcessState.UserTime() + command.ProcessState.SystemTime(); mine.seconds() > took.Seconds()+0.02 {
-		t.Errorf("charged %g s, but the program used %s", mine.seconds(), took)
+	if took := command.ProcessState.UserTime() + command.ProcessState.SystemTime(); mine.cpuSeconds() > took.Seconds()+0.02 {
+		t.Errorf("charged %g s, but the program used %s", mine.cpuSeconds(), took)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 const (
 	// minPollInterval and maxPollInterval bound the backoff between polls for an address.
-	firstLook, lastLook = 20 * time.Millisecond, time.Second
+	minPollInterval, maxPollInterval = 20 * time.Millisecond, time.Second
 	// maxAddressBytes bounds the size of a stored address.
 	maxAddressBytes = 1 << 10
 )
@@ -25,12 +25,12 @@ const (
 // Join performs the rendezvous for one process of a command gang, and returns the variables that distributed training
 // libraries expect. Rank 0 picks a port and publishes its address; the other ranks wait for it. shared is
 // device.Allocation.Shared, and base is the process's environment so far.
-func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool, stated []string) (environment []string, err error) {
+func (r *runner) Join(ctx context.Context, spec *weirv1.TaskSpec, shared bool, base []string) (environment []string, err error) {
 	gang := spec.GetGang()
 	if gang == nil || spec.GetJob() != nil { // The nodes of a Slurm job exchange addresses in package job.
 		return nil, nil
 	}
-	key := addressKey(spec.GetTaskId())
+	key := AddressKey(spec.GetTaskId())
 	var address string
 	if gang.GetRank() == 0 {
 		port, err := r.taskPort()
@@ -41,7 +41,7 @@ func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool, s
 		if err := r.store.PutUnsynced(ctx, key, []byte(address)); err != nil {
 			return nil, fmt.Errorf("publish this process's address to the gang: %w", err)
 		}
-	} else if address, err = r.findAddress(ctx, key); err != nil {
+	} else if address, err = r.AwaitAddress(ctx, key); err != nil {
 		return nil, err
 	}
 	host, port, err := net.SplitHostPort(address)
@@ -49,18 +49,18 @@ func (r *runner) meet(ctx context.Context, spec *weirv1.TaskSpec, shared bool, s
 		return nil, fmt.Errorf("invalid address for the gang's rank 0 process: %w", err)
 	}
 	environment = append(gangEnvironment(gang, host, port, spec.GetResources().GetGpus(), shared), elasticEnvironment(spec)...)
-	return append(environment, interfaceEnvironment(interfaceOf(r.cfg.Host), stated, read(os.DirFS("/"), "etc/nccl.conf"))...), nil
+	return append(environment, interfaceEnvironment(interfaceOf(r.cfg.Host), base, Read(os.DirFS("/"), "etc/nccl.conf"))...), nil
 }
 
 // AddressKey returns the blob key at which rank 0 publishes its address for its round. The object is deleted with the
 // run's checkpoints.
-func addressKey(taskID string) string {
-	return "checkpoints/" + roundOf(taskID) + ".address"
+func AddressKey(taskID string) string {
+	return "checkpoints/" + RoundID(taskID) + ".address"
 }
 
 // AwaitAddress polls the blob store until an address is published at key.
-func (r *runner) findAddress(ctx context.Context, key string) (string, error) {
-	for pause := firstLook; ; pause = min(2*pause, lastLook) {
+func (r *runner) AwaitAddress(ctx context.Context, key string) (string, error) {
+	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 		content, err := r.store.Get(ctx, key, maxAddressBytes)
 		if err == nil {
 			return string(content), nil
@@ -115,17 +115,17 @@ func elasticEnvironment(spec *weirv1.TaskSpec) []string {
 // interfaceEnvironment points the communication libraries to the network interface of this node. By default Gloo uses
 // the address of the host name, which is often a loopback address, and NCCL the first interface, which may be a bridge.
 // A choice in the base environment or in ncclConf, the contents of /etc/nccl.conf, takes precedence.
-func interfaceEnvironment(device string, stated []string, ncclConf string) (environment []string) {
+func interfaceEnvironment(device string, base []string, ncclConf string) (environment []string) {
 	if device == "" {
 		return nil
 	}
 	for _, name := range []string{"GLOO_SOCKET_IFNAME", "TP_SOCKET_IFNAME"} {
-		if !has(stated, name) {
+		if !Has(base, name) {
 			environment = append(environment, name+"="+device)
 		}
 	}
 	const nccl = "NCCL_SOCKET_IFNAME"
-	if !has(stated, nccl) && !has(stated, "NCCL_CONF_FILE") && !has(strings.Split(ncclConf, "\n"), nccl) {
+	if !Has(base, nccl) && !Has(base, "NCCL_CONF_FILE") && !Has(strings.Split(ncclConf, "\n"), nccl) {
 		environment = append(environment, nccl+"=="+device) // Without the second "=" it is a prefix: eth1 matches eth10.
 	}
 	return environment
@@ -150,17 +150,17 @@ func interfaceOf(host string) string {
 }
 
 // ThreadVariables set the thread pool sizes of the common numerical libraries.
-var threadVariables = []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"}
+var ThreadVariables = []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"}
 
 // WithThreads sets each unset variable of ThreadVariables to the task's CPU request, rounded up. By default, every
 // library would start one thread per CPU of the machine.
-func withThreads(environment []string, cpuMillis uint32) []string {
+func WithThreads(environment []string, cpuMillis uint32) []string {
 	if cpuMillis == 0 {
 		return environment
 	}
 	threads := strconv.Itoa(int(cpuMillis+999) / 1000)
-	for _, name := range threadVariables {
-		if !has(environment, name) {
+	for _, name := range ThreadVariables {
+		if !Has(environment, name) {
 			environment = append(environment, name+"="+threads)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 )
 
 func TestGangsGetTheVariablesOfTorchrun(t *testing.T) {
-	l := startStoring(t)
+	l := startWithStore(t)
 	s, _ := l.accept(t)
-	spec := cmd("7/train/1/command/0/3", "sh", "-c", `echo "{\"got\": \"$ROLE_RANK $ROLE_WORLD_SIZE $TORCHELASTIC_RUN_ID `+
+	spec := commandTask("7/train/1/command/0/3", "sh", "-c", `echo "{\"got\": \"$ROLE_RANK $ROLE_WORLD_SIZE $TORCHELASTIC_RUN_ID `+
 		`$TORCHELASTIC_RESTART_COUNT $GLOO_SOCKET_IFNAME\"}" > "$WEIR_OUTPUTS"`)
 	spec.Gang, spec.Environment = &weirv1.GangPlace{Size: 4, LocalSize: 1, Nodes: 4}, map[string]string{"GLOO_SOCKET_IFNAME": "ib0"}
 	s.order(t, nil, spec)

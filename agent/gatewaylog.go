@@ -13,7 +13,7 @@ const maxLogBytes = 16 << 20
 
 // rotateLog copies an oversized log to path+".1" and truncates it. The writer appends, so it can keep the file open.
 // Lines written between the two operations are lost.
-func shorten(path string) error {
+func rotateLog(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() <= maxLogBytes {
 		return nil

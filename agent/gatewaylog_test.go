@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func TestLogsOfGatewaysAreShortened(t *testing.T) {
+func TestLogRotation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gateway.log")
-	if err := shorten(path); err != nil {
+	if err := rotateLog(path); err != nil {
 		t.Errorf("without a log: %v", err)
 	}
 	writer, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -17,21 +17,21 @@ func TestLogsOfGatewaysAreShortened(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	say := func(text string) {
+	write := func(text string) {
 		t.Helper()
 		if _, err := writer.WriteString(text); err != nil {
 			t.Fatal(err)
 		}
-		if err := shorten(path); err != nil {
+		if err := rotateLog(path); err != nil {
 			t.Fatal(err)
 		}
 	}
-	say("begins\n" + strings.Repeat("x", maxLogBytes-8) + "\n")
+	write("begins\n" + strings.Repeat("x", maxLogBytes-8) + "\n")
 	if got := lastLine(path); got != strings.Repeat("x", 4<<10-1) {
 		t.Errorf("the last line of a full log has %d bytes", len(got))
 	}
-	say("too much\n")
-	say("goes on\n") // through the descriptor that was open during the rotation
+	write("too much\n")
+	write("goes on\n") // through the descriptor that was open during the rotation
 	if content, err := os.ReadFile(path); err != nil || string(content) != "goes on\n" {
 		t.Errorf("%d bytes, %v", len(content), err)
 	}

@@ -25,22 +25,22 @@ func (*Groups) Close() error { return nil }
 func (*Groups) String() string { return "" }
 
 // Create returns no group.
-func (*Groups) group(*weirv1.TaskSpec) (group, error) { return nil, nil }
+func (*Groups) Create(*weirv1.TaskSpec) (Group, error) { return nil, nil }
 
 // CreateDetached returns no group.
-func (*Groups) lasting(*weirv1.TaskSpec) (group, error) { return nil, nil }
+func (*Groups) CreateDetached(*weirv1.TaskSpec) (Group, error) { return nil, nil }
 
 // FindDetached returns no group.
-func (*Groups) of(int) group { return nil }
+func (*Groups) FindDetached(int) Group { return nil }
 
 // Group is never instantiated on macOS.
-type group interface{ start(*exec.Cmd) error }
+type Group interface{ Start(*exec.Cmd) error }
 
 // Destroy does nothing.
-func end(group) error { return nil }
+func Destroy(Group) error { return nil }
 
 // RemoveIfEmpty does nothing.
-func vacate(group) {}
+func RemoveIfEmpty(Group) {}
 
 // Resize does nothing.
-func (*Groups) resize(group, *weirv1.TaskSpec) error { return nil }
+func (*Groups) Resize(Group, *weirv1.TaskSpec) error { return nil }

@@ -28,7 +28,7 @@ import (
 type Groups struct {
 	hierarchy hierarchy
 	name      string
-	all       group
+	parent    Group
 	lock      *os.File
 	quota     bool
 }
@@ -36,42 +36,42 @@ type Groups struct {
 // hierarchy abstracts over cgroup v1 and v2.
 type hierarchy interface {
 	// baseDir returns the directory of the cgroup below which new ones are created.
-	home() string
+	baseDir() string
 	// open returns the named cgroup below baseDir, and creates it if necessary.
-	open(name string, b bounds) (group, error)
+	open(name string, b limits) (Group, error)
 	// detached returns the hierarchy for cgroups that must outlive the agent's.
-	lasting() hierarchy
+	detached() hierarchy
 	// groupOf returns the cgroup of a process, and its name.
-	of(pid int) (group, string, error)
+	groupOf(pid int) (Group, string, error)
 }
 
 // limits are the resource limits of a cgroup. A zero field keeps the kernel's default.
-type bounds struct {
+type limits struct {
 	cpuMillis   uint64
 	quota       bool   // enforce cpuMillis even if CPUs are idle
 	memoryBytes uint64 // swapping is disabled too
 }
 
 // Group is the cgroup of one task.
-type group interface {
+type Group interface {
 	// Start starts a command inside the cgroup, so that it never runs outside it. The calling goroutine must be locked
 	// to a thread other than the main thread.
-	start(command *exec.Cmd) error
-	processes() ([]int, error)
+	Start(command *exec.Cmd) error
+	PIDs() ([]int, error)
 	// Resize changes the limits.
-	resize(b bounds) error
+	Resize(b limits) error
 	// OutOfMemory reports whether the OOM killer has killed a process of the cgroup, and whether the cgroup has ever
 	// reached its memory limit.
-	outOfMemory() (killed, limited bool)
+	OutOfMemory() (killed, limited bool)
 	// Remove deletes an empty cgroup and its descendants.
-	remove() error
+	Remove() error
 }
 
 const groupPrefix = "weir-"
 
 // detachedPrefix starts the names of the cgroups of tasks that outlive the agent. The agent's random suffix and the
 // task id follow.
-const lastingPrefix = "serving-"
+const detachedPrefix = "serving-"
 
 // Open creates the parent cgroup for an agent's tasks, and kills the tasks that crashed agents left behind. It fails if
 // cgroups are unusable. With quota, a task's CPU request is a hard limit; otherwise it is a weight that applies under
@@ -81,25 +81,25 @@ func OpenGroups(quota bool) (*Groups, error) {
 	if err != nil {
 		return nil, err
 	}
-	home, err := endAbandoned(h)
+	base, err := killAbandoned(h)
 	if err != nil {
 		return nil, err
 	}
-	defer home.Close() // only releases the lock
+	defer base.Close() // only releases the lock
 
-	folder, err := os.MkdirTemp(h.home(), groupPrefix)
+	dir, err := os.MkdirTemp(h.baseDir(), groupPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("create a cgroup: %w", err)
 	}
-	g := &Groups{hierarchy: h, name: filepath.Base(folder), quota: quota}
-	if g.lock, err = lock(folder, 0); err == nil {
+	g := &Groups{hierarchy: h, name: filepath.Base(dir), quota: quota}
+	if g.lock, err = lockDir(dir, 0); err == nil {
 		// Together, the tasks have the weight of one ordinary thread per CPU, so that no number of tasks can starve a
 		// coordinator on the same machine.
-		g.all, err = h.open(g.name, bounds{cpuMillis: uint64(runtime.NumCPU()) * 1000})
+		g.parent, err = h.open(g.name, limits{cpuMillis: uint64(runtime.NumCPU()) * 1000})
 	}
 	if err != nil {
 		_ = g.lock.Close() // only releases the lock
-		return nil, errors.Join(err, os.Remove(folder))
+		return nil, errors.Join(err, os.Remove(dir))
 	}
 	return g, nil
 }
@@ -107,9 +107,9 @@ func OpenGroups(quota bool) (*Groups, error) {
 func detectHierarchy() (hierarchy, error) {
 	switch cgroups.Mode() {
 	case cgroups.Unified:
-		return openVersion2()
+		return openV2()
 	case cgroups.Legacy, cgroups.Hybrid:
-		return openVersion1()
+		return openV1()
 	default:
 		return nil, errors.New("cgroups are not mounted")
 	}
@@ -117,32 +117,32 @@ func detectHierarchy() (hierarchy, error) {
 
 // lockDir opens a directory and takes an exclusive flock on it, waiting at most timeout. The lock is released when the
 // file is closed or the process dies.
-func lock(folder string, patience time.Duration) (*os.File, error) {
-	file, err := os.Open(folder)
+func lockDir(dir string, timeout time.Duration) (*os.File, error) {
+	file, err := os.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open a cgroup: %w", err)
 	}
 	const pause = 20 * time.Millisecond
-	for deadline := time.Now().Add(patience); ; time.Sleep(pause) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(pause) {
 		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
 			return file, nil
 		}
 		if err != unix.EINTR && (err != unix.EWOULDBLOCK || !time.Now().Before(deadline)) {
-			return nil, errors.Join(fmt.Errorf("lock %s: %w", folder, err), file.Close())
+			return nil, errors.Join(fmt.Errorf("lock %s: %w", dir, err), file.Close())
 		}
 	}
 }
 
 // startupLockTimeout is how long an agent waits for others that are starting on the same machine. Each may have
 // abandoned tasks to kill, but one that hangs must not block the others indefinitely.
-const startPatience = 30 * time.Second
+const startupLockTimeout = 30 * time.Second
 
 // KillAbandoned kills the tasks of crashed agents on this machine, as the next agent would.
 func EndAbandoned() {
 	if h, err := detectHierarchy(); err == nil {
-		if home, err := endAbandoned(h); err == nil {
-			_ = home.Close() // only releases the lock
+		if base, err := killAbandoned(h); err == nil {
+			_ = base.Close() // only releases the lock
 		}
 	}
 }
@@ -150,65 +150,65 @@ func EndAbandoned() {
 // killAbandoned kills the tasks of crashed agents and removes their cgroups. Whatever fails is left for the next call.
 // It returns the locked base directory: until the caller has locked its new cgroup, another starting agent could
 // mistake it for an abandoned one.
-func endAbandoned(h hierarchy) (home *os.File, err error) {
-	if home, err = lock(h.home(), startPatience); err != nil {
+func killAbandoned(h hierarchy) (base *os.File, err error) {
+	if base, err = lockDir(h.baseDir(), startupLockTimeout); err != nil {
 		return nil, err
 	}
-	for _, folder := range glob.In(h.home(), groupPrefix+"*") {
-		file, err := lock(folder, 0)
+	for _, dir := range glob.In(h.baseDir(), groupPrefix+"*") {
+		file, err := lockDir(dir, 0)
 		if err != nil {
 			continue // its agent is alive
 		}
-		if group, err := h.open(filepath.Base(folder), bounds{}); err == nil {
-			_ = end(group) // retried by the next agent
+		if group, err := h.open(filepath.Base(dir), limits{}); err == nil {
+			_ = Destroy(group) // retried by the next agent
 		}
 		_ = file.Close() // only releases the lock
 	}
-	sweepLasting(h.lasting())
-	return home, nil
+	sweepDetached(h.detached())
+	return base, nil
 }
 
 // CreateDetached creates the cgroup of a task that outlives the agent.
-func (g *Groups) lasting(spec *weirv1.TaskSpec) (group, error) {
+func (g *Groups) CreateDetached(spec *weirv1.TaskSpec) (Group, error) {
 	if g == nil {
 		return nil, nil
 	}
 	// Other agents on this machine may have tasks with the same ids.
-	name := lastingPrefix + strings.TrimPrefix(g.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
-	made, err := g.hierarchy.lasting().open(name, g.boundsOf(spec))
+	name := detachedPrefix + strings.TrimPrefix(g.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
+	group, err := g.hierarchy.detached().open(name, g.limitsOf(spec))
 	if err != nil {
 		return nil, fmt.Errorf("create the task's cgroup: %w", err)
 	}
-	return made, nil
+	return group, nil
 }
 
 // FindDetached returns the cgroup of a process that outlived an earlier agent, or nil if it has none.
-func (g *Groups) of(pid int) group {
+func (g *Groups) FindDetached(pid int) Group {
 	if g == nil {
 		return nil
 	}
-	found, name, err := g.hierarchy.of(pid)
-	if err != nil || !strings.HasPrefix(name, lastingPrefix) {
+	found, name, err := g.hierarchy.groupOf(pid)
+	if err != nil || !strings.HasPrefix(name, detachedPrefix) {
 		return nil
 	}
 	return found
 }
 
 // Resize applies the resources of spec to a task's cgroup.
-func (g *Groups) resize(made group, spec *weirv1.TaskSpec) error {
-	return made.resize(g.boundsOf(spec))
+func (g *Groups) Resize(group Group, spec *weirv1.TaskSpec) error {
+	return group.Resize(g.limitsOf(spec))
 }
 
 // sweepDetached removes the empty cgroups of tasks that exited while no agent was running.
-func sweepLasting(h hierarchy) {
-	const young = time.Minute // another agent may be about to start a process in a new cgroup
-	for _, folder := range glob.In(h.home(), lastingPrefix+"*") {
-		if info, err := os.Stat(folder); err != nil || time.Since(info.ModTime()) < young {
+func sweepDetached(h hierarchy) {
+	const minAge = time.Minute // another agent may be about to start a process in a new cgroup
+	for _, dir := range glob.In(h.baseDir(), detachedPrefix+"*") {
+		if info, err := os.Stat(dir); err != nil || time.Since(info.ModTime()) < minAge {
 			continue
 		}
-		if group, err := h.open(filepath.Base(folder), bounds{}); err == nil {
-			if processes, err := group.processes(); err == nil && len(processes) == 0 {
-				_ = group.remove() // retried by the next agent
+		if group, err := h.open(filepath.Base(dir), limits{}); err == nil {
+			if processes, err := group.PIDs(); err == nil && len(processes) == 0 {
+				_ = group.Remove() // retried by the next agent
 			}
 		}
 	}
@@ -217,37 +217,37 @@ func sweepLasting(h hierarchy) {
 // Close removes the manager's cgroups. All tasks must have exited.
 func (g *Groups) Close() error {
 	defer g.lock.Close() // only releases the lock
-	return end(g.all)
+	return Destroy(g.parent)
 }
 
 // String returns the directory of the parent cgroup.
-func (g *Groups) String() string { return filepath.Join(g.hierarchy.home(), g.name) }
+func (g *Groups) String() string { return filepath.Join(g.hierarchy.baseDir(), g.name) }
 
 // Create creates the cgroup of a task that exits with the agent.
-func (g *Groups) group(spec *weirv1.TaskSpec) (group, error) {
+func (g *Groups) Create(spec *weirv1.TaskSpec) (Group, error) {
 	if g == nil {
 		return nil, nil
 	}
-	made, err := g.hierarchy.open(filepath.Join(g.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), g.boundsOf(spec))
+	group, err := g.hierarchy.open(filepath.Join(g.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), g.limitsOf(spec))
 	if err != nil {
 		return nil, fmt.Errorf("create the task's cgroup: %w", err)
 	}
-	return made, nil
+	return group, nil
 }
 
-func (g *Groups) boundsOf(spec *weirv1.TaskSpec) bounds {
-	return bounds{cpuMillis: uint64(shareOf(spec)), quota: g.quota, memoryBytes: spec.GetResources().GetMemoryBytes()}
+func (g *Groups) limitsOf(spec *weirv1.TaskSpec) limits {
+	return limits{cpuMillis: uint64(CPUShare(spec)), quota: g.quota, memoryBytes: spec.GetResources().GetMemoryBytes()}
 }
 
 // RemoveIfEmpty removes a cgroup that has no processes.
-func vacate(g group) { _ = g.remove() } // otherwise a later agent removes it
+func RemoveIfEmpty(g Group) { _ = g.Remove() } // otherwise a later agent removes it
 
 // Destroy kills all processes of a cgroup, including any that they fork meanwhile, and removes the cgroup.
-func end(g group) error {
+func Destroy(g Group) error {
 	const longestPause = 100 * time.Millisecond
 	deadline := time.Now().Add(10 * time.Second) // a process can be stuck in the kernel, for example on a dead disk
 	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
-		processes, err := g.processes()
+		processes, err := g.PIDs()
 		if errors.Is(err, os.ErrNotExist) {
 			return nil // already removed
 		}
@@ -255,7 +255,7 @@ func end(g group) error {
 			return err
 		}
 		if len(processes) == 0 {
-			return g.remove()
+			return g.Remove()
 		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("processes %v did not exit", processes)

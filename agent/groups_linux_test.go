@@ -32,9 +32,9 @@ func openGroups(t *testing.T, quota bool) *Groups {
 			t.Error(err)
 		}
 		for _, controller := range []string{"", "cpu", "memory"} {
-			for _, folder := range ownGroups(controller) {
-				if _, err := os.Stat(filepath.Join(folder, groups.name)); !os.IsNotExist(err) {
-					t.Errorf("%v is left over in %s: %v", groups, folder, err)
+			for _, dir := range ownGroups(controller) {
+				if _, err := os.Stat(filepath.Join(dir, groups.name)); !os.IsNotExist(err) {
+					t.Errorf("%v is left over in %s: %v", groups, dir, err)
 				}
 			}
 		}
@@ -44,25 +44,25 @@ func openGroups(t *testing.T, quota bool) *Groups {
 
 // ownGroups returns the directories of the test's cgroup and its ancestors.
 func ownGroups(controller string) []string {
-	folders := groups(os.DirFS("/"), controller)
-	for i := range folders {
-		folders[i] = "/" + folders[i]
+	dirs := Ancestry(os.DirFS("/"), controller)
+	for i := range dirs {
+		dirs[i] = "/" + dirs[i]
 	}
-	return folders
+	return dirs
 }
 
 // abandoned is a group whose agent does not come to clean up.
-type abandoned struct{ group }
+type abandoned struct{ Group }
 
-func (abandoned) processes() ([]int, error) { return nil, nil }
-func (abandoned) remove() error             { return nil }
+func (abandoned) PIDs() ([]int, error) { return nil, nil }
+func (abandoned) Remove() error        { return nil }
 
-func TestGroupEndsTaskThatTakesTooMuchMemory(t *testing.T) {
+func TestCgroupKillsTaskOverMemoryLimit(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, _, _ := startWith(t, Processes{Groups: openGroups(t, false)}, nil)
+	l, _, _ := startAgentWith(t, Processes{Groups: openGroups(t, false)}, nil)
 	s, _ := l.accept(t)
 	for id, arguments := range map[string][]string{
 		"r/itself/1/command/0/1": {self, "hog"},
@@ -70,7 +70,7 @@ func TestGroupEndsTaskThatTakesTooMuchMemory(t *testing.T) {
 		"r/pipe/1/command/0/1":   {"sh", "-c", `"$0" hog | cat`, self},
 		"r/parent/1/command/0/1": {"sh", "-c", `"$0" hog; sleep 1000`, self},
 	} {
-		spec := cmd(id, arguments...)
+		spec := commandTask(id, arguments...)
 		spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 32 << 20}
 		s.order(t, nil, spec)
 		status := s.exit(t, id)
@@ -80,41 +80,41 @@ func TestGroupEndsTaskThatTakesTooMuchMemory(t *testing.T) {
 	}
 }
 
-func TestNothingEscapesItsGroup(t *testing.T) {
+func TestNoProcessEscapesItsCgroup(t *testing.T) {
 	groups := openGroups(t, true)
-	l, _, stop := startWith(t, Processes{Groups: groups}, nil)
+	l, _, stop := startAgentWith(t, Processes{Groups: groups}, nil)
 	s, _ := l.accept(t)
-	w := newWitness(t)
+	w := newPipeWatcher(t)
 	const id = "r/a/1/command/0/1"
 	// The child has its own session, so signals to the process group miss it. It also keeps the output pipe open.
-	spec := cmd(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
+	spec := commandTask(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
 	spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 64 << 20}
 	s.order(t, nil, spec)
 	if status := s.exit(t, id); status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", status)
 	}
-	happens(t, w.gone, "a child of the command is still running")
+	awaitClosed(t, w.closed, "a child of the command is still running")
 	stop()
 	if left, _ := filepath.Glob(filepath.Join(groups.String(), "*:*")); len(left) > 0 {
 		t.Errorf("groups of ended tasks are left over: %v", left)
 	}
 }
 
-func TestTasksOfAKilledAgentAreEnded(t *testing.T) {
+func TestOpenKillsTasksOfCrashedAgent(t *testing.T) {
 	killed := openGroups(t, false)
-	group, err := killed.group(&weirv1.TaskSpec{TaskId: "r/a/1/command/0/1"})
+	group, err := killed.Create(&weirv1.TaskSpec{TaskId: "r/a/1/command/0/1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	stray := exec.Command("sleep", "1000")
-	stray.SysProcAttr = attributes()
-	p := &process{command: stray, group: abandoned{group}, done: make(chan struct{})}
+	stray.SysProcAttr = sysProcAttr()
+	p := &child{command: stray, group: abandoned{group}, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go p.run(started)
 	if err := <-started; err != nil {
 		t.Fatal(err)
 	}
-	if pids, err := group.processes(); err != nil || len(pids) == 0 || pids[0] != p.PID() {
+	if pids, err := group.PIDs(); err != nil || len(pids) == 0 || pids[0] != p.PID() {
 		t.Errorf("the group has the processes %v, %v, want %d", pids, err, p.PID())
 	}
 
@@ -134,19 +134,19 @@ func TestTasksOfAKilledAgentAreEnded(t *testing.T) {
 	}
 }
 
-func TestLockIsNotAwaitedForEver(t *testing.T) {
+func TestLockDirTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		folder := t.TempDir()
-		first, err := lock(folder, 0)
+		dir := t.TempDir()
+		first, err := lockDir(dir, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if _, err := lock(folder, startPatience); !errors.Is(err, unix.EWOULDBLOCK) || time.Since(began) < startPatience {
+		if _, err := lockDir(dir, startupLockTimeout); !errors.Is(err, unix.EWOULDBLOCK) || time.Since(began) < startupLockTimeout {
 			t.Errorf("lockDir of a held lock: %v after %v", err, time.Since(began))
 		}
-		time.AfterFunc(startPatience/2, func() { _ = first.Close() })
-		second, err := lock(folder, startPatience)
+		time.AfterFunc(startupLockTimeout/2, func() { _ = first.Close() })
+		second, err := lockDir(dir, startupLockTimeout)
 		if err != nil {
 			t.Fatalf("lockDir of a lock that is released in time: %v", err)
 		}
@@ -155,7 +155,7 @@ func TestLockIsNotAwaitedForEver(t *testing.T) {
 }
 
 // Hosts with cgroup v1 often also mount v2 without the cpu and memory controllers, which suffices for this test.
-func TestVersion2HoldsProcesses(t *testing.T) {
+func TestV2GroupContainsProcesses(t *testing.T) {
 	mount := groupMount
 	if cgroups.Mode() == cgroups.Hybrid {
 		mount = filepath.Join(groupMount, "unified")
@@ -168,48 +168,48 @@ func TestVersion2HoldsProcesses(t *testing.T) {
 	if err != nil {
 		t.Skipf("cgroup v2 is unavailable: %v", err)
 	}
-	group := groupVersion2{control, filepath.Join(mount, own)}
+	group := groupV2{control, filepath.Join(mount, own)}
 	command := exec.Command("sh", "-c", "setsid sleep 1000 & wait")
-	command.SysProcAttr = attributes()
-	p := &process{command: command, group: group, done: make(chan struct{})}
+	command.SysProcAttr = sysProcAttr()
+	p := &child{command: command, group: group, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go p.run(started)
 	if err := <-started; err != nil {
 		t.Fatal(err)
 	}
-	if pids, err := group.processes(); err != nil || !slices.Contains(pids, p.PID()) {
+	if pids, err := group.PIDs(); err != nil || !slices.Contains(pids, p.PID()) {
 		t.Errorf("the group has the processes %v, %v, not %d", pids, err, p.PID())
 	}
 	p.Signal(unix.SIGTERM)
 	if exit := p.Wait(); exit.GetSignal() != "SIGTERM" || exit.GetOutOfMemory() {
 		t.Errorf("exit = %v", exit)
 	}
-	if _, err := os.Stat(group.folder); !os.IsNotExist(err) {
+	if _, err := os.Stat(group.dir); !os.IsNotExist(err) {
 		t.Errorf("the group is left over: %v", err)
 	}
 }
 
 // Regular files stand in for the kernel's.
-func TestVersion2WritesBounds(t *testing.T) {
-	v := version2{mount: t.TempDir(), own: "/agent.service"}
-	for _, folder := range []string{"", "agent.service", "agent.service/weir-1"} {
-		if err := os.MkdirAll(filepath.Join(v.mount, folder), 0o700); err != nil {
+func TestV2WritesLimits(t *testing.T) {
+	v := hierarchyV2{mount: t.TempDir(), own: "/agent.service"}
+	for _, dir := range []string{"", "agent.service", "agent.service/weir-1"} {
+		if err := os.MkdirAll(filepath.Join(v.mount, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(v.mount, folder, "cgroup.subtree_control"), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(v.mount, dir, "cgroup.subtree_control"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := v.makeRoom(); err != nil {
+	if err := v.delegate(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := v.open("weir-1/free", bounds{}); err != nil {
+	if _, err := v.open("weir-1/free", limits{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := v.open("weir-1/shares", bounds{cpuMillis: 250, memoryBytes: 1 << 20}); err != nil {
+	if _, err := v.open("weir-1/shares", limits{cpuMillis: 250, memoryBytes: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := v.open("weir-1/quota", bounds{cpuMillis: 1500, quota: true}); err != nil {
+	if _, err := v.open("weir-1/quota", limits{cpuMillis: 1500, quota: true}); err != nil {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
@@ -225,53 +225,53 @@ func TestVersion2WritesBounds(t *testing.T) {
 		"weir-1/quota/cpu.weight":        "150",
 		"weir-1/quota/cpu.max":           "150000 100000",
 	} {
-		content, err := os.ReadFile(filepath.Join(v.home(), file))
+		content, err := os.ReadFile(filepath.Join(v.baseDir(), file))
 		if string(content) != want || (err != nil) != (want == "") {
 			t.Errorf("%s = %q, %v, want %q", file, content, err, want)
 		}
 	}
 }
 
-func TestVersion1Bounds(t *testing.T) {
-	r := resourcesVersion1(bounds{cpuMillis: 250, quota: true, memoryBytes: 1 << 20})
+func TestV1Limits(t *testing.T) {
+	r := resourcesV1(limits{cpuMillis: 250, quota: true, memoryBytes: 1 << 20})
 	if *r.CPU.Shares != 256 || *r.CPU.Quota != 25_000 || *r.CPU.Period != 100_000 || *r.Memory.Limit != 1<<20 || *r.Memory.Swappiness != 0 {
 		t.Errorf("resources = %+v, %+v", r.CPU, r.Memory)
 	}
-	if r := resourcesVersion1(bounds{cpuMillis: 1}); *r.CPU.Shares != 2 || r.CPU.Quota != nil || r.Memory.Limit != nil {
+	if r := resourcesV1(limits{cpuMillis: 1}); *r.CPU.Shares != 2 || r.CPU.Quota != nil || r.Memory.Limit != nil {
 		t.Errorf("resources for a tiny request = %+v, %+v", r.CPU, r.Memory)
 	}
 }
 
-func TestLivingServingProcessTakesAnotherSize(t *testing.T) {
+func TestServingProcessIsResizedWithoutRestart(t *testing.T) {
 	groups := openGroups(t, false)
-	l, _, stop := startWith(t, Processes{Groups: groups}, func(c *Config) { c.Serving, c.GatewayApart, c.EndsAll = t.TempDir(), true, true })
+	l, _, stop := startAgentWith(t, Processes{Groups: groups}, func(c *Config) { c.Serving, c.GatewayApart, c.EndsAll = t.TempDir(), true, true })
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	spec.Resources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 64 << 20}
 	s.order(t, nil, spec)
-	pid := s.runs(t, spec.TaskId)
+	pid := s.awaitRunning(t, spec.TaskId)
 	size := &weirv1.TaskSize{TaskId: spec.TaskId, Resources: &weirv1.Resources{CpuMillis: 250, MemoryBytes: 128 << 20}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true, Sizes: []*weirv1.TaskSize{size}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true} // received only after the previous order has been applied
-	if got := memoryLimit(t, groups.of(int(pid))); got != 128<<20 {
+	if got := memoryLimit(t, groups.FindDetached(int(pid))); got != 128<<20 {
 		t.Errorf("memory limit = %d bytes, want 128 MiB", got)
 	}
-	if !lives(pid) {
+	if !isAlive(pid) {
 		t.Error("the process has ended")
 	}
 	stop()
 }
 
-func memoryLimit(t *testing.T, g group) uint64 {
+func memoryLimit(t *testing.T, g Group) uint64 {
 	t.Helper()
 	switch g := g.(type) {
-	case groupVersion1:
+	case groupV1:
 		metrics, err := g.Stat(cgroup1.IgnoreNotExist)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return metrics.GetMemory().GetUsage().GetLimit()
-	case groupVersion2:
+	case groupV2:
 		metrics, err := g.Stat()
 		if err != nil {
 			t.Fatal(err)

@@ -17,22 +17,22 @@ import (
 )
 
 // hierarchyV1 implements cgroup v1, which has one tree per controller. A cgroup has the same name in each.
-type version1 struct {
+type hierarchyV1 struct {
 	// own is the agent's cgroup.
-	own     cgroup1.Cgroup
-	folders folders
+	own  cgroup1.Cgroup
+	dirs controllerDirs
 }
 
-func openVersion1() (hierarchy, error) {
+func openV1() (hierarchy, error) {
 	own, err := cgroup1.Load(cgroup1.NestedPath(""), cgroup1.WithHierarchy(cpuAndMemory))
 	if err != nil {
 		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	folders, err := foldersOf(own, cgroup1.NestedPath(""))
+	dirs, err := dirsOf(own, cgroup1.NestedPath(""))
 	if err != nil {
 		return nil, err
 	}
-	return version1{own, folders}, nil
+	return hierarchyV1{own, dirs}, nil
 }
 
 // cpuAndMemory returns the cpu and memory controllers, in this order, if they are mounted. Cgroups are deleted in the
@@ -48,30 +48,30 @@ func cpuAndMemory() ([]cgroup1.Subsystem, error) {
 	return found, err
 }
 
-func (v version1) home() string { return v.folders.memory() }
+func (v hierarchyV1) baseDir() string { return v.dirs.memory() }
 
 // detached returns v itself, because systemd tracks a unit's processes in a separate tree.
-func (v version1) lasting() hierarchy { return v }
+func (v hierarchyV1) detached() hierarchy { return v }
 
-func (v version1) of(pid int) (group, string, error) {
+func (v hierarchyV1) groupOf(pid int) (Group, string, error) {
 	path := cgroup1.PidPath(pid)
 	control, err := cgroup1.Load(path, cgroup1.WithHierarchy(cpuAndMemory))
 	if err != nil {
 		return nil, "", err
 	}
-	folders, err := foldersOf(control, path)
-	return groupVersion1{control, folders, v.folders}, filepath.Base(folders.memory()), err
+	dirs, err := dirsOf(control, path)
+	return groupV1{control, dirs, v.dirs}, filepath.Base(dirs.memory()), err
 }
 
-func (v version1) open(name string, b bounds) (group, error) {
-	control, err := v.own.New(name, resourcesVersion1(b))
+func (v hierarchyV1) open(name string, b limits) (Group, error) {
+	control, err := v.own.New(name, resourcesV1(b))
 	if err != nil {
 		return nil, err
 	}
-	return groupVersion1{control, folders{filepath.Join(v.folders[0], name), filepath.Join(v.folders[1], name)}, v.folders}, nil
+	return groupV1{control, controllerDirs{filepath.Join(v.dirs[0], name), filepath.Join(v.dirs[1], name)}, v.dirs}, nil
 }
 
-func resourcesVersion1(b bounds) *specs.LinuxResources {
+func resourcesV1(b limits) *specs.LinuxResources {
 	resources := &specs.LinuxResources{CPU: &specs.LinuxCPU{}, Memory: &specs.LinuxMemory{}}
 	if b.cpuMillis > 0 {
 		shares := max(b.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
@@ -96,15 +96,15 @@ func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicr
 
 // groupV1 is a v1 cgroup. The operations that every task needs access the kernel's files directly, because the library
 // examines every file of a cgroup to find one, which takes longer than a short task.
-type groupVersion1 struct {
+type groupV1 struct {
 	cgroup1.Cgroup
-	folders, own folders
+	dirs, own controllerDirs
 }
 
 // controllerDirs are the cpu and memory directories of one cgroup.
-type folders [2]string
+type controllerDirs [2]string
 
-func foldersOf(control cgroup1.Cgroup, path cgroup1.Path) (f folders, err error) {
+func dirsOf(control cgroup1.Cgroup, path cgroup1.Path) (f controllerDirs, err error) {
 	if len(control.Subsystems()) != len(f) {
 		return f, errors.New("the 'memory' or 'cpu' cgroup controller is unavailable; both are required")
 	}
@@ -118,13 +118,13 @@ func foldersOf(control cgroup1.Cgroup, path cgroup1.Path) (f folders, err error)
 	return f, nil
 }
 
-func (f folders) memory() string { return f[1] }
+func (f controllerDirs) memory() string { return f[1] }
 
 // join moves the calling thread into the cgroup. It writes 0 instead of the thread id, for which the kernel would take
 // a global lock that costs several milliseconds.
-func (f folders) join() error {
-	for _, folder := range f {
-		if err := os.WriteFile(filepath.Join(folder, "tasks"), []byte("0"), 0); err != nil {
+func (f controllerDirs) join() error {
+	for _, dir := range f {
+		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
 			return err
 		}
 	}
@@ -133,18 +133,18 @@ func (f folders) join() error {
 
 // Start temporarily moves the calling thread into the cgroup, since a child inherits the cgroups of the thread that
 // forks it.
-func (g groupVersion1) start(command *exec.Cmd) error {
+func (g groupV1) Start(command *exec.Cmd) error {
 	// Memory is charged to the cgroup of a process's main thread, so the agent's memory does not move.
 	defer func() { _ = g.own.join() }() // a thread that cannot move back exits with the task
-	if err := g.folders.join(); err != nil {
+	if err := g.dirs.join(); err != nil {
 		return fmt.Errorf("join the task's cgroup: %w", err)
 	}
 	return command.Start()
 }
 
-func (g groupVersion1) processes() (pids []int, err error) {
-	for _, folder := range g.folders {
-		err = errors.Join(err, filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
+func (g groupV1) PIDs() (pids []int, err error) {
+	for _, dir := range g.dirs {
+		err = errors.Join(err, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.IsDir() {
 				return err
 			}
@@ -160,19 +160,19 @@ func (g groupVersion1) processes() (pids []int, err error) {
 	return pids, err
 }
 
-func (g groupVersion1) outOfMemory() (killed, limited bool) {
+func (g groupV1) OutOfMemory() (killed, limited bool) {
 	counts := func(file, key string) bool {
-		content, _ := os.ReadFile(filepath.Join(g.folders.memory(), file)) // a deleted cgroup counts as zero
+		content, _ := os.ReadFile(filepath.Join(g.dirs.memory(), file)) // a deleted cgroup counts as zero
 		_, count, found := strings.Cut(string(content), key)
 		return found && count != "" && count[0] != '0'
 	}
 	return counts("memory.oom_control", "\noom_kill "), counts("memory.failcnt", "")
 }
 
-func (g groupVersion1) resize(b bounds) error { return g.Update(resourcesVersion1(b)) }
+func (g groupV1) Resize(b limits) error { return g.Update(resourcesV1(b)) }
 
-func (g groupVersion1) remove() error {
-	if unix.Rmdir(g.folders[0]) == nil && unix.Rmdir(g.folders[1]) == nil {
+func (g groupV1) Remove() error {
+	if unix.Rmdir(g.dirs[0]) == nil && unix.Rmdir(g.dirs[1]) == nil {
 		return nil
 	}
 	return g.Delete() // it has children or is still busy

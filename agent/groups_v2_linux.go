@@ -15,7 +15,7 @@ import (
 )
 
 // hierarchyV2 implements cgroup v2, which has one tree for all controllers.
-type version2 struct {
+type hierarchyV2 struct {
 	mount string
 	// own is the path of the cgroup in which the agent was started.
 	own string
@@ -24,7 +24,7 @@ type version2 struct {
 // agentGroup is the leaf cgroup into which the agent moves; see delegate.
 const agentGroup = "agent.weir"
 
-func openVersion2() (hierarchy, error) {
+func openV2() (hierarchy, error) {
 	own, err := cgroup2.NestedGroupPath("")
 	if err != nil {
 		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
@@ -32,8 +32,8 @@ func openVersion2() (hierarchy, error) {
 	if path.Base(own) == agentGroup { // an earlier agent moved this process's parent
 		own = path.Dir(own)
 	}
-	v := version2{groupMount, own}
-	return v, v.makeRoom()
+	v := hierarchyV2{groupMount, own}
+	return v, v.delegate()
 }
 
 const groupMount = "/" + groupRoot
@@ -41,11 +41,11 @@ const groupMount = "/" + groupRoot
 // delegate enables the cpu and memory controllers for the children of the agent's cgroup. A v2 cgroup cannot both
 // contain processes and have controllers enabled for its children, so its processes move to a leaf first, provided that
 // they all belong to Weir.
-func (v version2) makeRoom() error {
-	err := v.divide()
+func (v hierarchyV2) delegate() error {
+	err := v.enableControllers()
 	if errors.Is(err, unix.EBUSY) {
 		if err = v.moveProcesses(); err == nil {
-			err = v.divide()
+			err = v.enableControllers()
 		}
 	}
 	if err != nil {
@@ -54,7 +54,7 @@ func (v version2) makeRoom() error {
 	return nil
 }
 
-func (v version2) divide() error {
+func (v hierarchyV2) enableControllers() error {
 	below, err := cgroup2.Load(path.Join(v.own, agentGroup), cgroup2.WithMountpoint(v.mount)) // need not exist
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (v version2) divide() error {
 	return below.ToggleControllers([]string{"cpu", "memory"}, cgroup2.Enable)
 }
 
-func (v version2) moveProcesses() error {
+func (v hierarchyV2) moveProcesses() error {
 	own, err := cgroup2.Load(v.own, cgroup2.WithMountpoint(v.mount))
 	if err != nil {
 		return err
@@ -93,40 +93,40 @@ func isWeir(pid uint64) bool {
 	return err == nil && otherErr == nil && os.SameFile(self, other)
 }
 
-func (v version2) home() string { return filepath.Join(v.mount, v.own) }
+func (v hierarchyV2) baseDir() string { return filepath.Join(v.mount, v.own) }
 
 // detached returns the parent cgroup if the agent is a systemd service. Stopping a unit kills everything in its cgroup,
 // and the unit cannot restart while anything remains below it (Q1).
-func (v version2) lasting() hierarchy {
-	around := path.Dir(v.own)
-	if path.Ext(v.own) != ".service" || unix.Access(filepath.Join(v.mount, around), unix.W_OK) != nil {
+func (v hierarchyV2) detached() hierarchy {
+	parent := path.Dir(v.own)
+	if path.Ext(v.own) != ".service" || unix.Access(filepath.Join(v.mount, parent), unix.W_OK) != nil {
 		return v
 	}
-	return version2{v.mount, around}
+	return hierarchyV2{v.mount, parent}
 }
 
-func (v version2) of(pid int) (group, string, error) {
+func (v hierarchyV2) groupOf(pid int) (Group, string, error) {
 	own, err := cgroup2.PidGroupPath(pid)
 	if err != nil {
 		return nil, "", err
 	}
 	control, err := cgroup2.Load(own, cgroup2.WithMountpoint(v.mount))
-	return groupVersion2{control, filepath.Join(v.mount, own)}, path.Base(own), err
+	return groupV2{control, filepath.Join(v.mount, own)}, path.Base(own), err
 }
 
-func (v version2) open(name string, b bounds) (group, error) {
-	control, err := cgroup2.NewManager(v.mount, path.Join(v.own, name), resourcesVersion2(b))
+func (v hierarchyV2) open(name string, b limits) (Group, error) {
+	control, err := cgroup2.NewManager(v.mount, path.Join(v.own, name), resourcesV2(b))
 	if err != nil {
 		return nil, err
 	}
-	g := groupVersion2{control, filepath.Join(v.home(), name)}
+	g := groupV2{control, filepath.Join(v.baseDir(), name)}
 	if err := g.disableSwap(b); err != nil {
-		return nil, errors.Join(err, g.remove())
+		return nil, errors.Join(err, g.Remove())
 	}
 	return g, nil
 }
 
-func resourcesVersion2(b bounds) *cgroup2.Resources {
+func resourcesV2(b limits) *cgroup2.Resources {
 	resources := &cgroup2.Resources{CPU: &cgroup2.CPU{}, Memory: &cgroup2.Memory{}}
 	if b.cpuMillis > 0 {
 		weight := min(max(b.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
@@ -143,23 +143,23 @@ func resourcesVersion2(b bounds) *cgroup2.Resources {
 	return resources
 }
 
-type groupVersion2 struct {
+type groupV2 struct {
 	*cgroup2.Manager
-	folder string
+	dir string
 }
 
 // Start creates the process directly in the cgroup (CLONE_INTO_CGROUP, Linux 5.7).
-func (g groupVersion2) start(command *exec.Cmd) error {
-	folder, err := os.Open(g.folder)
+func (g groupV2) Start(command *exec.Cmd) error {
+	dir, err := os.Open(g.dir)
 	if err != nil {
 		return fmt.Errorf("open the task's cgroup: %w", err)
 	}
-	defer folder.Close()
-	command.SysProcAttr.UseCgroupFD, command.SysProcAttr.CgroupFD = true, int(folder.Fd())
+	defer dir.Close()
+	command.SysProcAttr.UseCgroupFD, command.SysProcAttr.CgroupFD = true, int(dir.Fd())
 	return command.Start()
 }
 
-func (g groupVersion2) processes() ([]int, error) {
+func (g groupV2) PIDs() ([]int, error) {
 	processes, err := g.Procs(true)
 	pids := make([]int, len(processes))
 	for i, pid := range processes {
@@ -168,7 +168,7 @@ func (g groupVersion2) processes() ([]int, error) {
 	return pids, err
 }
 
-func (g groupVersion2) outOfMemory() (killed, limited bool) {
+func (g groupV2) OutOfMemory() (killed, limited bool) {
 	metrics, err := g.StatFiltered(cgroup2.StatMemoryEvents)
 	if err != nil {
 		return false, false
@@ -176,17 +176,17 @@ func (g groupVersion2) outOfMemory() (killed, limited bool) {
 	return metrics.GetMemoryEvents().GetOomKill() > 0, metrics.GetMemoryEvents().GetMax() > 0
 }
 
-func (g groupVersion2) resize(b bounds) error {
-	return errors.Join(g.Update(resourcesVersion2(b)), g.disableSwap(b))
+func (g groupV2) Resize(b limits) error {
+	return errors.Join(g.Update(resourcesV2(b)), g.disableSwap(b))
 }
 
 // disableSwap keeps a group with a memory limit from swapping. A kernel without swap, or without swap accounting, has no
 // file for that.
-func (g groupVersion2) disableSwap(b bounds) error {
+func (g groupV2) disableSwap(b limits) error {
 	if b.memoryBytes == 0 {
 		return nil
 	}
-	file, err := os.OpenFile(filepath.Join(g.folder, "memory.swap.max"), os.O_WRONLY|os.O_TRUNC, 0)
+	file, err := os.OpenFile(filepath.Join(g.dir, "memory.swap.max"), os.O_WRONLY|os.O_TRUNC, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -196,4 +196,4 @@ func (g groupVersion2) disableSwap(b bounds) error {
 	return errors.Join(err, file.Close())
 }
 
-func (g groupVersion2) remove() error { return g.Delete() }
+func (g groupV2) Remove() error { return g.Delete() }

@@ -8,9 +8,9 @@ import (
 
 // Whether the kernel has the file is decided at boot, so a plain directory stands in for the group.
 func TestSwapIsDisabledOnlyWhereTheKernelHasIt(t *testing.T) {
-	g, limited := groupVersion2{folder: t.TempDir()}, bounds{memoryBytes: 1 << 30}
-	file := filepath.Join(g.folder, "memory.swap.max")
-	if resourcesVersion2(limited).Memory.Swap != nil {
+	g, limited := groupV2{dir: t.TempDir()}, limits{memoryBytes: 1 << 30}
+	file := filepath.Join(g.dir, "memory.swap.max")
+	if resourcesV2(limited).Memory.Swap != nil {
 		t.Error("the library is asked to write the file unconditionally")
 	}
 	if err := g.disableSwap(limited); err != nil {

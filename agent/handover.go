@@ -16,28 +16,28 @@ import (
 // This file has the dispatcher's calls to the engine. They can be slow, so they run asynchronously.
 
 // submit submits the gangs that are due. It passes the time of any later work to wakeAt.
-func (d *dispatcher) submit(ctx context.Context, now time.Time, sooner func(time.Time)) {
+func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
 	gangs := make(map[string][]*charge)
-	for _, id := range slices.Sorted(maps.Keys(d.charges)) {
-		c := d.charges[id]
+	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
+		c := d.tasks[id]
 		switch {
-		case c.due.IsZero() || c.calling || c.ended:
+		case c.due.IsZero() || c.submitting || c.ended:
 		case c.ctx.Err() != nil:
 			c.ended = true
-			d.tell(skipped(c.spec, context.Cause(c.ctx)))
+			d.onStatus(Skipped(c.spec, context.Cause(c.ctx)))
 		case c.due.After(now):
-			sooner(c.due)
+			wakeAt(c.due)
 		default:
-			gangs[gangOf(id)] = append(gangs[gangOf(id)], c)
+			gangs[GangID(id)] = append(gangs[GangID(id)], c)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(gangs)) {
-		charges := gangs[name]
-		gang := engine.Gang{Name: jobName(charges[0].spec)}
+		tasks := gangs[name]
+		gang := engine.Gang{Name: jobName(tasks[0].spec)}
 		var err error
-		for _, c := range charges {
-			c.calling = true
-			order, orderErr := d.order(c.spec)
+		for _, c := range tasks {
+			c.submitting = true
+			order, orderErr := d.encodeOrder(c.spec)
 			err = errors.Join(err, orderErr)
 			gang.Tasks = append(gang.Tasks, engine.Task{Spec: c.spec, Order: order})
 		}
@@ -45,60 +45,60 @@ func (d *dispatcher) submit(ctx context.Context, now time.Time, sooner func(time
 			if err == nil {
 				err = d.engine.Submit(ctx, gang)
 			}
-			d.answer(func() { d.submitted(ctx, charges, err) })
+			d.enqueue(func() { d.finishSubmit(ctx, tasks, err) })
 		})
 	}
 }
 
 // enqueue schedules a change of the task state on Run's goroutine.
-func (d *dispatcher) answer(change func()) {
+func (d *Dispatcher) enqueue(change func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.answers = append(d.answers, change)
-	wake(d.news)
+	d.callbacks = append(d.callbacks, change)
+	Notify(d.wakeup)
 }
 
 // finishSubmit records the result of a gang's submission.
-func (d *dispatcher) submitted(ctx context.Context, charges []*charge, err error) {
+func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*charge, err error) {
 	now := time.Now()
 	if err != nil && ctx.Err() == nil {
-		d.logger.Warn("cannot submit tasks to the engine", "engine", d.engine.Name(), "task", charges[0].spec.GetTaskId(), "error", err)
+		d.logger.Warn("cannot submit tasks to the engine", "engine", d.engine.Name(), "task", tasks[0].spec.GetTaskId(), "error", err)
 	}
-	backoff := enginePause // The same for all tasks, so that the gang is resubmitted as a whole.
-	for _, c := range charges {
-		backoff = max(backoff, min(2*c.backoff, maxSubmitPause))
+	backoff := RetryInterval // The same for all tasks, so that the gang is resubmitted as a whole.
+	for _, c := range tasks {
+		backoff = max(backoff, min(2*c.backoff, maxSubmitBackoff))
 	}
-	for _, c := range charges {
-		c.calling = false
+	for _, c := range tasks {
+		c.submitting = false
 		switch {
 		case err == nil:
 			c.due, c.submitted = time.Time{}, now
 		case errors.Is(err, engine.ErrRefused):
 			c.ended = true
-			d.tell(&weirv1.TaskStatus{
+			d.onStatus(&weirv1.TaskStatus{
 				TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
 			})
 		default:
 			c.due, c.backoff = now.Add(backoff), backoff
-			d.wait(c, err.Error())
+			d.setWaitReason(c, err.Error())
 		}
 	}
 }
 
 // stopCanceled requests that the engine stop the canceled tasks, and repeats the request after their grace period.
-func (d *dispatcher) remove(ctx context.Context, now time.Time, sooner func(time.Time)) {
+func (d *Dispatcher) stopCanceled(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
 	var ids []string
-	for _, id := range slices.Sorted(maps.Keys(d.charges)) {
-		c := d.charges[id]
-		if c.ctx.Err() == nil || c.ended || c.calling || !c.due.IsZero() {
+	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
+		c := d.tasks[id]
+		if c.ctx.Err() == nil || c.ended || c.submitting || !c.due.IsZero() {
 			continue
 		}
 		if now.Before(c.removeAt) {
-			sooner(c.removeAt)
+			wakeAt(c.removeAt)
 			continue
 		}
-		c.removeAt = now.Add(graceOf(c.spec) + enginePause)
-		sooner(c.removeAt)
+		c.removeAt = now.Add(Grace(c.spec) + RetryInterval)
+		wakeAt(c.removeAt)
 		ids = append(ids, id)
 	}
 	if len(ids) == 0 {
@@ -112,13 +112,13 @@ func (d *dispatcher) remove(ctx context.Context, now time.Time, sooner func(time
 }
 
 // cleanUp removes finished tasks from the engine and the blob store. The next agent discovers any leftovers.
-func (d *dispatcher) clean(ctx context.Context, ids []string) {
+func (d *Dispatcher) cleanUp(ctx context.Context, ids []string) {
 	if err := d.engine.Remove(ctx, ids...); err != nil && ctx.Err() == nil {
 		d.logger.Warn("cannot remove finished tasks from the engine", "tasks", len(ids), "error", err)
 	}
 	for _, id := range ids {
-		left, err := d.store.List(ctx, reportsOf(d.reports, id))
-		for _, object := range left {
+		objects, err := d.store.List(ctx, statusPrefix(d.statusRoot, id))
+		for _, object := range objects {
 			err = errors.Join(err, d.store.Delete(ctx, object.Key))
 		}
 		if err != nil && ctx.Err() == nil {

@@ -72,7 +72,7 @@ func (a *Agent) awaitDisk(ctx context.Context, prepare func() error) error {
 }
 
 // diagnoseHealth runs the probes for 'weir doctor --cluster'.
-func (a *Agent) examineHealth() *weirv1.Examined {
+func (a *Agent) diagnoseHealth() *weirv1.Examined {
 	switch fault := a.health.Check(); {
 	case fault == nil:
 		return &weirv1.Examined{Check: "health", State: enroll.OK, Text: "all probes pass"}
@@ -138,7 +138,7 @@ func (a *Agent) reportHealth() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.healthUnreported = true
-	wake(a.news)
+	Notify(a.reportPending)
 }
 
 // nodeFault returns the current fault for the leader, or nil.
@@ -171,7 +171,7 @@ func (r *runner) requireHealthy(spec *weirv1.TaskSpec) error {
 
 // attributeRejection records in an exit why a task was not started. Only a failed probe blames the node. Any other
 // error may be the fault of the node or the task, which the leader determines by trying other nodes.
-func (r *runner) attributeRefusal(spec *weirv1.TaskSpec, err error, exit *weirv1.Exit) {
+func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weirv1.Exit) {
 	if errors.Is(err, errNoSecret) {
 		return
 	}
@@ -187,12 +187,12 @@ func (r *runner) attributeRefusal(spec *weirv1.TaskSpec, err error, exit *weirv1
 
 // attributeFailure probes the node after a task has failed. Weir's own processes can be repeated safely, so a broken
 // disk excuses their failure. A command may have had side effects: it keeps its failure, and its retry goes elsewhere.
-func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workplace, status *weirv1.TaskStatus) {
+func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *Dir, status *weirv1.TaskStatus) {
 	exit := status.GetExit()
 	if status.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetWithNode() || exit.GetOutOfMemory() || r.health.Check() == nil {
 		return
 	}
-	w.leave() // The task itself may have filled the disk.
+	w.Remove() // The task itself may have filled the disk.
 	fault := r.health.Check()
 	if fault == nil || fault.Partial || exit.GetPermanent() {
 		return
@@ -203,16 +203,16 @@ func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workplace, status *w
 
 // scratchOf returns the scratch space of a task. One with a disk limit gets a $TMPDIR that counts toward the limit. The
 // caller removes Tmp.
-func (r *runner) scratchOf(launch *Launch, w *workplace) (task scratch.Task, err error) {
+func (r *runner) scratchOf(launch *Launch, w *Dir) (task scratch.Task, err error) {
 	spec := launch.Spec
-	task = scratch.Task{Dir: w.directory, LimitBytes: spec.GetResources().GetDiskBytes()}
-	if w.user != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
-		task.Home, task.RunTmp = w.user.Home, backingOf(w.user)
+	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}
+	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
+		task.Home, task.RunTmp = w.User.Home, backingOf(w.User)
 	}
 	if task.LimitBytes == 0 || spec.GetEnvironment()["TMPDIR"] != "" {
 		return task, nil
 	}
-	tmp := filepath.Join(w.directory, "tmp")
+	tmp := filepath.Join(w.Path, "tmp")
 	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		err = os.MkdirAll(tmp, 0o700)
 	} else { // The directory of a worker holds only code.
@@ -227,8 +227,8 @@ func (r *runner) scratchOf(launch *Launch, w *workplace) (task scratch.Task, err
 
 // trackScratch watches the disk usage of a started task. finish is called after the exit. If the task has exceeded its
 // limit or was evicted, finish makes the exit a permanent failure, which keeps a retry from filling the next disk.
-func (r *runner) trackScratch(task scratch.Task, process Process) (finish func(*weirv1.Exit)) {
-	task.Kill = func() { process.Signal(syscall.SIGKILL) }
+func (r *runner) trackScratch(task scratch.Task, proc Process) (finish func(*weirv1.Exit)) {
+	task.Kill = func() { proc.Signal(syscall.SIGKILL) }
 	stop := r.scratch.Track(task)
 	return func(exit *weirv1.Exit) {
 		if reason := stop(); reason != "" {
@@ -239,14 +239,14 @@ func (r *runner) trackScratch(task scratch.Task, process Process) (finish func(*
 
 // Clear deletes the contents of a directory but keeps the directory, which may be a mount point or a symbolic link. It
 // keeps lost+found, which belongs to the file system.
-func emptyDirectory(path string) error {
+func Clear(path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return os.MkdirAll(path, 0o700)
 	}
 	for _, entry := range entries {
 		if child := filepath.Join(path, entry.Name()); entry.Name() != "lost+found" && os.RemoveAll(child) != nil {
-			makeDeletable(child)
+			MakeDeletable(child)
 			err = errors.Join(err, os.RemoveAll(child))
 		}
 	}

@@ -26,19 +26,19 @@ import (
 // Job is this node's part of a Slurm batch job or allocation. Its main process is the batch script, or an idle shell
 // that holds the resources. The tasks of its steps share that process's cgroup. Job implements both process.Launcher
 // and process.Process, so the agent supervises all of them as one process.
-type job struct {
+type Job struct {
 	weirv1.UnimplementedJobNodeServiceServer
 	r     *runner
 	spec  *weirv1.TaskSpec
 	place *weirv1.JobPlace
-	w     *workplace
+	w     *Dir
 	// tools and python are the directories of the Slurm commands and of Weir's Python package.
 	tools, python string
 
 	// The fields below are read-only once the main process has started.
 
 	// baseEnv has the variables that every command gets on this node, and mainEnv those of the main process.
-	plain, launched batch.Environment
+	baseEnv, mainEnv batch.Environment
 	// secrets are the exported values that are redacted from the log.
 	secrets [][]byte
 	// sharesFiles is set if the submitter's working directory is accessible on this node.
@@ -46,14 +46,14 @@ type job struct {
 	server      *grpc.Server
 	serve       func()
 	address     string
-	first       Process
+	main        Process
 	// log is the task log, and errors is the script's standard error.
 	log    struct{ stdout, stderr io.Writer }
 	errors io.Writer
 	// Closing release ends the idle shell. It is nil for a script.
 	release *os.File
 	// cleanups are called in order after the main process has exited.
-	finish []func()
+	cleanups []func()
 
 	serving sync.WaitGroup
 	// ended is closed when the job is asked to stop or its main process exits.
@@ -67,12 +67,12 @@ type job struct {
 
 	mu sync.Mutex // guards the fields below
 	// tasks are the running step tasks, and tasksExited waits for them.
-	tasks     map[*stepTask]bool
-	tasksGone sync.WaitGroup
+	tasks       map[*stepTask]bool
+	tasksExited sync.WaitGroup
 	// closed is set when no more tasks may start, and terminating once the running ones are in their grace period.
 	closed, terminating bool
 	order               *weirv1.JobOrder
-	signalled           uint32 // sequence number of the last signal that was delivered
+	lastSignal          uint32 // sequence number of the last signal that was delivered
 	warning             *time.Timer
 	warned              bool
 	// delayedTerm sends SIGTERM to a preempted job that has received its warning signal.
@@ -81,31 +81,31 @@ type job struct {
 	kill *time.Timer
 	// exit, if set, overrides the main process's exit: for an allocation, or when the job has lost a node.
 	exit  *weirv1.Exit
-	steps jobSteps
+	steps stepTable
 
 	// reportMu guards the fields below and keeps statuses in order. onStatus takes the agent's lock, and orders arrive
 	// under that lock and take mu, so calling onStatus with mu held would deadlock.
-	reporting sync.Mutex
-	report    *weirv1.JobReport
-	status    *weirv1.TaskStatus
-	tell      func(*weirv1.TaskStatus)
+	reportMu sync.Mutex
+	report   *weirv1.JobReport
+	status   *weirv1.TaskStatus
+	onStatus func(*weirv1.TaskStatus)
 }
 
-func newJob(r *runner, spec *weirv1.TaskSpec, w *workplace, tools, python string) *job {
-	return &job{
+func newJob(r *runner, spec *weirv1.TaskSpec, w *Dir, tools, python string) *Job {
+	return &Job{
 		r: r, spec: spec, place: spec.Job, w: w, tools: tools, python: python, ended: make(chan struct{}), killed: make(chan struct{}),
-		tasks: make(map[*stepTask]bool), steps: newJobSteps(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
+		tasks: make(map[*stepTask]bool), steps: newStepTable(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
 	}
 }
 
-func (j *job) node() string { return j.place.Layout.Nodes[j.place.Node] }
+func (j *Job) node() string { return j.place.Layout.Nodes[j.place.Node] }
 
-func (j *job) runsScript() bool {
+func (j *Job) runsScript() bool {
 	return j.place.Node == 0 && j.place.Spec.GetKind() == weirv1.JobKind_JOB_KIND_BATCH
 }
 
 // notef adds a note for the job's owner. It must be called before the job starts.
-func (j *job) notef(format string, args ...any) {
+func (j *Job) notef(format string, args ...any) {
 	if j.report.Note != "" {
 		j.report.Note += "; "
 	}
@@ -113,63 +113,63 @@ func (j *job) notef(format string, args ...any) {
 }
 
 // names returns this node's values for the placeholders in file name patterns.
-func (j *job) names() batch.Names {
+func (j *Job) names() batch.Names {
 	return batch.Names{Job: j.place.Id, Name: j.place.Spec.Name, User: j.place.User, Array: j.place.Task, Node: j.node(), NodeID: j.place.Node}
 }
 
 // Start starts the main process and the server for job steps.
-func (j *job) Start(l Launch) (_ Process, err error) {
-	j.launched, j.errors, l.Linger = batch.ParseEnvironment(l.Environment), io.Discard, j.linger
+func (j *Job) Start(l Launch) (_ Process, err error) {
+	j.mainEnv, j.errors, l.BeforeCleanup = batch.ParseEnvironment(l.Environment), io.Discard, j.awaitTasks
 	j.log.stdout, j.log.stderr = l.Stdout, l.Stderr
 	var inherited []*os.File // closed here once the child has its own descriptors
 	if j.runsScript() {
-		inherited, err = j.connect(&l)
+		inherited, err = j.redirectIO(&l)
 	} else {
 		l.Stdin, j.release, err = os.Pipe()
 		l.Stdout, l.Stderr, inherited = nil, nil, []*os.File{l.Stdin}
 	}
 	if err == nil {
-		j.first, err = j.r.launcher.Start(l)
+		j.main, err = j.r.launcher.Start(l)
 	}
 	closeAll(inherited...)
 	if err != nil {
 		j.markKilled()
 		fmt.Fprintf(j.errors, "slurmstepd: error: %v\n", err)
-		j.runFinish()
+		j.runCleanups()
 		return nil, err
 	}
 	j.serving.Go(j.serve)
 	if j.place.Node == 0 && !j.runsScript() {
 		j.awaitHolder()
 	}
-	j.r.jobs.enter(j)
+	j.r.jobs.register(j)
 	return j, nil
 }
 
 // redirectIO opens the script's input, and sends its output to its output files and the task log.
-func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
+func (j *Job) redirectIO(l *Launch) (inherited []*os.File, err error) {
 	spec := j.place.Spec
 	input, output, errors := j.names().Files(spec)
 	if spec.Directory == "" { // A workflow step has only the task log.
 		input, output, errors = os.DevNull, os.DevNull, os.DevNull
 	}
 	if input != os.DevNull {
-		if l.Stdin, err = j.w.user.OpenRegular(input); err != nil {
+		if l.Stdin, err = j.w.User.OpenRegular(input); err != nil {
 			return nil, fmt.Errorf("the job cannot read its input: %w", err)
 		}
 		inherited = append(inherited, l.Stdin)
 	}
 	var ends []*os.File
 	for i, path := range slices.Compact([]string{output, errors}) {
-		to, err := j.outlet(path, []string{spec.Output, spec.Error}[i], []io.Writer{l.Stdout, l.Stderr}[i])
+		to, err := j.outputWriter(path, []string{spec.Output, spec.Error}[i], []io.Writer{l.Stdout, l.Stderr}[i])
 		if err != nil {
 			return inherited, err
 		}
-		end, wait, err := carry(to)
+		end, wait, err := pipeTo(to)
 		if err != nil {
 			return inherited, err
 		}
-		inherited, ends, j.errors, j.finish = append(inherited, end), append(ends, end), to, slices.Insert(j.finish, 0, wait)
+		inherited, ends, j.errors, j.cleanups = append(inherited, end), append(ends, end), to, slices.Insert(j.cleanups, 0, wait)
 	}
 	if j.report.Note != "" {
 		fmt.Fprintf(j.log.stderr, "weir: %s\n", j.report.Note)
@@ -180,11 +180,11 @@ func (j *job) connect(l *Launch) (inherited []*os.File, err error) {
 
 // outputDirTimeout is how long a job waits for the directory of its output file. Clients such as submitit create a
 // directory named after the job id once sbatch has returned, and the job may start before that.
-const folderPatience = 2 * time.Second
+const outputDirTimeout = 2 * time.Second
 
 // outputWriter returns a writer to one of the script's output files and to the log. As in Slurm, the job fails if the
 // file cannot be opened, unless the cause is that it runs on another file system or as another user than the submitter.
-func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
+func (j *Job) outputWriter(path, pattern string, log io.Writer) (io.Writer, error) {
 	if !j.sharesFiles && !filepath.IsAbs(pattern) {
 		if path != os.DevNull {
 			j.notef("output goes to the run log instead of %s; see 'weir run logs %d'", filepath.Base(path), j.place.Id)
@@ -192,65 +192,65 @@ func (j *job) outlet(path, pattern string, log io.Writer) (io.Writer, error) {
 		return log, nil
 	}
 	file, err := j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
-	for until := time.Now().Add(folderPatience); j.sharesFiles && errors.Is(err, fs.ErrNotExist) && time.Now().Before(until); {
-		time.Sleep(folderPatience / 100)
+	for until := time.Now().Add(outputDirTimeout); j.sharesFiles && errors.Is(err, fs.ErrNotExist) && time.Now().Before(until); {
+		time.Sleep(outputDirTimeout / 100)
 		file, err = j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
 	}
 	switch {
-	case err != nil && (!j.sharesFiles || j.w.user != nil && errors.Is(err, fs.ErrPermission)):
-		j.notef("%s cannot write %s (%v), so output goes to the run log; see 'weir run logs %d'", j.who(), path, errors.Unwrap(err), j.place.Id)
+	case err != nil && (!j.sharesFiles || j.w.User != nil && errors.Is(err, fs.ErrPermission)):
+		j.notef("%s cannot write %s (%v), so output goes to the run log; see 'weir run logs %d'", j.principal(), path, errors.Unwrap(err), j.place.Id)
 	case err != nil:
 		return nil, fmt.Errorf("the job cannot write its output: %w", err)
 	case file != nil:
-		j.finish = append(j.finish, file.close)
+		j.cleanups = append(j.cleanups, file.close)
 		return &tee{file: file, log: log}, nil
 	}
 	return log, nil
 }
 
-func (j *job) runFinish() {
-	for _, f := range j.finish {
+func (j *Job) runCleanups() {
+	for _, f := range j.cleanups {
 		f()
 	}
 	closeAll(j.release)
 }
 
 // Close unregisters the job and stops its server.
-func (j *job) close() {
-	j.r.jobs.leave(j)
+func (j *Job) Close() {
+	j.r.jobs.unregister(j)
 	j.end()
 	j.markKilled()
 	// Let clients receive their final messages, but do not let one that has stopped reading block the shutdown.
-	impatient := time.AfterFunc(time.Second, j.server.Stop)
-	defer impatient.Stop()
+	timeout := time.AfterFunc(time.Second, j.server.Stop)
+	defer timeout.Stop()
 	j.server.GracefulStop()
-	if j.first == nil {
+	if j.main == nil {
 		j.serve() // closes the listener and returns immediately
 	}
 	j.serving.Wait()
 }
 
-func (j *job) end() { j.endOnce.Do(func() { close(j.ended) }) }
+func (j *Job) end() { j.endOnce.Do(func() { close(j.ended) }) }
 
-func (j *job) markKilled() { j.killedOnce.Do(func() { close(j.killed) }) }
+func (j *Job) markKilled() { j.killedOnce.Do(func() { close(j.killed) }) }
 
 // PID returns the id of the main process.
-func (j *job) PID() int { return j.first.PID() }
+func (j *Job) PID() int { return j.main.PID() }
 
 // Signal sends a signal to all processes of the job on this node. SIGTERM also starts the job's shutdown.
-func (j *job) Signal(signal syscall.Signal) {
+func (j *Job) Signal(signal syscall.Signal) {
 	if signal == syscall.SIGKILL {
 		j.markKilled()
 	}
 	if signal != syscall.SIGTERM {
-		j.first.Signal(signal)
+		j.main.Signal(signal)
 		j.signalTasks(signal, nil)
 		return
 	}
 	warned := j.warnOfPreemption()
 	j.mu.Lock()
 	announced := make(chan struct{})
-	if ending := j.ending(); j.closed || ending == weirv1.JobState_JOB_STATE_COMPLETED {
+	if ending := j.endState(); j.closed || ending == weirv1.JobState_JOB_STATE_COMPLETED {
 		close(announced)
 	} else {
 		j.announcing.Go(func() {
@@ -260,7 +260,7 @@ func (j *job) Signal(signal syscall.Signal) {
 	}
 	j.closed, j.terminating = true, true
 	if warned { // SIGTERM would end a script that traps only its warning signal before it has saved anything.
-		j.delayedTerm = time.AfterFunc(graceOf(j.spec)/2, j.terminate)
+		j.delayedTerm = time.AfterFunc(Grace(j.spec)/2, j.terminate)
 	}
 	j.mu.Unlock()
 	j.end()
@@ -269,23 +269,23 @@ func (j *job) Signal(signal syscall.Signal) {
 	}
 	select { // The message precedes the output of the script's traps, unless the output file blocks.
 	case <-announced:
-	case <-time.After(outputDelay):
+	case <-time.After(OutputDelay):
 	}
 	j.terminate()
 }
 
 // terminate sends SIGTERM to all processes of the job on this node, including suspended ones.
-func (j *job) terminate() {
+func (j *Job) terminate() {
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGTERM} {
 		j.signalTasks(signal, nil)
-		j.first.Signal(signal)
+		j.main.Signal(signal)
 	}
 }
 
 // warnOfPreemption sends a preempted job the signal of its --signal option, as Slurm does with
 // PreemptParameters=send_user_signal, and reports whether the job needs time to handle it. A job that is close to its
 // time limit has already received the signal, and does not receive it twice.
-func (j *job) warnOfPreemption() bool {
+func (j *Job) warnOfPreemption() bool {
 	warning := j.place.Spec.Warning
 	j.mu.Lock()
 	due := j.order.GetPreempted() && !j.order.GetSuspended() && warning != nil && !j.closed
@@ -299,7 +299,7 @@ func (j *job) warnOfPreemption() bool {
 }
 
 // endState returns why the job is ending, if that is known. The caller holds j.mu.
-func (j *job) ending() weirv1.JobState {
+func (j *Job) endState() weirv1.JobState {
 	if j.exit.GetWithNode() {
 		return weirv1.JobState_JOB_STATE_NODE_FAIL
 	}
@@ -314,7 +314,7 @@ var dueTo = map[weirv1.JobState]string{
 
 // awaitTasks waits for the step tasks after the main process has exited. They get their grace period if the job is
 // being terminated, and are killed otherwise.
-func (j *job) linger() {
+func (j *Job) awaitTasks() {
 	j.mu.Lock()
 	j.closed = true
 	terminating := j.terminating
@@ -323,18 +323,18 @@ func (j *job) linger() {
 	if !terminating {
 		j.signalTasks(syscall.SIGKILL, nil)
 	}
-	j.tasksGone.Wait()
+	j.tasksExited.Wait()
 }
 
 // Wait blocks until the job has ended on this node, and returns its exit.
-func (j *job) Wait() *weirv1.Exit {
-	exit := j.first.Wait()
+func (j *Job) Wait() *weirv1.Exit {
+	exit := j.main.Wait()
 	j.announcing.Wait()
 	if exit.GetOutOfMemory() {
 		exit.Message = fmt.Sprintf("it exceeded its memory limit of %s per node; raise --mem", slurm.FormatSize(j.spec.GetResources().GetMemoryBytes()))
 		fmt.Fprintf(j.errors, "slurmstepd: error: Detected an oom-kill event in job %d: %s\n", j.place.Id, exit.Message)
 	}
-	j.runFinish()
+	j.runCleanups()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, timer := range []*time.Timer{j.warning, j.delayedTerm, j.kill} {
@@ -349,28 +349,28 @@ func (j *job) Wait() *weirv1.Exit {
 }
 
 // WrapStatus returns a status callback that adds the job's report to each status before it calls onStatus.
-func (j *job) telling(tell func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
-	j.tell = tell
+func (j *Job) WrapStatus(onStatus func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
+	j.onStatus = onStatus
 	return func(status *weirv1.TaskStatus) {
-		j.reporting.Lock()
-		defer j.reporting.Unlock()
+		j.reportMu.Lock()
+		defer j.reportMu.Unlock()
 		j.status = status
-		j.tellStatus()
+		j.sendStatus()
 	}
 }
 
 // resendStatus reports a running job's status again, with the current state of its steps. The caller must not hold
 // j.mu.
-func (j *job) retell() {
-	j.reporting.Lock()
-	defer j.reporting.Unlock()
+func (j *Job) resendStatus() {
+	j.reportMu.Lock()
+	defer j.reportMu.Unlock()
 	if j.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
-		j.tellStatus()
+		j.sendStatus()
 	}
 }
 
 // sendStatus reports the current status. The caller holds j.reportMu.
-func (j *job) tellStatus() {
+func (j *Job) sendStatus() {
 	status := proto.CloneOf(j.status)
 	if j.place.Node == 0 {
 		j.report.Number++
@@ -379,18 +379,18 @@ func (j *job) tellStatus() {
 		status.Job.Address, status.Job.Steps = j.address, slices.Clone(j.steps.recent) // steps are immutable, so a shallow copy suffices
 		j.mu.Unlock()
 	}
-	j.tell(status)
+	j.onStatus(status)
 }
 
 // applyOrder applies the changes in an order from the leader: new signals, suspension and the time limit.
-func (j *job) obey(order receivedOrder) {
+func (j *Job) applyOrder(order receivedOrder) {
 	j.mu.Lock()
 	before := j.order
 	j.order = order.JobOrder
 	var signals []*weirv1.JobSignal
 	for _, signal := range order.GetSignals() {
-		if signal.Number > j.signalled {
-			signals, j.signalled = append(signals, signal), signal.Number
+		if signal.Number > j.lastSignal {
+			signals, j.lastSignal = append(signals, signal), signal.Number
 		}
 	}
 	if j.warning != nil {
@@ -398,33 +398,33 @@ func (j *job) obey(order receivedOrder) {
 	}
 	if spec := j.place.Spec; order.GetRemainingMs() > 0 && spec.Warning != nil && !j.warned {
 		due := order.at.Add(time.Duration(int64(order.RemainingMs)-int64(spec.WarningMs)) * time.Millisecond)
-		j.warning = time.AfterFunc(max(time.Until(due), leastBeforeWarning), j.warn)
+		j.warning = time.AfterFunc(max(time.Until(due), minWarningDelay), j.warn)
 	}
 	j.mu.Unlock()
 	if order.GetSuspended() != before.GetSuspended() {
 		j.Signal(map[bool]syscall.Signal{true: syscall.SIGSTOP, false: syscall.SIGCONT}[order.GetSuspended()])
 	}
 	for _, signal := range signals {
-		j.send(signal)
+		j.deliverSignal(signal)
 	}
 }
 
 // minWarningDelay gives a script time to install its traps if its time limit is shorter than the warning's lead time.
-const leastBeforeWarning = time.Second
+const minWarningDelay = time.Second
 
 // warn sends the warning signal, at most once.
-func (j *job) warn() {
+func (j *Job) warn() {
 	j.mu.Lock()
 	sent := j.warned
 	j.warned = true
 	j.mu.Unlock()
 	if !sent {
-		j.send(j.place.Spec.Warning)
+		j.deliverSignal(j.place.Spec.Warning)
 	}
 }
 
 // deliverSignal sends a signal to the processes that it targets.
-func (j *job) send(signal *weirv1.JobSignal) {
+func (j *Job) deliverSignal(signal *weirv1.JobSignal) {
 	number := unix.SignalNum(signal.GetName())
 	if number == 0 {
 		return // this OS has no such signal
@@ -440,18 +440,18 @@ func (j *job) send(signal *weirv1.JobSignal) {
 	}
 	switch signal.Target {
 	case weirv1.JobSignal_TARGET_ALL:
-		j.first.Signal(number)
+		j.main.Signal(number)
 	case weirv1.JobSignal_TARGET_BATCH:
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		if !j.closed { // the PID has not been reused
-			_ = unix.Kill(j.first.PID(), number) // fails only if it has exited
+			_ = unix.Kill(j.main.PID(), number) // fails only if it has exited
 		}
 	}
 }
 
 // signalTasks signals the tasks of one step, or of all steps if step is nil.
-func (j *job) signalTasks(signal syscall.Signal, step *uint32) {
+func (j *Job) signalTasks(signal syscall.Signal, step *uint32) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for task := range j.tasks {
@@ -475,57 +475,57 @@ type jobs struct {
 
 	mu      sync.Mutex // guards the fields below, and serializes the delivery of orders
 	orders  map[string]receivedOrder
-	running map[string]*job
+	running map[string]*Job
 }
 
 // Apply records and delivers the job orders for the tasks for which known returns true. In a full update, a job without
 // an order gets an empty one.
-func (s *jobs) follow(order *weirv1.NodeOrder, known func(taskID string) bool) {
+func (s *jobs) Apply(order *weirv1.NodeOrder, known func(taskID string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	news := make(map[string]*weirv1.JobOrder)
+	updates := make(map[string]*weirv1.JobOrder)
 	if !order.GetOnlyChanges() {
 		for id := range s.orders {
-			news[id] = nil
+			updates[id] = nil
 		}
 	}
 	for _, o := range order.GetJobs() {
 		if known(o.GetTaskId()) {
-			news[o.TaskId] = o
+			updates[o.TaskId] = o
 		}
 	}
-	for id, o := range news {
+	for id, o := range updates {
 		if s.orders == nil {
 			s.orders = make(map[string]receivedOrder)
 		}
 		s.orders[id] = receivedOrder{cmp.Or(o, new(weirv1.JobOrder)), time.Now()}
 		if j := s.running[id]; j != nil {
-			j.obey(s.orders[id])
+			j.applyOrder(s.orders[id])
 		}
 	}
 }
 
 // register adds a started job and delivers its pending order.
-func (s *jobs) enter(j *job) {
+func (s *jobs) register(j *Job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.running == nil {
-		s.running = make(map[string]*job)
+		s.running = make(map[string]*Job)
 	}
 	s.running[j.spec.TaskId] = j
 	if order, ok := s.orders[j.spec.TaskId]; ok {
-		j.obey(order)
+		j.applyOrder(order)
 	}
 }
 
-func (s *jobs) leave(j *job) {
+func (s *jobs) unregister(j *Job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.running, j.spec.TaskId)
 }
 
 // Forget drops the order of a task whose exit the leader has recorded.
-func (s *jobs) forget(taskID string) {
+func (s *jobs) Forget(taskID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.orders, taskID)

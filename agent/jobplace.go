@@ -29,54 +29,54 @@ import (
 const maxVariablesBytes = 4 << 20
 
 // slurmCommands are the names under which the Weir binary is linked for jobs.
-var slurmNames = []string{"sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
+var slurmCommands = []string{"sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun"}
 
 // slurmTools is the directory of the Slurm commands, which comes first in a job's PATH.
 type slurmTools struct {
-	layout
+	Lazy
 	// umask is the agent's umask.
 	umask uint32
 }
 
 // ensure returns the directory, and creates it below the agent's task directory on first use.
-func (t *slurmTools) in(directory string, ownUsers bool) (string, error) {
-	if err := t.ensure(filepath.Join(directory, "slurm"), func() error { return t.lay(ownUsers) }); err != nil {
+func (t *slurmTools) ensure(directory string, ownUsers bool) (string, error) {
+	if err := t.Ensure(filepath.Join(directory, "slurm"), func() error { return t.install(ownUsers) }); err != nil {
 		return "", fmt.Errorf("install the Slurm commands for jobs: %w", err)
 	}
-	return t.folder, nil
+	return t.Path, nil
 }
 
-func (t *slurmTools) lay(ownUsers bool) error {
+func (t *slurmTools) install(ownUsers bool) error {
 	program, err := os.Executable()
 	if err == nil {
-		err = os.Mkdir(t.folder, 0o777) //nolint:gosec // to learn the umask; the mode is set below
+		err = os.Mkdir(t.Path, 0o777) //nolint:gosec // to learn the umask; the mode is set below
 	}
 	if err != nil {
 		return err
 	}
-	info, err := os.Stat(t.folder)
+	info, err := os.Stat(t.Path)
 	if err != nil {
 		return err
 	}
-	t.umask, err = uint32(0o777&^info.Mode().Perm()), os.Chmod(t.folder, 0o755) //nolint:gosec // Every job may run them.
+	t.umask, err = uint32(0o777&^info.Mode().Perm()), os.Chmod(t.Path, 0o755) //nolint:gosec // Every job may run them.
 	if ownUsers && !uid.IsPublic(program) {
-		public := filepath.Join(t.folder, "weir")
-		err, program = errors.Join(err, duplicateFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // as above
+		public := filepath.Join(t.Path, "weir")
+		err, program = errors.Join(err, CopyFile(program, public, 0o755), os.Chmod(public, 0o755)), public //nolint:gosec // as above
 	}
-	for _, name := range slurmNames {
-		err = errors.Join(err, os.Symlink(program, filepath.Join(t.folder, name)))
+	for _, name := range slurmCommands {
+		err = errors.Join(err, os.Symlink(program, filepath.Join(t.Path, name)))
 	}
 	return err
 }
 
 // Prepare sets up a job in the work directory w. It returns the job and the launch of its main process, which is the
 // script or an idle shell. The caller passes the launch to Job.Start, and must close the job.
-func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workplace, python string) (Launch, error) {
+func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *Dir, python string) (Launch, error) {
 	place := spec.GetJob()
 	if nodes := len(place.GetLayout().GetNodes()); place.Problem != "" || int(place.Node) >= nodes {
 		return Launch{}, fmt.Errorf("the job cannot start: %s", cmp.Or(place.Problem, "this node is not in the job's allocation"))
 	}
-	tools, err := r.tools.in(r.cfg.Directory, r.users != nil)
+	tools, err := r.tools.ensure(r.cfg.Directory, r.users != nil)
 	if err != nil {
 		return Launch{}, err
 	}
@@ -85,18 +85,18 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 	for _, note := range place.Spec.Notes {
 		j.notef("%s", note)
 	}
-	if spec.Directory, err = j.chooseFolder(); err != nil {
+	if spec.Directory, err = j.chooseDir(); err != nil {
 		return Launch{}, err
 	}
 	perTask := proto.CloneOf(spec) // size thread pools for one task's CPUs
 	perTask.Resources.CpuMillis = 1000 * max(place.Layout.Cpus[place.Node]/max(place.Layout.Tasks[place.Node], 1), 1)
-	j.plain = batch.ParseEnvironment(r.commandEnvironment(perTask, w))
-	j.plain[batch.ThreadsVariable] = fmt.Sprint(perTask.Resources.CpuMillis / 1000)
-	j.plain[launch.TicketVariable] = filepath.Join(w.directory, "ticket")
+	j.baseEnv = batch.ParseEnvironment(r.commandEnvironment(perTask, w))
+	j.baseEnv[batch.ThreadsVariable] = fmt.Sprint(perTask.Resources.CpuMillis / 1000)
+	j.baseEnv[launch.TicketVariable] = filepath.Join(w.Path, "ticket")
 	exported, arguments := make(batch.Environment), []string{"/bin/sh", "-c", "read line"}
 	if j.runsScript() {
-		if exported, err = j.exported(ctx); err == nil {
-			arguments, err = j.layScript(ctx)
+		if exported, err = j.loadExported(ctx); err == nil {
+			arguments, err = j.writeScript(ctx)
 		}
 		if err != nil {
 			return Launch{}, err
@@ -112,42 +112,42 @@ func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workp
 		return Launch{}, err
 	}
 	w.job = j
-	return Launch{Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.user}, nil
+	return Launch{Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.User}, nil
 }
 
 // checkDir returns an error if the job's user cannot enter dir.
-func (j *job) canEnter(folder string) error {
-	return j.w.user.Do(func() error {
-		_, err := os.Stat(folder + "/.") // requires search permission
+func (j *Job) checkDir(dir string) error {
+	return j.w.User.Do(func() error {
+		_, err := os.Stat(dir + "/.") // requires search permission
 		return errors.Unwrap(err)
 	})
 }
 
 // chooseDir returns the job's working directory. If the submission directory is not accessible, the node shares no file
 // system with the submitter, and the job gets an empty directory. A workflow step uses its work directory.
-func (j *job) chooseFolder() (string, error) {
+func (j *Job) chooseDir() (string, error) {
 	spec := j.place.Spec
-	if spec.Directory == "" && j.w.folder != "" {
-		return j.w.folder, nil
+	if spec.Directory == "" && j.w.Cwd != "" {
+		return j.w.Cwd, nil
 	}
-	err := j.canEnter(cmp.Or(spec.Directory, "/nonexistent"))
+	err := j.checkDir(cmp.Or(spec.Directory, "/nonexistent"))
 	if err == nil {
 		j.sharesFiles = true
 		return spec.Directory, nil
 	}
-	if j.runsScript() && spec.Directory != "" && spec.SubmitDirectory != "" && j.canEnter(spec.SubmitDirectory) == nil {
+	if j.runsScript() && spec.Directory != "" && spec.SubmitDirectory != "" && j.checkDir(spec.SubmitDirectory) == nil {
 		return "", fmt.Errorf("the job cannot use the working directory %s: %w", spec.Directory, err)
 	}
 	if j.runsScript() && spec.Directory != "" {
-		j.notef("%s cannot enter %s (%v), so the job runs in an empty directory that is deleted when the job ends", j.who(), spec.Directory, err)
+		j.notef("%s cannot enter %s (%v), so the job runs in an empty directory that is deleted when the job ends", j.principal(), spec.Directory, err)
 	}
-	folder := filepath.Join(j.w.directory, "scratch")
-	return folder, os.Mkdir(folder, 0o700)
+	dir := filepath.Join(j.w.Path, "scratch")
+	return dir, os.Mkdir(dir, 0o700)
 }
 
 // principal describes the node and user that run the job, for use in notes.
-func (j *job) who() string {
-	if j.w.user != nil {
+func (j *Job) principal() string {
+	if j.w.User != nil {
 		return "the run's user on node " + j.node()
 	}
 	return "node " + j.node()
@@ -157,12 +157,12 @@ func (j *job) who() string {
 var secretName = regexp.MustCompile(`(?i)TOKEN|SECRET|PASSW|PASSPHRASE|CREDENTIAL|(^|_)(API)?KEY($|_)|(^|_)(AUTH|PASS|PAT|JWT)$`)
 
 // minSecretLength is the length below which a value is assumed to be a setting, such as TOKENIZERS_PARALLELISM=false.
-const shortestSecret = 8
+const minSecretLength = 8
 
 // secretsIn returns the values of the variables that look like secrets.
 func secretsIn(variables batch.Environment) (values [][]byte) {
 	for name, value := range variables {
-		if len(value) >= shortestSecret && !filepath.IsAbs(value) && secretName.MatchString(strings.ReplaceAll(name, "TOKENIZER", "")) {
+		if len(value) >= minSecretLength && !filepath.IsAbs(value) && secretName.MatchString(strings.ReplaceAll(name, "TOKENIZER", "")) {
 			values = append(values, []byte(value))
 		}
 	}
@@ -170,7 +170,7 @@ func secretsIn(variables batch.Environment) (values [][]byte) {
 }
 
 // loadExported returns the environment that was submitted with the job.
-func (j *job) exported(ctx context.Context) (batch.Environment, error) {
+func (j *Job) loadExported(ctx context.Context) (batch.Environment, error) {
 	digest := j.place.Spec.EnvironmentDigest
 	if digest == "" {
 		return make(batch.Environment), nil
@@ -189,7 +189,7 @@ func (j *job) exported(ctx context.Context) (batch.Environment, error) {
 
 // writeScript writes the batch script and returns the command that runs it. The command names the interpreter
 // explicitly, because executing a new file fails with ETXTBSY while a concurrent fork of the agent still has it open.
-func (j *job) layScript(ctx context.Context) (command []string, err error) {
+func (j *Job) writeScript(ctx context.Context) (command []string, err error) {
 	script := j.place.Spec.Script
 	if digest := j.place.Spec.ScriptDigest; digest != "" {
 		if script, err = cas.In(j.r.store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
@@ -199,7 +199,7 @@ func (j *job) layScript(ctx context.Context) (command []string, err error) {
 	if command = batch.Interpreter(script); len(command) == 0 {
 		return nil, fmt.Errorf("the script's first line specifies no interpreter: %w", fs.ErrNotExist)
 	}
-	path := filepath.Join(j.w.directory, "slurm_script")
+	path := filepath.Join(j.w.Path, "slurm_script")
 	if err := os.WriteFile(path, script, 0o700); err != nil { //nolint:gosec // It is a program.
 		return nil, fmt.Errorf("write the script: %w", err)
 	}
@@ -208,8 +208,8 @@ func (j *job) layScript(ctx context.Context) (command []string, err error) {
 
 // umaskOf returns the umask for a process of the job, or nil for the agent's. A job with a per-run user keeps the
 // agent's, since the submitter might otherwise be unable to read its files.
-func (j *job) umaskOf(submitted *uint32) *uint32 {
-	if submitted == nil || *submitted == j.r.tools.umask || j.w.user != nil {
+func (j *Job) umaskOf(submitted *uint32) *uint32 {
+	if submitted == nil || *submitted == j.r.tools.umask || j.w.User != nil {
 		return nil
 	}
 	return submitted
@@ -217,11 +217,11 @@ func (j *job) umaskOf(submitted *uint32) *uint32 {
 
 // environment returns the complete environment of a process of the job: the node's base variables, the given ones, and
 // those that depend on the node.
-func (j *job) environment(given batch.Environment, folder string) []string {
-	e := maps.Clone(j.plain)
+func (j *Job) environment(given batch.Environment, dir string) []string {
+	e := maps.Clone(j.baseEnv)
 	for name, value := range given {
-		foreign := (name == "HOME" || name == "TMPDIR") && j.canEnter(value) != nil
-		if !foreign && !strings.HasPrefix(name, "WEIR_") {
+		inaccessible := (name == "HOME" || name == "TMPDIR") && j.checkDir(value) != nil
+		if !inaccessible && !strings.HasPrefix(name, "WEIR_") {
 			e[name] = value
 		}
 	}
@@ -230,24 +230,24 @@ func (j *job) environment(given batch.Environment, folder string) []string {
 	if len(path) == 0 || path[0] != j.tools {
 		path = append([]string{j.tools}, path...)
 	}
-	if own := j.plain["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's PATH may be useless on this node.
+	if own := j.baseEnv["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's PATH may be useless on this node.
 		path = append(path, own)
 	}
-	e["PATH"], e["PWD"], e["TMPDIR"] = strings.Join(path, string(filepath.ListSeparator)), folder, cmp.Or(e["TMPDIR"], "/tmp")
+	e["PATH"], e["PWD"], e["TMPDIR"] = strings.Join(path, string(filepath.ListSeparator)), dir, cmp.Or(e["TMPDIR"], "/tmp")
 	if e["USER"] == "" && j.place.User != "" {
 		e["USER"] = j.place.User
 	}
-	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.user.Number()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.user.Number()), os.Getgid()))
-	list := j.w.user.Environment(e.List())
-	if strings.Contains(e[pythonPath], j.python) {
+	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.User.Number()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.User.Number()), os.Getgid()))
+	list := j.w.User.Environment(e.List())
+	if strings.Contains(e[PythonPath], j.python) {
 		return list
 	}
-	return withPackage(list, j.python)
+	return WithPythonPath(list, j.python)
 }
 
 // openOutput opens an output file with the job's permissions. It returns nil for /dev/null, /dev/stdout and
 // /dev/stderr.
-func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile, error) {
+func (j *Job) openOutput(path string, appends bool, umask *uint32) (*outputFile, error) {
 	if path == os.DevNull || path == "/dev/stdout" || path == "/dev/stderr" {
 		return nil, nil
 	}
@@ -256,11 +256,11 @@ func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile,
 	if !appends {
 		flags |= os.O_TRUNC
 	}
-	if umask != nil && j.w.user == nil {
+	if umask != nil && j.w.User == nil {
 		mode = fs.FileMode(0o666 &^ *umask)
 	}
 	var file *os.File
-	err := j.w.user.Do(func() (err error) {
+	err := j.w.User.Do(func() (err error) {
 		_, absent := os.Lstat(path)
 		if file, err = os.OpenFile(path, flags, mode); err == nil && absent != nil {
 			_ = file.Chmod(mode) // overrides the agent's umask; some file systems have no modes
@@ -274,7 +274,7 @@ func (j *job) openOutput(path string, appends bool, umask *uint32) (*outputFile,
 }
 
 // lookPath searches for a program as the job's shell would.
-func (j *job) lookPath(name, path, folder string) (found string, err error) {
+func (j *Job) lookPath(name, path, dir string) (found string, err error) {
 	candidates := []string{name}
 	if !strings.Contains(name, "/") {
 		candidates = nil
@@ -282,11 +282,11 @@ func (j *job) lookPath(name, path, folder string) (found string, err error) {
 			candidates = append(candidates, filepath.Join(directory, name))
 		}
 	}
-	err = j.w.user.Do(func() error {
+	err = j.w.User.Do(func() error {
 		problem := unix.ENOENT
 		for _, found = range candidates {
 			if !filepath.IsAbs(found) {
-				found = filepath.Join(folder, found)
+				found = filepath.Join(dir, found)
 			}
 			if info, err := os.Stat(found); err == nil && !info.IsDir() && info.Mode()&0o111 != 0 {
 				return nil

@@ -29,17 +29,17 @@ import (
 const (
 	// maxReportedSteps is how many of the most recently changed steps a report includes. The leader remembers the
 	// earlier ones.
-	reportedSteps = 100
+	maxReportedSteps = 100
 	// holderTimeout is how long an allocation waits for the srun or salloc that requested it.
-	holderPatience = 30 * time.Second
+	holderTimeout = 30 * time.Second
 	// nodeDialTimeout is how long the first node tries to reach a node that srun has lost.
-	nodePatience = 5 * time.Second
+	nodeDialTimeout = 5 * time.Second
 	// maxStepName bounds the length of a reported step name.
 	maxStepName = 128
 )
 
 // stepTable is the first node's state for the steps of its job. It is guarded by Job.mu.
-type jobSteps struct {
+type stepTable struct {
 	usage *batch.Usage
 	next  uint32
 	// freed is closed and replaced whenever a step releases its CPUs.
@@ -51,13 +51,13 @@ type jobSteps struct {
 	held bool
 }
 
-func newJobSteps(place *weirv1.JobPlace) jobSteps {
-	return jobSteps{usage: batch.NewUsage(place.Spec, place.Layout), freed: make(chan struct{}), addresses: make(map[string]string)}
+func newStepTable(place *weirv1.JobPlace) stepTable {
+	return stepTable{usage: batch.NewUsage(place.Spec, place.Layout), freed: make(chan struct{}), addresses: make(map[string]string)}
 }
 
 // listen opens the job's port on this node, publishes its address in the blob store, and writes the ticket file with
 // which srun connects.
-func (j *job) listen(ctx context.Context) error {
+func (j *Job) listen(ctx context.Context) error {
 	listener, err := j.r.cfg.TaskPorts.Listen(j.r.cfg.Host, portrange.ListenTCP)
 	if err != nil {
 		return fmt.Errorf("find a port for job steps: %w", err)
@@ -72,7 +72,7 @@ func (j *job) listen(ctx context.Context) error {
 		ticket.Address, err = j.addressOf(ctx, j.place.Layout.Nodes[0])
 	}
 	if err == nil {
-		err = ticket.Write(j.plain[launch.TicketVariable])
+		err = ticket.Write(j.baseEnv[launch.TicketVariable])
 	}
 	if err != nil {
 		_ = listener.Close() // it was never used
@@ -84,19 +84,19 @@ func (j *job) listen(ctx context.Context) error {
 	return nil
 }
 
-func (j *job) addressKey(node int) string {
-	return addressKey(j.spec.TaskId) + "." + strconv.Itoa(node)
+func (j *Job) addressKey(node int) string {
+	return AddressKey(j.spec.TaskId) + "." + strconv.Itoa(node)
 }
 
 // addressOf returns the address of one of the job's nodes, and blocks until that node has published it.
-func (j *job) addressOf(ctx context.Context, node string) (address string, err error) {
+func (j *Job) addressOf(ctx context.Context, node string) (address string, err error) {
 	j.mu.Lock()
 	address = j.steps.addresses[node]
 	j.mu.Unlock()
 	if address != "" {
 		return address, nil
 	}
-	if address, err = j.r.findAddress(ctx, j.addressKey(slices.Index(j.place.Layout.Nodes, node))); err != nil {
+	if address, err = j.r.AwaitAddress(ctx, j.addressKey(slices.Index(j.place.Layout.Nodes, node))); err != nil {
 		return "", err
 	}
 	j.mu.Lock()
@@ -106,12 +106,12 @@ func (j *job) addressOf(ctx context.Context, node string) (address string, err e
 }
 
 var (
-	errNotFirst = status.Error(codes.FailedPrecondition, "this is not the first node of the job")
-	errJobEnds  = status.Error(codes.FailedPrecondition, "Job/step already completing or completed")
+	errNotFirst  = status.Error(codes.FailedPrecondition, "this is not the first node of the job")
+	errJobEnding = status.Error(codes.FailedPrecondition, "Job/step already completing or completed")
 )
 
 // OpenStep allocates CPUs to a step for the lifetime of the stream.
-func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
+func (j *Job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 	if j.place.Node != 0 {
 		return errNotFirst
 	}
@@ -119,13 +119,13 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 	if err != nil {
 		return err
 	}
-	grant, step, err := j.awaitRoom(stream, request)
+	grant, step, err := j.awaitResources(stream, request)
 	if err != nil {
 		return err
 	}
 	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_CANCELLED, Signal: int32(slurm.SignalNumber("SIGKILL"))} // unless srun reports the result
-	j.retell()
-	defer j.retell()
+	j.resendStatus()
+	defer j.resendStatus()
 	defer func() { j.closeStep(grant, step, end) }()
 	for _, node := range grant.Nodes {
 		if node.Address, err = j.addressOf(stream.Context(), node.Name); err != nil {
@@ -145,12 +145,12 @@ func (j *job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 // checkNodes terminates the job if it has lost a node. The coordinators take longer to notice, and the script would
 // continue meanwhile as after an ordinary step failure. leaving lists the nodes that have announced their shutdown. The
 // others are probed, since they may be unreachable only from srun.
-func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving []string) {
+func (j *Job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving []string) {
 	at := slices.IndexFunc(nodes, func(node *weirv1.StepNode) bool {
 		if slices.Contains(leaving, node.Name) {
 			return true
 		}
-		connection, err := (&net.Dialer{Timeout: nodePatience}).DialContext(ctx, "tcp", node.Address)
+		connection, err := (&net.Dialer{Timeout: nodeDialTimeout}).DialContext(ctx, "tcp", node.Address)
 		if err == nil {
 			_ = connection.Close() // nothing was sent
 		}
@@ -160,7 +160,7 @@ func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving 
 	lost := at >= 0 && !j.closed
 	if lost {
 		j.exit = &weirv1.Exit{Code: 1, WithNode: true, Message: "the job lost node " + nodes[at].Name}
-		j.kill = time.AfterFunc(graceOf(j.spec), func() { j.Signal(unix.SIGKILL) })
+		j.kill = time.AfterFunc(Grace(j.spec), func() { j.Signal(unix.SIGKILL) })
 	}
 	j.mu.Unlock()
 	if lost {
@@ -170,13 +170,13 @@ func (j *job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving 
 
 // awaitResources blocks until the job has resources for a step, and starts the step. If it has to wait, it first sends
 // srun an empty grant.
-func (j *job) awaitRoom(stream weirv1.JobNodeService_OpenStepServer, request *weirv1.StepRequest) (*batch.Grant, *weirv1.JobStep, error) {
-	for told := false; ; told = true {
-		grant, step, freed, err := j.tryStep(request)
+func (j *Job) awaitResources(stream weirv1.JobNodeService_OpenStepServer, request *weirv1.StepRequest) (*batch.Grant, *weirv1.JobStep, error) {
+	for notified := false; ; notified = true {
+		grant, step, freed, err := j.tryStartStep(request)
 		if grant != nil || err != nil {
 			return grant, step, err
 		}
-		if !told {
+		if !notified {
 			if err := stream.Send(new(weirv1.StepGrant)); err != nil {
 				return nil, nil, err
 			}
@@ -191,11 +191,11 @@ func (j *job) awaitRoom(stream weirv1.JobNodeService_OpenStepServer, request *we
 }
 
 // tryStartStep starts a step if it fits. Otherwise it returns a channel that is closed when resources are released.
-func (j *job) tryStep(request *weirv1.StepRequest) (grant *batch.Grant, step *weirv1.JobStep, freed <-chan struct{}, err error) {
+func (j *Job) tryStartStep(request *weirv1.StepRequest) (grant *batch.Grant, step *weirv1.JobStep, freed <-chan struct{}, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.closed {
-		return nil, nil, nil, errJobEnds
+		return nil, nil, nil, errJobEnding
 	}
 	if grant, err = j.steps.usage.Take(request); err != nil {
 		return nil, nil, nil, status.Error(codes.InvalidArgument, err.Error())
@@ -210,12 +210,12 @@ func (j *job) tryStep(request *weirv1.StepRequest) (grant *batch.Grant, step *we
 		step.Nodes, step.Tasks = append(step.Nodes, node.Name), step.Tasks+uint32(len(node.Ranks))
 	}
 	j.steps.next++
-	j.reportStep(step)
+	j.recordStep(step)
 	return grant, step, nil, nil
 }
 
 // closeStep releases a step's resources and records its result.
-func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
+func (j *Job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.steps.usage.Give(grant)
@@ -224,27 +224,27 @@ func (j *job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	step = proto.CloneOf(step)
 	step.State, step.ExitCode, step.Signal, step.EndedAt = end.State, end.ExitCode, end.Signal, timestamppb.Now()
 	step.CpuSeconds, step.PeakMemoryBytes = end.CpuSeconds, end.PeakMemoryBytes
-	j.reportStep(step)
+	j.recordStep(step)
 }
 
 // recordStep adds a step to the next report. The caller holds j.mu.
-func (j *job) reportStep(step *weirv1.JobStep) {
+func (j *Job) recordStep(step *weirv1.JobStep) {
 	recent := append(slices.DeleteFunc(j.steps.recent, func(s *weirv1.JobStep) bool { return s.Number == step.Number }), step)
-	j.steps.recent = slices.Delete(recent, 0, max(len(recent)-reportedSteps, 0))
+	j.steps.recent = slices.Delete(recent, 0, max(len(recent)-maxReportedSteps, 0))
 }
 
 // awaitHolder starts a timer that ends the allocation if no srun or salloc claims it.
-func (j *job) awaitHolder() {
-	timer := time.AfterFunc(holderPatience, func() {
+func (j *Job) awaitHolder() {
+	timer := time.AfterFunc(holderTimeout, func() {
 		if j.claim() {
-			j.giveBack(&weirv1.Exit{Code: 1, Message: "the srun or salloc that requested the job has exited, or cannot reach " + j.address})
+			j.releaseAllocation(&weirv1.Exit{Code: 1, Message: "the srun or salloc that requested the job has exited, or cannot reach " + j.address})
 		}
 	})
-	j.finish = append(j.finish, func() { timer.Stop() })
+	j.cleanups = append(j.cleanups, func() { timer.Stop() })
 }
 
 // claim reports whether the caller is the first to claim the allocation.
-func (j *job) claim() bool {
+func (j *Job) claim() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	first := !j.steps.held
@@ -253,7 +253,7 @@ func (j *job) claim() bool {
 }
 
 // releaseAllocation ends the allocation with the given exit.
-func (j *job) giveBack(exit *weirv1.Exit) {
+func (j *Job) releaseAllocation(exit *weirv1.Exit) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.closed {
@@ -263,34 +263,34 @@ func (j *job) giveBack(exit *weirv1.Exit) {
 }
 
 // Hold keeps the allocation until the client releases it or disconnects.
-func (j *job) Hold(stream weirv1.JobNodeService_HoldServer) error {
+func (j *Job) Hold(stream weirv1.JobNodeService_HoldServer) error {
 	if j.place.Node != 0 || j.runsScript() || !j.claim() {
 		return status.Error(codes.FailedPrecondition, "the job's allocation is held by another process")
 	}
 	exit := &weirv1.Exit{Code: 1, Message: "the srun or salloc that held the job has exited"}
 	err := stream.Send(&weirv1.HoldAnswer{Environment: batch.Variables(j.place, j.spec.GetResources().GetMemoryBytes()).List()})
 	if err != nil {
-		j.giveBack(exit)
+		j.releaseAllocation(exit)
 		return err
 	}
-	given := make(chan *weirv1.HoldRequest, 1)
+	released := make(chan *weirv1.HoldRequest, 1)
 	go func() { // exits with the stream
 		request, _ := stream.Recv() // nil if the client has disconnected
-		given <- request
+		released <- request
 	}()
 	select {
-	case request := <-given:
+	case request := <-released:
 		if request != nil {
 			exit = &weirv1.Exit{Code: request.ExitCode}
 		}
 		if signal := request.GetSignal(); signal > 0 {
 			exit = &weirv1.Exit{Code: 128 + signal, Signal: unix.SignalName(unix.Signal(signal))}
 		}
-		j.giveBack(exit)
+		j.releaseAllocation(exit)
 		return nil
 	case <-j.ended:
 		j.mu.Lock()
-		ending := cmp.Or(j.ending(), weirv1.JobState_JOB_STATE_CANCELLED)
+		ending := cmp.Or(j.endState(), weirv1.JobState_JOB_STATE_CANCELLED)
 		j.mu.Unlock()
 		return stream.Send(&weirv1.HoldAnswer{Ending: ending})
 	}

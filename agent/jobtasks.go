@@ -43,7 +43,7 @@ type stepTask struct {
 	input    *os.File
 	terminal bool
 	// cleanups are called in order after the task has exited.
-	finish []func()
+	cleanups []func()
 	// terminated deduplicates SIGTERM, which both the node and srun send. It is guarded by Job.mu.
 	terminated bool
 }
@@ -57,13 +57,13 @@ func (t *stepTask) signal(signal syscall.Signal) {
 }
 
 // localStep is the part of a job step that runs on this node.
-type stepPart struct {
-	*job
+type localStep struct {
+	*Job
 	start *weirv1.TasksStart
 	// nodeIndex is this node's index among the step's nodes.
-	at     int
-	folder string
-	hidden secrets
+	nodeIndex int
+	dir       string
+	redactor  Secrets
 	// files are the open output files by path, since tasks may share one.
 	files map[string]*outputFile
 	tasks []*stepTask
@@ -75,7 +75,7 @@ type stepPart struct {
 }
 
 // RunTasks runs a step's tasks on this node, and returns when all have exited.
-func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
+func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -85,42 +85,42 @@ func (j *job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	if at < 0 || len(start.Command) == 0 || len(start.Step.Nodes[at].Ranks) == 0 || len(start.Step.Nodes[at].Ranks) > batch.MaxTasksPerNode {
 		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
 	}
-	p := &stepPart{job: j, start: start, at: at, folder: start.Directory, files: make(map[string]*outputFile), feeding: make(chan struct{}, 1), stream: stream}
+	p := &localStep{Job: j, start: start, nodeIndex: at, dir: start.Directory, files: make(map[string]*outputFile), feeding: make(chan struct{}, 1), stream: stream}
 	defer func() {
 		for _, file := range p.files {
 			file.close()
 		}
 	}()
-	if err := j.canEnter(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
-		if p.folder = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.place.Node == 0 {
+	if err := j.checkDir(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
+		if p.dir = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.place.Node == 0 {
 			p.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[at].Ranks[0], Stderr: fmt.Appendf(nil,
-				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.who(), start.Directory, p.folder)})
+				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.principal(), start.Directory, p.dir)})
 		}
 	}
-	p.hidden = p.hidden.and(j.spec, secretsIn(batch.ParseEnvironment(start.Environment)))
+	p.redactor = p.redactor.With(j.spec, secretsIn(batch.ParseEnvironment(start.Environment)))
 	var running sync.WaitGroup
 	for local, rank := range start.Step.Nodes[at].Ranks {
-		task, err := p.begin(local, rank)
+		task, err := p.startTask(local, rank)
 		if err != nil {
-			p.refuse(rank, err)
+			p.reportStartError(rank, err)
 			continue
 		}
 		p.tasks = append(p.tasks, task)
 		running.Go(func() { p.await(task) })
 	}
-	go p.listen() // exits with the stream
+	go p.receiveInput() // exits with the stream
 	running.Wait()
 	return nil
 }
 
-func (p *stepPart) send(output *weirv1.TasksOutput) {
+func (p *localStep) send(output *weirv1.TasksOutput) {
 	p.sending.Lock()
 	defer p.sending.Unlock()
 	_ = p.stream.Send(output) // receiveInput handles a broken stream
 }
 
 // reportStartError reports a task that could not start. As in Slurm, its exit code is the errno.
-func (p *stepPart) refuse(rank uint32, err error) {
+func (p *localStep) reportStartError(rank uint32, err error) {
 	code, message := unix.EPERM, status.Convert(err).Message()
 	if errors.As(err, &code) {
 		text := code.Error()
@@ -131,7 +131,7 @@ func (p *stepPart) refuse(rank uint32, err error) {
 }
 
 // variables returns the environment of the task with the given local index.
-func (p *stepPart) variables(local int) batch.Environment {
+func (p *localStep) variables(local int) batch.Environment {
 	given := batch.ParseEnvironment(p.start.Environment)
 	own := given["SLURM_JOB_ID"] == strconv.FormatUint(p.place.Id, 10) // if so, the script may have changed some variables on purpose
 	for name, value := range batch.Variables(p.place, p.spec.GetResources().GetMemoryBytes()) {
@@ -139,31 +139,31 @@ func (p *stepPart) variables(local int) batch.Environment {
 			given[name] = value
 		}
 	}
-	maps.Copy(given, batch.TaskVariables(p.start.Step, p.at, local))
+	maps.Copy(given, batch.TaskVariables(p.start.Step, p.nodeIndex, local))
 	if p.start.CpusPerTask > 0 {
 		given["SLURM_CPUS_PER_TASK"] = strconv.Itoa(int(p.start.CpusPerTask))
 	}
-	e := batch.ParseEnvironment(p.environment(given, p.folder))
-	for name, value := range p.launched {
+	e := batch.ParseEnvironment(p.environment(given, p.dir))
+	for name, value := range p.mainEnv {
 		if strings.HasPrefix(name, "WEIR_") || slices.ContainsFunc(p.spec.Secrets, func(s *weirv1.TaskSecret) bool { return s.Variable == name }) {
 			e[name] = value
 		}
 	}
-	for _, name := range append(slices.Clip(threadVariables), batch.ThreadsVariable) {
-		if _, chosen := given[name]; !chosen && p.start.CpusPerTask > 0 && e[name] == p.plain[batch.ThreadsVariable] {
+	for _, name := range append(slices.Clip(ThreadVariables), batch.ThreadsVariable) {
+		if _, chosen := given[name]; !chosen && p.start.CpusPerTask > 0 && e[name] == p.baseEnv[batch.ThreadsVariable] {
 			e[name] = strconv.Itoa(int(p.start.CpusPerTask))
 		}
 	}
 	if from, ok := peer.FromContext(p.stream.Context()); ok {
 		e["SLURM_LAUNCH_NODE_IPADDR"], _, _ = net.SplitHostPort(from.Addr.String()) // a TCP address always splits
 	}
-	gpus := p.start.Step.Nodes[p.at].Gpus
+	gpus := p.start.Step.Nodes[p.nodeIndex].Gpus
 	if each := int(p.start.GpusPerTask); each > 0 && len(gpus) >= (local+1)*each {
 		gpus = gpus[local*each : (local+1)*each]
 	}
-	for _, name := range gpuVariables {
-		if all, managed := p.launched[name]; managed {
-			e[name] = someOf(all, gpus)
+	for _, name := range GPUVariables {
+		if all, managed := p.mainEnv[name]; managed {
+			e[name] = selectItems(all, gpus)
 		}
 	}
 	return e
@@ -171,7 +171,7 @@ func (p *stepPart) variables(local int) batch.Environment {
 
 // selectItems returns the items of a comma-separated list at the given indexes, or the whole list if there are no
 // indexes.
-func someOf(list string, positions []uint32) string {
+func selectItems(list string, positions []uint32) string {
 	if len(positions) == 0 || list == "" {
 		return list
 	}
@@ -185,9 +185,9 @@ func someOf(list string, positions []uint32) string {
 }
 
 // startTask starts one task of the step.
-func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
+func (p *localStep) startTask(local int, rank uint32) (task *stepTask, err error) {
 	variables, name := p.variables(local), string(p.start.Command[0])
-	program, err := p.lookPath(name, variables["PATH"], p.folder)
+	program, err := p.lookPath(name, variables["PATH"], p.dir)
 	if err != nil {
 		return nil, fmt.Errorf("execve(): %s: %w", name, err)
 	}
@@ -195,32 +195,32 @@ func (p *stepPart) begin(local int, rank uint32) (task *stepTask, err error) {
 	for _, argument := range p.start.Command[1:] {
 		command = append(command, string(argument))
 	}
-	spec := &weirv1.TaskSpec{TaskId: p.spec.TaskId, Role: p.spec.Role, Directory: p.folder, Resources: proto.CloneOf(p.spec.Resources)}
-	l := Launch{Spec: spec, Arguments: command, Umask: p.umaskOf(p.start.Umask), Environment: variables.List(), User: p.w.user, Within: p.first}
+	spec := &weirv1.TaskSpec{TaskId: p.spec.TaskId, Role: p.spec.Role, Directory: p.dir, Resources: proto.CloneOf(p.spec.Resources)}
+	l := Launch{Spec: spec, Arguments: command, Umask: p.umaskOf(p.start.Umask), Environment: variables.List(), User: p.w.User, Within: p.main}
 	task = &stepTask{step: p.start.Step.Number, rank: rank, terminal: p.start.Terminal != nil && rank == 0}
-	connect := p.connect
+	connect := p.redirectIO
 	if task.terminal {
-		connect = p.connectTerminal
+		connect = p.attachTerminal
 	}
 	inherited, err := connect(task, &l)
 	if err == nil {
 		err = p.admit(task, l)
 	}
 	if closeAll(inherited...); err != nil {
-		task.end()
+		task.cleanUp()
 		return nil, err
 	}
 	return task, nil
 }
 
 // admit launches a task unless the job is ending or a limit on the number of tasks is reached.
-func (p *stepPart) admit(task *stepTask, l Launch) (err error) {
+func (p *localStep) admit(task *stepTask, l Launch) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		return errJobEnds
+		return errJobEnding
 	}
-	if len(p.job.tasks) >= batch.MaxTasksPerNode {
+	if len(p.Job.tasks) >= batch.MaxTasksPerNode {
 		return fmt.Errorf("a job can run at most %d concurrent tasks per node", batch.MaxTasksPerNode)
 	}
 	if p.r.jobs.numTasks.Add(1) > maxStepTasks {
@@ -232,37 +232,37 @@ func (p *stepPart) admit(task *stepTask, l Launch) (err error) {
 		p.r.jobs.numTasks.Add(-1)
 		return err
 	}
-	p.job.tasks[task] = true
-	p.tasksGone.Add(1)
+	p.Job.tasks[task] = true
+	p.tasksExited.Add(1)
 	if p.order.GetSuspended() {
 		task.signal(syscall.SIGSTOP)
 	}
 	return nil
 }
 
-func (t *stepTask) end() {
-	for _, f := range t.finish {
+func (t *stepTask) cleanUp() {
+	for _, f := range t.cleanups {
 		f()
 	}
 	closeAll(t.input)
 }
 
 // expandPath expands a file name pattern for a task.
-func (p *stepPart) path(pattern string, rank uint32) string {
+func (p *localStep) expandPath(pattern string, rank uint32) string {
 	if pattern == "none" {
 		return os.DevNull
 	}
 	names := p.names()
-	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(p.start.Step.Number)), rank, uint32(p.at)
-	return names.Expand(pattern, p.folder)
+	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(p.start.Step.Number)), rank, uint32(p.nodeIndex)
+	return names.Expand(pattern, p.dir)
 }
 
 // redirectIO connects a task's standard streams to files or to srun.
-func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err error) {
+func (p *localStep) redirectIO(task *stepTask, l *Launch) (inherited []*os.File, err error) {
 	switch {
 	case p.start.Input != "":
-		if path := p.path(p.start.Input, task.rank); path != os.DevNull {
-			l.Stdin, err = p.w.user.OpenRegular(path)
+		if path := p.expandPath(p.start.Input, task.rank); path != os.DevNull {
+			l.Stdin, err = p.w.User.OpenRegular(path)
 		}
 	case p.start.InputRank == nil || *p.start.InputRank == task.rank:
 		l.Stdin, task.input, err = os.Pipe()
@@ -275,26 +275,26 @@ func (p *stepPart) connect(task *stepTask, l *Launch) (inherited []*os.File, err
 			l.Stderr = l.Stdout
 			break
 		}
-		to, err := p.receiver(task, pattern, i == 1)
+		to, err := p.outputWriter(task, pattern, i == 1)
 		if err != nil {
 			return inherited, fmt.Errorf("Could not open output file: %w", err)
 		}
-		end, wait, err := carry(to)
+		end, wait, err := pipeTo(to)
 		if err != nil {
 			return inherited, err
 		}
-		inherited, task.finish = append(inherited, end), slices.Insert(task.finish, 0, wait)
+		inherited, task.cleanups = append(inherited, end), slices.Insert(task.cleanups, 0, wait)
 		*[]*io.Writer{&l.Stdout, &l.Stderr}[i] = end
 	}
 	return inherited, nil
 }
 
 // outputWriter returns the destination of a task's standard output or standard error.
-func (p *stepPart) receiver(task *stepTask, pattern string, isErrors bool) (io.Writer, error) {
+func (p *localStep) outputWriter(task *stepTask, pattern string, isStderr bool) (io.Writer, error) {
 	if pattern == "" {
-		return p.streamed(task, isErrors), nil
+		return p.streamWriter(task, isStderr), nil
 	}
-	path := p.path(pattern, task.rank)
+	path := p.expandPath(pattern, task.rank)
 	file, opened := p.files[path]
 	if !opened {
 		var err error
@@ -305,23 +305,23 @@ func (p *stepPart) receiver(task *stepTask, pattern string, isErrors bool) (io.W
 	}
 	switch {
 	case file == nil && path != os.DevNull:
-		return p.streamed(task, isErrors), nil
+		return p.streamWriter(task, isStderr), nil
 	case file == nil:
 		return io.Discard, nil
 	case !p.start.Label:
 		return file, nil
 	}
 	lines := launch.NewLines(file, launch.Label(task.rank, p.start.Step))
-	task.finish = append(task.finish, lines.Flush)
+	task.cleanups = append(task.cleanups, lines.Flush)
 	return lines, nil
 }
 
 // streamWriter returns a writer that sends to srun. For an allocation it also writes to the task log; in a batch job
 // the output reaches the log through srun.
-func (p *stepPart) streamed(task *stepTask, isErrors bool) io.Writer {
+func (p *localStep) streamWriter(task *stepTask, isStderr bool) io.Writer {
 	stream := writerFunc(func(data []byte) {
 		output := &weirv1.TasksOutput{Rank: task.rank, Stdout: slices.Clone(data)}
-		if isErrors {
+		if isStderr {
 			output.Stdout, output.Stderr = nil, output.Stdout
 		}
 		p.send(output)
@@ -329,9 +329,9 @@ func (p *stepPart) streamed(task *stepTask, isErrors bool) io.Writer {
 	if p.place.Spec.Kind != weirv1.JobKind_JOB_KIND_INTERACTIVE || task.terminal {
 		return stream
 	}
-	lines := launch.NewLines(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isErrors], "")
-	log := p.hidden.Writer(lines)
-	task.finish = append(task.finish, func() { _ = log.Close(); lines.Flush() }) // the log never fails
+	lines := launch.NewLines(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isStderr], "")
+	log := p.redactor.Writer(lines)
+	task.cleanups = append(task.cleanups, func() { _ = log.Close(); lines.Flush() }) // the log never fails
 	return io.MultiWriter(stream, log)
 }
 
@@ -343,23 +343,23 @@ func (f writerFunc) Write(p []byte) (int, error) {
 }
 
 // attachTerminal gives a task a pseudo-terminal that is connected to srun.
-func (p *stepPart) connectTerminal(task *stepTask, l *Launch) (inherited []*os.File, err error) {
-	outer, inner, err := pty.Open()
+func (p *localStep) attachTerminal(task *stepTask, l *Launch) (inherited []*os.File, err error) {
+	master, tty, err := pty.Open()
 	if err != nil {
 		return nil, fmt.Errorf("open a terminal: %w", err)
 	}
-	defer closeAll(outer)
+	defer closeAll(master)
 	// The nonblocking duplicate is registered with Go's poller, so reads from it can be interrupted.
-	copied, err := unix.FcntlInt(outer.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	copied, err := unix.FcntlInt(master.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return []*os.File{inner}, err
+		return []*os.File{tty}, err
 	}
 	err = unix.SetNonblock(copied, true)
 	task.input = os.NewFile(uintptr(copied), "terminal")
 	task.resize(p.start.Terminal)
-	l.Stdin, l.Stdout, l.Stderr, l.Terminal = inner, inner, inner, true
-	task.finish = append(task.finish, carryFrom(task.input, p.streamed(task, false)))
-	return []*os.File{inner}, errors.Join(err, p.w.user.Own(inner.Name()))
+	l.Stdin, l.Stdout, l.Stderr, l.Terminal = tty, tty, tty, true
+	task.cleanups = append(task.cleanups, copyFrom(task.input, p.streamWriter(task, false)))
+	return []*os.File{tty}, errors.Join(err, p.w.User.Own(tty.Name()))
 }
 
 func (t *stepTask) resize(size *weirv1.TerminalSize) {
@@ -371,19 +371,19 @@ func (t *stepTask) resize(size *weirv1.TerminalSize) {
 }
 
 // await waits for a task and sends srun its result, after all of its output.
-func (p *stepPart) await(task *stepTask) {
+func (p *localStep) await(task *stepTask) {
 	exit := task.process.Wait()
 	p.r.jobs.numTasks.Add(-1)
 	p.mu.Lock()
-	delete(p.job.tasks, task)
-	withNode := p.terminating && p.ending() == 0 // no order gave a reason, so the agent is shutting down
+	delete(p.Job.tasks, task)
+	withNode := p.terminating && p.endState() == 0 // no order gave a reason, so the agent is shutting down
 	p.mu.Unlock()
 	// The job waits for the task's remaining output, unless srun has stopped reading.
-	gone := sync.OnceFunc(p.tasksGone.Done)
-	impatient := time.AfterFunc(outputDelay, gone)
-	defer impatient.Stop()
+	gone := sync.OnceFunc(p.tasksExited.Done)
+	timeout := time.AfterFunc(OutputDelay, gone)
+	defer timeout.Stop()
 	defer gone()
-	task.end()
+	task.cleanUp()
 	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED, CpuSeconds: exit.GetCpuSeconds(), PeakMemoryBytes: exit.GetPeakMemoryBytes()}
 	switch {
 	case withNode && p.place.Node > 0:
@@ -400,7 +400,7 @@ func (p *stepPart) await(task *stepTask) {
 
 // receiveInput forwards signals and input from srun. If srun disconnects, the tasks are killed, unless they are in
 // their grace period.
-func (p *stepPart) listen() {
+func (p *localStep) receiveInput() {
 	for {
 		input, err := p.stream.Recv()
 		signal := unix.SignalNum(input.GetSignal())
@@ -409,7 +409,7 @@ func (p *stepPart) listen() {
 			signal = syscall.SIGKILL
 		}
 		for _, task := range p.tasks {
-			if signal != 0 && p.job.tasks[task] {
+			if signal != 0 && p.Job.tasks[task] {
 				task.signal(signal)
 			}
 		}
@@ -425,7 +425,7 @@ func (p *stepPart) listen() {
 
 // feed writes a chunk of input to the tasks asynchronously. srun sends the next chunk only after this one is
 // acknowledged, so signals never queue behind input.
-func (p *stepPart) feed(input *weirv1.TasksInput) {
+func (p *localStep) feed(input *weirv1.TasksInput) {
 	if input.Size != nil {
 		for _, task := range p.tasks {
 			if task.terminal {

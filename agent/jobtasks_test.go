@@ -40,12 +40,12 @@ type idleLauncher struct{ Process }
 func (l idleLauncher) Start(Launch) (Process, error) { return l, nil }
 func (idleLauncher) Wait() *weirv1.Exit              { return new(weirv1.Exit) }
 
-func jobOn(r *runner) *job {
+func jobOn(r *runner) *Job {
 	layout := &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}}
-	return newJob(r, &weirv1.TaskSpec{Job: &weirv1.JobPlace{Spec: new(weirv1.JobSpec), Layout: layout}}, new(workplace), "", "")
+	return newJob(r, &weirv1.TaskSpec{Job: &weirv1.JobPlace{Spec: new(weirv1.JobSpec), Layout: layout}}, new(Dir), "", "")
 }
 
-func TestJobStepWithoutTasksIsRefused(t *testing.T) {
+func TestStepWithoutTasksIsRejected(t *testing.T) {
 	start := &weirv1.TasksStart{Command: [][]byte{[]byte("true")}, Directory: "/nonexistent", Step: &weirv1.StepGrant{Nodes: []*weirv1.StepNode{{Name: "n1"}}}}
 	if err := jobOn(new(runner)).RunTasks(srunStream{input: &weirv1.TasksInput{Start: start}}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("RunTasks = %v, want InvalidArgument", err)
@@ -53,21 +53,21 @@ func TestJobStepWithoutTasksIsRefused(t *testing.T) {
 }
 
 // submitit creates a job's output directory only after sbatch has returned the job id.
-func TestJobWaitsForTheFolderOfItsOutput(t *testing.T) {
+func TestJobWaitsForOutputDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := jobOn(new(runner))
 		j.sharesFiles = true
-		defer j.runFinish()
+		defer j.runCleanups()
 		late, never := filepath.Join(t.TempDir(), "7"), filepath.Join(t.TempDir(), "8")
-		time.AfterFunc(folderPatience/2, func() {
+		time.AfterFunc(outputDirTimeout/2, func() {
 			if err := os.Mkdir(late, 0o700); err != nil {
 				t.Error(err)
 			}
 		})
-		if _, err := j.outlet(filepath.Join(late, "out"), "%j/out", io.Discard); err != nil {
+		if _, err := j.outputWriter(filepath.Join(late, "out"), "%j/out", io.Discard); err != nil {
 			t.Errorf("directory created late: %v", err)
 		}
-		if _, err := j.outlet(filepath.Join(never, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := j.outputWriter(filepath.Join(never, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("directory never created: %v", err)
 		}
 	})
@@ -76,33 +76,33 @@ func TestJobWaitsForTheFolderOfItsOutput(t *testing.T) {
 func TestJobTasksAreBounded(t *testing.T) {
 	r := &runner{launcher: idleLauncher{}}
 	stream := srunStream{outputs: make(chan *weirv1.TasksOutput, 1)}
-	want := func(p *stepPart, refusal string) {
+	want := func(p *localStep, refusal string) {
 		t.Helper()
 		if err := p.admit(new(stepTask), Launch{}); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
 			t.Fatalf("admit = %v, want %q", err, refusal)
 		}
 	}
-	var full *stepPart
+	var full *localStep
 	for range maxStepTasks / batch.MaxTasksPerNode {
-		full = &stepPart{job: jobOn(r), stream: stream}
+		full = &localStep{Job: jobOn(r), stream: stream}
 		for range batch.MaxTasksPerNode {
 			want(full, "")
 		}
 		want(full, "a job can run at most 512 concurrent tasks")
 	}
-	late := &stepPart{job: jobOn(r)}
+	late := &localStep{Job: jobOn(r)}
 	want(late, "node n1 can run at most 4096 concurrent tasks")
-	for task := range full.job.tasks {
+	for task := range full.Job.tasks {
 		full.await(task)
 		break
 	}
 	want(late, "")
 }
 
-func TestJobInputGoesOnePieceAtATime(t *testing.T) {
+func TestInputIsFedOneChunkAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stream := srunStream{outputs: make(chan *weirv1.TasksOutput)}
-		p := &stepPart{feeding: make(chan struct{}, 1), stream: stream}
+		p := &localStep{feeding: make(chan struct{}, 1), stream: stream}
 		p.feed(new(weirv1.TasksInput))
 		fed := false
 		go func() {

@@ -23,13 +23,13 @@ const (
 	maxPendingBytes = 1 << 20
 	// Output is batched for minBatchDelay, so that not every line costs an object. The delay grows with the number of
 	// stored chunks, up to maxBatchDelay.
-	gatherTime    = 250 * time.Millisecond
-	maxGatherTime = 2 * time.Second
+	minBatchDelay = 250 * time.Millisecond
+	maxBatchDelay = 2 * time.Second
 	// storeTimeout bounds one upload, retryInterval is the delay after a failed one, and closeTimeout is how long Close
 	// waits for the rest of the log.
-	storeTimeout    = 10 * time.Second
-	storePause      = 250 * time.Millisecond
-	lastStoreWithin = 5 * time.Second
+	storeTimeout  = 10 * time.Second
+	retryInterval = 250 * time.Millisecond
+	closeTimeout  = 5 * time.Second
 )
 
 // Shipper uploads one task's output to the blob store, as numbered chunks of JSON lines below a prefix:
@@ -38,101 +38,101 @@ const (
 //
 // A process that writes faster than the store accepts is subject to backpressure. While the store is failing, the
 // oldest lines are dropped instead and replaced by a note with their count, so that an outage never blocks a task.
-type journal struct {
+type Shipper struct {
 	store  blob.Store
 	prefix string
 	logger *slog.Logger
 	// baseChunk is the number of chunks that were stored earlier. onStored, if not nil, is called with each new chunk's
 	// number and the source offset that it reaches.
-	first  int
-	stored func(number int, reached int64)
+	baseChunk int
+	onStored  func(number int, offset int64)
 
-	news    chan struct{} // signaled while lines are pending
-	full    chan struct{} // signaled while a full chunk is pending
-	closed  chan struct{}
-	done    chan struct{} // closed when the upload goroutine has exited
-	abandon func()        // cancels all uploads
+	hasLines chan struct{} // signaled while lines are pending
+	hasChunk chan struct{} // signaled while a full chunk is pending
+	closed   chan struct{}
+	done     chan struct{} // closed when the upload goroutine has exited
+	cancel   func()        // cancels all uploads
 
-	mu      sync.Mutex // guards the fields below
-	room    sync.Cond  // signaled when pending is taken or the store starts failing
-	pending []byte     // encoded lines
-	dropped int        // lines dropped before pending
-	failing bool
-	reached int64 // see setOffset
+	mu       sync.Mutex // guards the fields below
+	hasSpace sync.Cond  // signaled when pending is taken or the store starts failing
+	pending  []byte     // encoded lines
+	dropped  int        // lines dropped before pending
+	failing  bool
+	offset   int64 // see setOffset
 	// limit is nil if the log is unlimited. It is set before the first line.
 	limit *logLimit
 }
 
-func openJournal(store blob.Store, prefix string, logger *slog.Logger) *journal {
+func openJournal(store blob.Store, prefix string, logger *slog.Logger) *Shipper {
 	return resumeJournal(store, prefix, logger, 0, nil)
 }
 
 // Open starts a shipper that appends to a log with the given number of stored chunks. onStored may be nil. The caller
 // must call Close.
-func resumeJournal(store blob.Store, prefix string, logger *slog.Logger, chunks int, stored func(number int, reached int64)) *journal {
+func resumeJournal(store blob.Store, prefix string, logger *slog.Logger, chunks int, onStored func(number int, offset int64)) *Shipper {
 	// The context is independent of the agent's, because the last lines matter most during shutdown.
-	ctx, abandon := context.WithCancel(context.Background())
-	j := &journal{
-		store: store, prefix: prefix, logger: logger, first: chunks, stored: stored,
-		news: make(chan struct{}, 1), full: make(chan struct{}, 1),
-		closed: make(chan struct{}), done: make(chan struct{}), abandon: abandon,
+	ctx, cancel := context.WithCancel(context.Background())
+	j := &Shipper{
+		store: store, prefix: prefix, logger: logger, baseChunk: chunks, onStored: onStored,
+		hasLines: make(chan struct{}, 1), hasChunk: make(chan struct{}, 1),
+		closed: make(chan struct{}), done: make(chan struct{}), cancel: cancel,
 	}
-	j.room.L = &j.mu
-	go j.write(ctx)
+	j.hasSpace.L = &j.mu
+	go j.upload(ctx)
 	return j
 }
 
 // Close uploads the remaining output, and gives up after closeTimeout. The shipper's streams must not be used
 // afterward.
-func (j *journal) close() {
-	timer := time.AfterFunc(lastStoreWithin, j.abandon)
+func (j *Shipper) Close() {
+	timer := time.AfterFunc(closeTimeout, j.cancel)
 	j.mu.Lock()
 	j.pending = append(j.pending, j.limit.finish()...)
 	j.mu.Unlock()
 	close(j.closed)
 	<-j.done
 	timer.Stop()
-	j.abandon()
+	j.cancel()
 }
 
 // upload stores chunks in order until the shipper is closed.
-func (j *journal) write(ctx context.Context) {
+func (j *Shipper) upload(ctx context.Context) {
 	defer close(j.done)
-	for number := j.first + 1; ; number++ {
-		chunk, reached := j.gather(number)
+	for number := j.baseChunk + 1; ; number++ {
+		chunk, offset := j.nextChunk(number)
 		if len(chunk) == 0 {
 			return
 		}
 		if !j.put(ctx, fmt.Sprintf("%s/%08d.jsonl", j.prefix, number), chunk) {
-			rest, _ := j.take()
+			rest, _ := j.takePending()
 			j.logger.Warn("cannot store the end of the task log", "lines", bytes.Count(chunk, newline)+bytes.Count(rest, newline))
 			return
 		}
-		if j.stored != nil {
-			j.stored(number, reached)
+		if j.onStored != nil {
+			j.onStored(number, offset)
 		}
 	}
 }
 
 // nextChunk waits for the next batch of lines. It returns an empty chunk when the shipper is closed and drained.
-func (j *journal) gather(number int) (chunk []byte, reached int64) {
+func (j *Shipper) nextChunk(number int) (chunk []byte, offset int64) {
 	select {
-	case <-j.news:
+	case <-j.hasLines:
 	case <-j.closed:
-		return j.take()
+		return j.takePending()
 	}
-	wait := time.NewTimer(min(gatherTime*time.Duration(1+number/32), maxGatherTime))
-	defer wait.Stop()
+	timer := time.NewTimer(min(minBatchDelay*time.Duration(1+number/32), maxBatchDelay))
+	defer timer.Stop()
 	select {
-	case <-wait.C:
-	case <-j.full:
+	case <-timer.C:
+	case <-j.hasChunk:
 	case <-j.closed:
 	}
-	return j.take()
+	return j.takePending()
 }
 
 // takePending removes and returns the pending lines, preceded by a note if any were dropped.
-func (j *journal) take() (chunk []byte, reached int64) {
+func (j *Shipper) takePending() (chunk []byte, offset int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	chunk = j.pending
@@ -141,28 +141,28 @@ func (j *journal) take() (chunk []byte, reached int64) {
 		chunk = append(encodeLine("stderr", note), chunk...)
 	}
 	j.pending, j.dropped = nil, 0
-	for _, signal := range []chan struct{}{j.news, j.full} {
+	for _, signal := range []chan struct{}{j.hasLines, j.hasChunk} {
 		select {
 		case <-signal:
 		default:
 		}
 	}
-	j.room.Broadcast()
-	return chunk, j.reached
+	j.hasSpace.Broadcast()
+	return chunk, j.offset
 }
 
 // setOffset records the offset in the source file up to which lines have been added.
-func (j *journal) reach(offset int64) {
+func (j *Shipper) setOffset(offset int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.reached = offset
+	j.offset = offset
 }
 
 // put stores a chunk, and retries until it succeeds or ctx is canceled.
-func (j *journal) put(ctx context.Context, key string, chunk []byte) bool {
+func (j *Shipper) put(ctx context.Context, key string, chunk []byte) bool {
 	for {
-		try, cancel := context.WithTimeout(ctx, storeTimeout)
-		err := j.store.Put(try, key, chunk)
+		attempt, cancel := context.WithTimeout(ctx, storeTimeout)
+		err := j.store.Put(attempt, key, chunk)
 		cancel()
 		j.setFailing(err)
 		if err == nil {
@@ -171,25 +171,25 @@ func (j *journal) put(ctx context.Context, key string, chunk []byte) bool {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(storePause):
+		case <-time.After(retryInterval):
 		}
 	}
 }
 
 // setFailing records whether the store is failing, and wakes blocked writers.
-func (j *journal) setFailing(err error) {
+func (j *Shipper) setFailing(err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil && !j.failing {
 		j.logger.Warn("cannot store the task log; retrying", "error", err)
 	}
 	j.failing = err != nil
-	j.room.Broadcast()
+	j.hasSpace.Broadcast()
 }
 
 // add appends a line. If the buffer is full, it blocks while the store works, and drops the oldest lines while the
 // store fails.
-func (j *journal) add(stream, text string) {
+func (j *Shipper) add(stream, text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	line := j.limit.admit(logLine{time.Now(), stream, text})
@@ -197,7 +197,7 @@ func (j *journal) add(stream, text string) {
 		return
 	}
 	for len(j.pending)+len(line) > maxPendingBytes && !j.failing {
-		j.room.Wait()
+		j.hasSpace.Wait()
 	}
 	if excess := len(j.pending) + len(line) - maxPendingBytes; excess > 0 {
 		end := excess + bytes.IndexByte(j.pending[excess-1:], '\n') // the end of the line that contains the last excess byte
@@ -205,14 +205,14 @@ func (j *journal) add(stream, text string) {
 		j.pending = append(j.pending[:0], j.pending[end:]...)
 	}
 	j.pending = append(j.pending, line...)
-	wake(j.news)
+	Notify(j.hasLines)
 	if len(j.pending) >= chunkBytes {
-		wake(j.full)
+		Notify(j.hasChunk)
 	}
 }
 
 // Notify signals a channel of capacity one without blocking. Signals that are not received in between coalesce.
-func wake(c chan struct{}) {
+func Notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -236,17 +236,19 @@ func (l logLine) encode() []byte {
 }
 
 // lineWriter splits one output stream of a process into lines for a Shipper. It is not safe for concurrent use.
-type lines struct {
-	journal *journal
+type lineWriter struct {
+	shipper *Shipper
 	stream  string
 	rest    []byte // an unterminated line
 	last    string // the last line that is not blank
 }
 
-func (j *journal) stream(name string) *lines { return &lines{journal: j, stream: name} }
+func (j *Shipper) newLineWriter(name string) *lineWriter {
+	return &lineWriter{shipper: j, stream: name}
+}
 
 // Write never fails. It blocks while the shipper's buffer is full.
-func (l *lines) Write(p []byte) (int, error) {
+func (l *lineWriter) Write(p []byte) (int, error) {
 	written := len(p)
 	for len(p) > 0 {
 		window := p[:min(len(p), maxLineBytes-len(l.rest))]
@@ -266,9 +268,9 @@ func (l *lines) Write(p []byte) (int, error) {
 	return written, nil
 }
 
-func (l *lines) flush() {
+func (l *lineWriter) flush() {
 	text := string(bytes.TrimSuffix(l.rest, []byte{'\r'}))
-	l.journal.add(l.stream, text)
+	l.shipper.add(l.stream, text)
 	if strings.TrimSpace(text) != "" {
 		l.last = text
 	}
@@ -276,7 +278,7 @@ func (l *lines) flush() {
 }
 
 // finish flushes an unterminated last line.
-func (l *lines) end() {
+func (l *lineWriter) finish() {
 	if len(l.rest) > 0 {
 		l.flush()
 	}
@@ -286,7 +288,7 @@ func (l *lines) end() {
 const maxReasonRunes = 200
 
 // LastLine returns the last nonblank line, truncated. For a failed command, that is usually its error message.
-func (l *lines) reason() string {
+func (l *lineWriter) LastLine() string {
 	text := []rune(strings.ToValidUTF8(strings.TrimSpace(l.last), "\uFFFD"))
 	if len(text) > maxReasonRunes {
 		return string(text[:maxReasonRunes-1]) + "…"

@@ -14,12 +14,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestLinesDoNotDependOnHowTheyArrive(t *testing.T) {
+func TestLinesDoNotDependOnWriteBoundaries(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := []byte(rapid.StringMatching(`([a-c]{0,5}\r?\n?){0,20}`).Draw(t, "text"))
-		store := newMemory()
+		store := newFakeStore()
 		j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-		l := j.stream("stdout")
+		l := j.newLineWriter("stdout")
 		for rest := text; len(rest) > 0; {
 			n := rapid.IntRange(1, len(rest)).Draw(t, "piece")
 			if written, err := l.Write(rest[:n]); written != n || err != nil {
@@ -27,31 +27,31 @@ func TestLinesDoNotDependOnHowTheyArrive(t *testing.T) {
 			}
 			rest = rest[n:]
 		}
-		l.end()
-		j.close()
+		l.finish()
+		j.Close()
 		var want []string
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSuffix(line, "\n")
 			want = append(want, "stdout: "+strings.TrimSuffix(line, "\r"))
 		}
-		if got := store.texts("x"); !slices.Equal(got, want) {
+		if got := store.logLines("x"); !slices.Equal(got, want) {
 			t.Fatalf("log of %q = %q, want %q", text, got, want)
 		}
 	})
 }
 
-func TestLongLinesAreCut(t *testing.T) {
-	store := newMemory()
+func TestLongLinesAreSplit(t *testing.T) {
+	store := newFakeStore()
 	j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-	l := j.stream("stderr")
+	l := j.newLineWriter("stderr")
 	text := bytes.Repeat([]byte{'x'}, 2*maxLineBytes+10)
 	if _, err := l.Write(text); err != nil {
 		t.Fatal(err)
 	}
-	l.end()
-	j.close()
+	l.finish()
+	j.Close()
 	var lengths []int
-	for _, line := range store.texts("x") {
+	for _, line := range store.logLines("x") {
 		lengths = append(lengths, len(strings.TrimPrefix(line, "stderr: ")))
 	}
 	if want := []int{maxLineBytes, maxLineBytes, 10}; !slices.Equal(lengths, want) {
@@ -60,11 +60,11 @@ func TestLongLinesAreCut(t *testing.T) {
 }
 
 // The task writes a line every 100 ms for ten minutes.
-func TestChunksAreFew(t *testing.T) {
+func TestLinesAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newMemory()
+		store := newFakeStore()
 		j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-		l := j.stream("stdout")
+		l := j.newLineWriter("stdout")
 		const lines = 10 * 600
 		began := time.Now()
 		for i := range lines {
@@ -74,73 +74,73 @@ func TestChunksAreFew(t *testing.T) {
 				t.Errorf("%d chunks after a second, too few to follow the log", len(store.objects))
 			}
 		}
-		j.close()
-		if got := len(store.texts("x")); got != lines {
+		j.Close()
+		if got := len(store.logLines("x")); got != lines {
 			t.Errorf("%d lines are stored, want %d", got, lines)
 		}
-		if most := int(time.Since(began)/maxGatherTime) + 250; len(store.objects) > most {
+		if most := int(time.Since(began)/maxBatchDelay) + 250; len(store.objects) > most {
 			t.Errorf("ten minutes of output made %d chunks, want at most %d", len(store.objects), most)
 		}
 	})
 }
 
-func TestFailingStoreStopsNoTask(t *testing.T) {
+func TestFailingStoreDropsOldestLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newMemory()
+		store := newFakeStore()
 		store.fail(errors.New("disk full"))
 		j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-		l := j.stream("stdout")
+		l := j.newLineWriter("stdout")
 		const lines = 100
 		line := strings.Repeat("x", maxLineBytes-10)
 		for i := range lines {
 			fmt.Fprintln(l, i, line) // would block forever if it waited for the store
 		}
 		store.fail(nil)
-		j.close()
+		j.Close()
 
-		texts := store.texts("x")
+		stored := store.logLines("x")
 		missing := 0
-		for i, text := range texts {
+		for i, text := range stored {
 			if _, err := fmt.Sscanf(text, "stderr: weir: %d log lines were dropped", &missing); err == nil {
-				texts = slices.Delete(texts, i, i+1)
+				stored = slices.Delete(stored, i, i+1)
 				break
 			}
 		}
-		if missing == 0 || missing+len(texts) != lines {
-			t.Errorf("%d lines are stored and %d counted as missing, want %d together", len(texts), missing, lines)
+		if missing == 0 || missing+len(stored) != lines {
+			t.Errorf("%d lines are stored and %d counted as missing, want %d together", len(stored), missing, lines)
 		}
-		if last := texts[len(texts)-1]; !strings.HasPrefix(last, fmt.Sprintf("stdout: %d ", lines-1)) {
+		if last := stored[len(stored)-1]; !strings.HasPrefix(last, fmt.Sprintf("stdout: %d ", lines-1)) {
 			t.Errorf("the last line is lost: the log ends with %.20q", last)
 		}
 	})
 }
 
-func TestTaskEndsEvenIfItsLogCannotBeStored(t *testing.T) {
+func TestCloseTimesOutWhenStoreFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newMemory()
+		store := newFakeStore()
 		store.fail(errors.New("no route to host"))
 		j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-		fmt.Fprintln(j.stream("stdout"), "last words")
+		fmt.Fprintln(j.newLineWriter("stdout"), "last words")
 		began := time.Now()
-		j.close()
-		if took := time.Since(began); took > lastStoreWithin {
-			t.Errorf("close took %v, want at most %v", took, lastStoreWithin)
+		j.Close()
+		if took := time.Since(began); took > closeTimeout {
+			t.Errorf("close took %v, want at most %v", took, closeTimeout)
 		}
 	})
 }
 
 // The task writes more than the buffer holds while the store works.
-func TestFastWriterWaits(t *testing.T) {
-	store := newMemory()
+func TestBackpressureLosesNoLines(t *testing.T) {
+	store := newFakeStore()
 	j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
-	l := j.stream("stdout")
+	l := j.newLineWriter("stdout")
 	const lines = 2000
 	line := strings.Repeat("x", 1000)
 	for i := range lines {
 		fmt.Fprintln(l, i, line)
 	}
-	j.close()
-	if got := len(store.texts("x")); got != lines {
+	j.Close()
+	if got := len(store.logLines("x")); got != lines {
 		t.Errorf("%d lines are stored, want %d", got, lines)
 	}
 }

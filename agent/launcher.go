@@ -28,11 +28,11 @@ type Launch struct {
 	// Output, if set, makes the process outlive the agent. It is the file that replaces Stdout and Stderr.
 	Output string
 	// ForkServer, if not nil, forks programs into the process's group. Their usage is charged to the process.
-	Parent *plugin.Parent
+	ForkServer *plugin.Parent
 	// User is the user to run as; nil means the agent's user.
 	User *uid.User
 	// KeepChildren lets the children of a detached process keep running after it exits.
-	SparesOthers bool
+	KeepChildren bool
 	// Stdin is the standard input, or nil. If Terminal is set, it becomes the controlling terminal of a new session.
 	Stdin    *os.File
 	Terminal bool
@@ -42,32 +42,32 @@ type Launch struct {
 	// BeforeCleanup.
 	Within Process
 	// BeforeCleanup, if not nil, is called after the process has exited and before its descendants are killed.
-	Linger func()
+	BeforeCleanup func()
 }
 
 // Detacher is a Launcher whose processes can outlive the agent. If a Launch has an Output, Start returns a Detached.
-type Keeper interface {
+type Detacher interface {
 	Launcher
 	// Adopt takes over a detached process that an earlier agent started. If the process has exited, its Wait returns
 	// immediately.
-	Find(l Launch, trace Trace) Lasting
+	Adopt(l Launch, identity Identity) Detached
 }
 
 // Identity distinguishes a process from later ones that reuse its PID.
-type Trace struct {
+type Identity struct {
 	PID int `json:"pid"`
 	// StartTime is the process's start time in an OS-specific format.
-	Began string `json:"began"`
+	StartTime string `json:"began"`
 }
 
 // Detached is a process that outlives the agent.
-type Lasting interface {
+type Detached interface {
 	Process
-	Trace() Trace
+	Identity() Identity
 	// Resize applies the resource limits of spec.
 	Resize(spec *weirv1.TaskSpec) error
 	// Detach stops supervising the process and leaves it running. Wait then returns nil.
-	Leave()
+	Detach()
 }
 
 // Process is a started task. Its methods are safe for concurrent use.

@@ -22,13 +22,13 @@ import (
 const deadline = time.Minute
 
 // fakeLeader stands in for the coordinators. Each call of Node creates a stream that the test accepts.
-type leader struct{ streams chan *stream }
+type fakeLeader struct{ streams chan *stream }
 
-func newLeader() *leader { return &leader{streams: make(chan *stream)} }
+func newFakeLeader() *fakeLeader { return &fakeLeader{streams: make(chan *stream)} }
 
-func (l *leader) Addresses() []string { return []string{"127.0.0.1:1", "127.0.0.1:2"} }
+func (l *fakeLeader) Addresses() []string { return []string{"127.0.0.1:1", "127.0.0.1:2"} }
 
-func (l *leader) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
+func (l *fakeLeader) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
 	s := &stream{
 		ctx:     ctx,
 		reports: make(chan *weirv1.NodeReport, 1024), // large enough that the agent never blocks
@@ -43,7 +43,7 @@ func (l *leader) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, er
 }
 
 // accept returns the next stream and the hello that opens it.
-func (l *leader) accept(t *testing.T) (*stream, *weirv1.NodeHello) {
+func (l *fakeLeader) accept(t *testing.T) (*stream, *weirv1.NodeHello) {
 	t.Helper()
 	select {
 	case s := <-l.streams:
@@ -115,21 +115,21 @@ func (s *stream) report(t *testing.T) *weirv1.NodeReport {
 }
 
 // until returns the next report that matches. The deadline covers the whole wait, since heartbeats never stop.
-func (s *stream) until(t *testing.T, sought string, is func(*weirv1.NodeReport) bool) *weirv1.NodeReport {
+func (s *stream) until(t *testing.T, description string, match func(*weirv1.NodeReport) bool) *weirv1.NodeReport {
 	t.Helper()
 	timeout := time.After(deadline)
 	var others []string
 	for {
 		select {
 		case r := <-s.reports:
-			if is(r) {
+			if match(r) {
 				return r
 			}
 			if r.GetHeartbeat() == nil {
 				others = append(others, r.String())
 			}
 		case <-timeout:
-			t.Fatalf("the agent did not send %s; it sent:\n%s", sought, strings.Join(others, "\n"))
+			t.Fatalf("the agent did not send %s; it sent:\n%s", description, strings.Join(others, "\n"))
 		}
 	}
 }
@@ -143,24 +143,24 @@ func (s *stream) status(t *testing.T) *weirv1.TaskStatus {
 // exit waits for the final status of a task.
 func (s *stream) exit(t *testing.T, id string) *weirv1.TaskStatus {
 	t.Helper()
-	return s.task(t, id, "the exit", func(state weirv1.TaskState) bool { return state > weirv1.TaskState_TASK_STATE_RUNNING })
+	return s.awaitState(t, id, "the exit", func(state weirv1.TaskState) bool { return state > weirv1.TaskState_TASK_STATE_RUNNING })
 }
 
 // awaitRunning waits until a task is reported as running, and returns its PID.
-func (s *stream) runs(t *testing.T, id string) (pid uint32) {
+func (s *stream) awaitRunning(t *testing.T, id string) (pid uint32) {
 	t.Helper()
-	return s.task(t, id, "the start", func(state weirv1.TaskState) bool { return state == weirv1.TaskState_TASK_STATE_RUNNING }).GetPid()
+	return s.awaitState(t, id, "the start", func(state weirv1.TaskState) bool { return state == weirv1.TaskState_TASK_STATE_RUNNING }).GetPid()
 }
 
 // awaitState waits for a status of a task whose state matches. It also searches the hello, since earlier changes appear
 // only there.
-func (s *stream) task(t *testing.T, id, sought string, is func(weirv1.TaskState) bool) *weirv1.TaskStatus {
+func (s *stream) awaitState(t *testing.T, id, description string, match func(weirv1.TaskState) bool) *weirv1.TaskStatus {
 	t.Helper()
-	matches := func(status *weirv1.TaskStatus) bool { return status.GetTaskId() == id && is(status.GetState()) }
+	matches := func(status *weirv1.TaskStatus) bool { return status.GetTaskId() == id && match(status.GetState()) }
 	if i := slices.IndexFunc(s.known, matches); i >= 0 {
 		return s.known[i]
 	}
-	return s.until(t, sought+" of "+id, func(r *weirv1.NodeReport) bool { return matches(r.GetStatus()) }).GetStatus()
+	return s.until(t, description+" of "+id, func(r *weirv1.NodeReport) bool { return matches(r.GetStatus()) }).GetStatus()
 }
 
 // goodbye waits for the agent's shutdown announcement.
@@ -176,26 +176,26 @@ func (s *stream) load(t *testing.T) *weirv1.ServingLoad {
 }
 
 // fakeStore is an in-memory blob store that fails while failure is set.
-type memory struct {
+type fakeStore struct {
 	blob.Store // nil: the agent calls only Put and Touch
 
-	mu      sync.Mutex // guards the fields below
-	objects map[string][]byte
-	failure error
-	tried   chan struct{} // signaled after each Put
+	mu        sync.Mutex // guards the fields below
+	objects   map[string][]byte
+	failure   error
+	attempted chan struct{} // signaled after each Put
 }
 
-func newMemory() *memory {
-	return &memory{objects: make(map[string][]byte), tried: make(chan struct{}, 1)}
+func newFakeStore() *fakeStore {
+	return &fakeStore{objects: make(map[string][]byte), attempted: make(chan struct{}, 1)}
 }
 
 // Touch reports that every object exists, so that none is stored.
-func (m *memory) Touch(context.Context, string) (bool, error) { return true, nil }
+func (m *fakeStore) Touch(context.Context, string) (bool, error) { return true, nil }
 
-func (m *memory) Put(_ context.Context, key string, content []byte) error {
+func (m *fakeStore) Put(_ context.Context, key string, content []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	wake(m.tried)
+	Notify(m.attempted)
 	if m.failure != nil {
 		return m.failure
 	}
@@ -203,19 +203,19 @@ func (m *memory) Put(_ context.Context, key string, content []byte) error {
 	return nil
 }
 
-func (m *memory) fail(err error) {
+func (m *fakeStore) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failure = err
 }
 
 // await blocks until a task's log contains a line.
-func (m *memory) await(t *testing.T, id, line string) {
+func (m *fakeStore) await(t *testing.T, id, line string) {
 	t.Helper()
 	timeout := time.After(deadline)
-	for !slices.Contains(m.texts(id), line) {
+	for !slices.Contains(m.logLines(id), line) {
 		select {
-		case <-m.tried:
+		case <-m.attempted:
 		case <-timeout:
 			t.Fatalf("the log of %s has no line %q", id, line)
 		}
@@ -223,10 +223,10 @@ func (m *memory) await(t *testing.T, id, line string) {
 }
 
 // logLines returns a task's log, with each line as "stream: text".
-func (m *memory) texts(id string) []string {
+func (m *fakeStore) logLines(id string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var texts []string
+	var lines []string
 	for _, key := range slices.Sorted(maps.Keys(m.objects)) {
 		if !strings.HasPrefix(key, "logs/"+id+"/") {
 			continue
@@ -239,8 +239,8 @@ func (m *memory) texts(id string) []string {
 			if err := json.Unmarshal([]byte(line), &l); err != nil || l.T.IsZero() {
 				panic(fmt.Sprintf("%s: invalid log line %q: %v", key, line, err))
 			}
-			texts = append(texts, l.S+": "+l.M)
+			lines = append(lines, l.S+": "+l.M)
 		}
 	}
-	return texts
+	return lines
 }

@@ -26,7 +26,7 @@ type logLimit struct {
 
 	reached      time.Time // when the head was full; zero before
 	tail         []logLine // oldest first
-	held         int64     // lower bound of the encoded size of tail
+	tailUsed     int64     // lower bound of the encoded size of tail
 	droppedLines int64
 	droppedBytes int64 // of output, before encoding
 }
@@ -61,8 +61,8 @@ func (l *logLimit) admit(line logLine) []byte {
 			float64(l.limitBytes)/(1<<20))
 	}
 	l.tail = append(l.tail, line)
-	l.held += int64(len(line.text) + minLineBytes)
-	for l.held > l.tailBytes {
+	l.tailUsed += int64(len(line.text) + minLineBytes)
+	for l.tailUsed > l.tailBytes {
 		l.dropOldest()
 	}
 	return notice
@@ -72,7 +72,7 @@ func (l *logLimit) dropOldest() {
 	size := len(l.tail[0].text)
 	l.tail[0] = logLine{}
 	l.tail = l.tail[1:]
-	l.held -= int64(size + minLineBytes)
+	l.tailUsed -= int64(size + minLineBytes)
 	l.droppedLines++
 	l.droppedBytes += int64(size) + 1
 }

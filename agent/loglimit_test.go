@@ -12,7 +12,7 @@ import (
 )
 
 // limitedLog writes numbered lines through a shipper with a limit, and returns the stored lines and their size.
-func limitedLog(t *testing.T, limitBytes int64, numLines int, padding string) (texts []string, storedBytes int) {
+func limitedLog(t *testing.T, limitBytes int64, numLines int, padding string) (logged []string, storedBytes int) {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -21,11 +21,11 @@ func limitedLog(t *testing.T, limitBytes int64, numLines int, padding string) (t
 	defer store.Close()
 	j := openJournal(store, "logs/x", slog.New(slog.DiscardHandler))
 	j.limit = newLogLimit(limitBytes)
-	out := j.stream("stdout")
+	out := j.newLineWriter("stdout")
 	for i := range numLines {
 		fmt.Fprintf(out, "%06d%s\n", i, padding)
 	}
-	j.close()
+	j.Close()
 	chunks, err := store.List(t.Context(), "logs/x/")
 	if err != nil {
 		t.Fatal(err)
@@ -41,22 +41,22 @@ func limitedLog(t *testing.T, limitBytes int64, numLines int, padding string) (t
 			if err := json.Unmarshal(raw, &line); err != nil {
 				t.Fatal(err)
 			}
-			texts = append(texts, line.M)
+			logged = append(logged, line.M)
 		}
 	}
-	return texts, storedBytes
+	return logged, storedBytes
 }
 
 func TestLogOverItsLimitKeepsHeadAndTailAndCountsTheRest(t *testing.T) {
 	const limit, numLines, notices = 64 << 10, 5000, 512
 	for name, padding := range map[string]string{"plain": " text", "escaped": strings.Repeat("\x01", 100)} {
 		t.Run(name, func(t *testing.T) {
-			texts, stored := limitedLog(t, limit, numLines, padding)
+			logged, stored := limitedLog(t, limit, numLines, padding)
 			if stored > limit+notices || stored < limit*9/10 {
 				t.Errorf("stored %d bytes with a limit of %d", stored, limit)
 			}
 			next, gaps := 0, 0
-			for _, text := range texts {
+			for _, text := range logged {
 				var lines, size int
 				if n, _ := fmt.Sscanf(text, "weir: %d lines (%d bytes) were dropped", &lines, &size); n == 2 {
 					if next == 0 || size != lines*(7+len(padding)) {
@@ -69,8 +69,8 @@ func TestLogOverItsLimitKeepsHeadAndTailAndCountsTheRest(t *testing.T) {
 					t.Fatalf("got %q in place of line %d", text, next)
 				}
 			}
-			if next != numLines || gaps != 1 || strings.HasPrefix(texts[len(texts)-1], "weir:") {
-				t.Errorf("%d lines are accounted for, with %d gaps; the last is %q", next, gaps, texts[len(texts)-1])
+			if next != numLines || gaps != 1 || strings.HasPrefix(logged[len(logged)-1], "weir:") {
+				t.Errorf("%d lines are accounted for, with %d gaps; the last is %q", next, gaps, logged[len(logged)-1])
 			}
 		})
 	}
@@ -78,8 +78,8 @@ func TestLogOverItsLimitKeepsHeadAndTailAndCountsTheRest(t *testing.T) {
 
 func TestLogWithinItsLimitIsUnchanged(t *testing.T) {
 	for _, limit := range []int64{0, 1 << 20} {
-		if texts, _ := limitedLog(t, limit, 3000, ""); len(texts) != 3000 {
-			t.Errorf("limit %d: %d lines", limit, len(texts))
+		if logged, _ := limitedLog(t, limit, 3000, ""); len(logged) != 3000 {
+			t.Errorf("limit %d: %d lines", limit, len(logged))
 		}
 	}
 }

@@ -9,18 +9,18 @@ import (
 
 // checkFiles determines which input files exist on this node as they were submitted, and queues the reply for the
 // leader. It does not open them.
-func (a *Agent) look(question *weirv1.FilesSought) {
-	answer := &weirv1.FilesSeen{Number: question.GetNumber()}
+func (a *Agent) checkFiles(request *weirv1.FilesSought) {
+	response := &weirv1.FilesSeen{Number: request.GetNumber()}
 	private := a.cfg.private()
-	for i, file := range question.GetFiles() {
+	for i, file := range request.GetFiles() {
 		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A per-run user can read only world-readable files.
-			answer.Absent = append(answer.Absent, uint32(i))
+			response.Absent = append(response.Absent, uint32(i))
 		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.seen = append(a.seen, answer)
-	wake(a.news)
+	a.fileReplies = append(a.fileReplies, response)
+	Notify(a.reportPending)
 }
 
 // isAsSubmitted reports whether a file still has its recorded size and modification time.

@@ -15,5 +15,5 @@ func Detect() (*weirv1.Resources, error) {
 	if err != nil {
 		return nil, fmt.Errorf("agent: read the available memory: %w", err)
 	}
-	return &weirv1.Resources{CpuMillis: cores(os.DirFS("/"), runtime.NumCPU()), MemoryBytes: memory}, nil
+	return &weirv1.Resources{CpuMillis: cpuMillis(os.DirFS("/"), runtime.NumCPU()), MemoryBytes: memory}, nil
 }

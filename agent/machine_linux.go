@@ -12,22 +12,22 @@ import (
 const groupRoot = "sys/fs/cgroup"
 
 // cpuMillis returns the usable CPU capacity in thousandths of a CPU: cpus, or less if a cgroup has a quota.
-func cores(root fs.FS, cpus int) uint32 {
+func cpuMillis(root fs.FS, cpus int) uint32 {
 	millis := uint64(cpus) * 1000
-	for _, directory := range groups(root, "") {
-		fields := strings.Fields(read(root, path.Join(directory, "cpu.max"))) // quota and period
+	for _, directory := range Ancestry(root, "") {
+		fields := strings.Fields(Read(root, path.Join(directory, "cpu.max"))) // quota and period
 		if len(fields) == 2 {
-			millis = min(millis, share(fields[0], fields[1]))
+			millis = min(millis, quotaMillis(fields[0], fields[1]))
 		}
 	}
-	for _, directory := range groups(root, "cpu") {
-		millis = min(millis, share(read(root, path.Join(directory, "cpu.cfs_quota_us")), read(root, path.Join(directory, "cpu.cfs_period_us"))))
+	for _, directory := range Ancestry(root, "cpu") {
+		millis = min(millis, quotaMillis(Read(root, path.Join(directory, "cpu.cfs_quota_us")), Read(root, path.Join(directory, "cpu.cfs_period_us"))))
 	}
 	return uint32(max(millis, 1))
 }
 
 // quotaMillis returns quota/period in thousandths, or the maximum value if there is no quota.
-func share(quota, period string) uint64 {
+func quotaMillis(quota, period string) uint64 {
 	q, errQ := strconv.ParseUint(quota, 10, 53)
 	p, errP := strconv.ParseUint(period, 10, 53)
 	if errQ != nil || errP != nil || p == 0 {
@@ -39,7 +39,7 @@ func share(quota, period string) uint64 {
 // freeMemory returns the bytes that can be used without swapping, within the limits of the process's cgroup and its
 // ancestors.
 func freeMemory(root fs.FS) (uint64, error) {
-	available, err := field(root, "proc/meminfo", "MemAvailable:")
+	available, err := Field(root, "proc/meminfo", "MemAvailable:")
 	if err != nil {
 		return 0, err
 	}
@@ -49,13 +49,13 @@ func freeMemory(root fs.FS) (uint64, error) {
 		{"memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"},
 	}
 	for _, l := range limits {
-		for _, directory := range groups(root, l.controller) {
-			limit, err := strconv.ParseUint(read(root, path.Join(directory, l.limit)), 10, 64)
+		for _, directory := range Ancestry(root, l.controller) {
+			limit, err := strconv.ParseUint(Read(root, path.Join(directory, l.limit)), 10, 64)
 			if err != nil {
 				continue // no limit
 			}
-			usage, _ := strconv.ParseUint(read(root, path.Join(directory, l.usage)), 10, 64)
-			cache, _ := field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
+			usage, _ := strconv.ParseUint(Read(root, path.Join(directory, l.usage)), 10, 64)
+			cache, _ := Field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
 			usage -= min(cache, usage)
 			free = min(free, limit-min(usage, limit))
 		}
@@ -65,8 +65,8 @@ func freeMemory(root fs.FS) (uint64, error) {
 
 // Ancestry returns the directories, relative to root, of this process's cgroup and its ancestors. controller names a v1
 // controller, or is empty for v2.
-func groups(root fs.FS, controller string) []string {
-	for line := range strings.Lines(read(root, "proc/self/cgroup")) { // hierarchy:controller,controller:path
+func Ancestry(root fs.FS, controller string) []string {
+	for line := range strings.Lines(Read(root, "proc/self/cgroup")) { // hierarchy:controller,controller:path
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) != 3 {
 			continue

@@ -5,7 +5,7 @@ import (
 	"testing/fstest"
 )
 
-func files(content map[string]string) fstest.MapFS {
+func fakeRoot(content map[string]string) fstest.MapFS {
 	files := fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal: 16777216 kB\nMemFree: 1 kB\nMemAvailable:    8388608 kB\n")}}
 	for name, text := range content {
 		files[name] = &fstest.MapFile{Data: []byte(text + "\n")}
@@ -13,7 +13,7 @@ func files(content map[string]string) fstest.MapFS {
 	return files
 }
 
-func TestControlGroupsLimitWhatANodeOffers(t *testing.T) {
+func TestCgroupsLimitAvailableResources(t *testing.T) {
 	tests := []struct {
 		name   string
 		files  map[string]string
@@ -44,17 +44,17 @@ func TestControlGroupsLimitWhatANodeOffers(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			if got := cores(files(test.files), 4); got != test.cores {
+			if got := cpuMillis(fakeRoot(test.files), 4); got != test.cores {
 				t.Errorf("cores = %d, want %d", got, test.cores)
 			}
-			if got, err := freeMemory(files(test.files)); got != test.memory || err != nil {
+			if got, err := freeMemory(fakeRoot(test.files)); got != test.memory || err != nil {
 				t.Errorf("freeMemory = %d, %v, want %d", got, err, test.memory)
 			}
 		})
 	}
 }
 
-func TestDetectsThisMachine(t *testing.T) {
+func TestAvailableOnThisMachine(t *testing.T) {
 	resources, err := Detect()
 	if err != nil || resources.GetCpuMillis() == 0 || resources.GetMemoryBytes() < 1<<20 {
 		t.Errorf("Detect = %v, %v", resources, err)

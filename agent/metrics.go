@@ -15,25 +15,25 @@ import (
 
 // Gather implements prometheus.Gatherer. It returns the metrics of all tasks that have run on this node, aggregated by
 // role.
-func (a *Agent) Gather() ([]*dto.MetricFamily, error) { return a.records.Gather() }
+func (a *Agent) Gather() ([]*dto.MetricFamily, error) { return a.telemetry.Gather() }
 
 // collectTelemetry gives a Weir process a file for its Prometheus metrics. The returned function adds the file's final
 // values to the node's totals.
-func (r *runner) record(launch *Launch) (end func()) {
+func (r *runner) collectTelemetry(launch *Launch) (end func()) {
 	if launch.Spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		return func() {}
 	}
-	folder, err := os.MkdirTemp(r.cfg.Directory, "metrics-")
+	dir, err := os.MkdirTemp(r.cfg.Directory, "metrics-")
 	if err != nil {
 		r.logger.Warn("metrics are unavailable for this task", "task", launch.Spec.GetTaskId(), "error", err)
 		return func() {}
 	}
-	path := filepath.Join(folder, "task.prom")
+	path := filepath.Join(dir, "task.prom")
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+path)
-	r.records.Begin(path, roleName(launch.Spec.GetRole()))
+	r.telemetry.Begin(path, roleName(launch.Spec.GetRole()))
 	return func() {
-		r.records.End(path)
-		_ = os.RemoveAll(folder) // best effort
+		r.telemetry.End(path)
+		_ = os.RemoveAll(dir) // best effort
 	}
 }
 

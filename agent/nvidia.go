@@ -59,7 +59,7 @@ func readNVIDIA(root fs.FS) (found []Device, unknown []string) {
 	entries, _ := fs.ReadDir(root, driver+"/gpus") // in bus order, as nvidia-smi numbers them
 	for _, entry := range entries {
 		facts := make(map[string]string)
-		for line := range strings.Lines(read(root, path.Join(driver, "gpus", entry.Name(), "information"))) {
+		for line := range strings.Lines(Read(root, path.Join(driver, "gpus", entry.Name(), "information"))) {
 			name, value, _ := strings.Cut(line, ":")
 			facts[strings.TrimSpace(name)] = strings.TrimSpace(value)
 		}

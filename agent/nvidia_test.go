@@ -71,17 +71,17 @@ func TestNvidiaSMICompletesTheDriverFiles(t *testing.T) {
 
 func TestEachRankSeesOnlyItsMIGInstance(t *testing.T) {
 	instances := []Device{{Kind: KindGPU, ID: "MIG-0", MIG: "1g.5gb"}, {Kind: KindGPU, ID: "MIG-1", MIG: "1g.5gb"}}
-	d := newDevices(instances)
+	d := NewAllocator(instances)
 	for rank := range uint32(2) {
 		spec := gpuSpec(fmt.Sprintf("R/s/1/command/%d/1", rank), 1)
 		spec.Gang = &weirv1.GangPlace{Rank: rank, Size: 2, LocalRank: rank, LocalSize: 2}
-		found, _, err := d.take(t.Context(), spec)
-		got := variables(found.in(nil, spec), "CUDA")
-		if err != nil || got != fmt.Sprint("CUDA_VISIBLE_DEVICES=MIG-", rank) || found.shared || found.warning() != "" {
+		found, _, err := d.Acquire(t.Context(), spec)
+		got := variables(found.Environment(nil, spec), "CUDA")
+		if err != nil || got != fmt.Sprint("CUDA_VISIBLE_DEVICES=MIG-", rank) || found.Shared || found.Warning() != "" {
 			t.Errorf("rank %d has %s: %+v, %v", rank, got, found, err)
 		}
 	}
-	if both, _, err := newDevices(instances).take(t.Context(), gpuSpec("a", 2)); err != nil || both.warning() == "" {
+	if both, _, err := NewAllocator(instances).Acquire(t.Context(), gpuSpec("a", 2)); err != nil || both.Warning() == "" {
 		t.Errorf("no warning for one process with two instances: %v", err)
 	}
 }

@@ -42,10 +42,10 @@ type Settings struct {
 }
 
 // credentialPrefixes are the name prefixes of the variables that hold blob store credentials.
-var credentials = []string{"AWS_", "AZURE_", "GOOGLE_"}
+var credentialPrefixes = []string{"AWS_", "AZURE_", "GOOGLE_"}
 
 // encodeOrder returns the JSON Order for a task.
-func (r *runner) order(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
+func (r *runner) encodeOrder(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
 	text, err := protojson.Marshal(spec)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (r *runner) order(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
 	}
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.Contains(nodeVariables, name) || slices.ContainsFunc(credentials, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		if slices.Contains(nodeVariables, name) || slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			settings.Environment = append(settings.Environment, variable)
 		}
 	}

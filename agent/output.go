@@ -10,13 +10,13 @@ import (
 
 const (
 	// tailInterval is the time between polls of a detached process's output file.
-	outputPause = 250 * time.Millisecond
+	tailInterval = 250 * time.Millisecond
 	// punchBytes is how much uploaded output accumulates before its disk space is freed.
-	freeBytes = 1 << 20
+	punchBytes = 1 << 20
 )
 
 // position records how much of an output file has been uploaded.
-type mark struct {
+type position struct {
 	// Chunk is the number of the last stored chunk, and Offset is the file offset that follows it.
 	Chunk  int   `json:"chunk"`
 	Offset int64 `json:"offset"`
@@ -24,51 +24,51 @@ type mark struct {
 
 // tailer copies the output file of a detached process to its task log. It saves its position, so the next agent does
 // not upload the same lines again.
-type output struct {
-	path    string
-	journal *journal
-	mark    mark // changed only by the shipper's callback once that has started
-	freed   int64
+type tailer struct {
+	path     string
+	shipper  *Shipper
+	position position // changed only by the shipper's callback once that has started
+	freed    int64
 }
 
 // newTailer returns a tailer that resumes at the position that an earlier agent saved.
-func openOutput(home residence) *output {
-	o := &output{path: home.output()}
+func newTailer(state processDir) *tailer {
+	o := &tailer{path: state.output()}
 	if content, err := os.ReadFile(o.path + ".mark"); err == nil {
-		_ = json.Unmarshal(content, &o.mark) // a corrupt file counts as absent, and lines are repeated
+		_ = json.Unmarshal(content, &o.position) // a corrupt file counts as absent, and lines are repeated
 	}
 	return o
 }
 
 // commit saves the position after a chunk was stored, and frees the disk space before it.
-func (o *output) keep(chunk int, offset int64) {
-	o.mark = mark{chunk, offset}
-	if content, err := json.Marshal(o.mark); err == nil {
+func (o *tailer) commit(chunk int, offset int64) {
+	o.position = position{chunk, offset}
+	if content, err := json.Marshal(o.position); err == nil {
 		_ = os.WriteFile(o.path+".mark", content, 0o600) // on failure, the next agent repeats lines
 	}
-	if offset-o.freed >= freeBytes {
-		release(o.path, offset)
+	if offset-o.freed >= punchBytes {
+		punchHole(o.path, offset)
 		o.freed = offset
 	}
 }
 
 // follow copies new output until stop is closed, and then the remainder.
-func (o *output) follow(to *lines, offset int64, ended <-chan struct{}) {
+func (o *tailer) follow(to *lineWriter, offset int64, stop <-chan struct{}) {
 	for last := false; ; {
-		offset = o.read(to, offset)
+		offset = o.copyNew(to, offset)
 		if last {
 			return
 		}
 		select {
-		case <-ended:
+		case <-stop:
 			last = true
-		case <-time.After(outputPause):
+		case <-time.After(tailInterval):
 		}
 	}
 }
 
 // copyNew copies the output after offset, and returns the new offset.
-func (o *output) read(to *lines, offset int64) int64 {
+func (o *tailer) copyNew(to *lineWriter, offset int64) int64 {
 	file, err := os.Open(o.path)
 	if err != nil {
 		return offset // nothing has been written
@@ -79,10 +79,10 @@ func (o *output) read(to *lines, offset int64) int64 {
 		n, err := file.ReadAt(buffer, offset)
 		offset += int64(n)
 		_, _ = to.Write(buffer[:n]) // never fails
-		o.journal.reach(offset - int64(len(to.rest)))
+		o.shipper.setOffset(offset - int64(len(to.rest)))
 		if err != nil || n == 0 {
 			if err != nil && !errors.Is(err, io.EOF) {
-				o.journal.logger.Warn("cannot read task output", "error", err)
+				o.shipper.logger.Warn("cannot read task output", "error", err)
 			}
 			return offset
 		}

@@ -9,7 +9,7 @@ import (
 // startForkServer opens the fork server, which has PyTorch imported so that the workers' programs start quickly. Its
 // process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
 // failure, workers start their programs themselves.
-func (r *runner) keepParent() (end func()) {
+func (r *runner) startForkServer() (stop func()) {
 	if _, real := r.launcher.(Processes); !real {
 		return func() {} // fake processes do not use it
 	}
@@ -19,7 +19,7 @@ func (r *runner) keepParent() (end func()) {
 	}
 	packagePath := source.Path()
 	if r.users != nil { // Per-run users cannot read this process's files.
-		if packagePath, err = r.python.in(r.cfg.Directory); err != nil {
+		if packagePath, err = r.python.ensure(r.cfg.Directory); err != nil {
 			return func() {}
 		}
 	}
@@ -32,7 +32,7 @@ func (r *runner) keepParent() (end func()) {
 		_ = source.Close() // it has no readers
 		return func() {}
 	}
-	r.parent = parent
+	r.forkServer = parent
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { // exits when stop is called

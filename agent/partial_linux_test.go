@@ -9,7 +9,7 @@ import (
 )
 
 // A framework writes under final names, keeps its best checkpoint beside the last one, and loads the best one in the end.
-func TestFilesOfAFrameworkStayAndAPartialRestoreWarns(t *testing.T) {
+func TestUncommittedCheckpointsAreKeptAndPartialRestoreWarns(t *testing.T) {
 	for name, test := range map[string]struct {
 		save    string
 		partial bool
@@ -20,9 +20,9 @@ func TestFilesOfAFrameworkStayAndAPartialRestoreWarns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, _ := startStoring(t).accept(t)
+			s, _ := startWithStore(t).accept(t)
 			// It reports on SIGTERM whether the older entry still exists.
-			first := cmd("r/train/1/command/0/1", "sh", "-c", `cd "$WEIR_CHECKPOINTS"; trap 'test -e best; exit $((10 + $?))' TERM
+			first := commandTask("r/train/1/command/0/1", "sh", "-c", `cd "$WEIR_CHECKPOINTS"; trap 'test -e best; exit $((10 + $?))' TERM
 				echo 1 > best; `+test.save+`; while :; do sleep 0.05; done`)
 			first.Edition, first.GraceMs = uint32(edition.Newest), 60_000
 			s.order(t, nil, first)
@@ -33,7 +33,7 @@ func TestFilesOfAFrameworkStayAndAPartialRestoreWarns(t *testing.T) {
 				t.Errorf("the older entry was deleted: %v", exit)
 			}
 
-			next := cmd("r/train/1/command/0/2", "true")
+			next := commandTask("r/train/1/command/0/2", "true")
 			next.Edition, next.Saved = first.Edition, []*weirv1.Checkpoint{exit.Saved}
 			s.order(t, nil, next)
 			if notes := s.exit(t, next.TaskId).GetOutputs()["notes"]; strings.Contains(notes, "only last was restored") != test.partial {

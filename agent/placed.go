@@ -33,45 +33,45 @@ type Place struct {
 	Environment []string
 	Version     string
 	// Messages carries the agent's messages to the running tasks. If it is nil, a slot is released when its task exits.
-	Letters *engine.Letters
+	Letters *engine.Messages
 	Logger  *slog.Logger
 }
 
 // engineVariables are passed on to commands. Engines use them to assign devices and scratch space, and users to locate
 // libraries.
-var handedOn = []string{
+var engineVariables = []string{
 	"CUDA_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "NVIDIA_VISIBLE_DEVICES",
 	"LD_LIBRARY_PATH", "TMPDIR",
 }
 
 // slurmGPUs returns the GPUs that Slurm has assigned to the allocation, whose tasks may or may not need them.
-func gpusIn(environment []string) (found []Device) {
+func slurmGPUs(environment []string) (found []Device) {
 	for _, variable := range environment {
 		name, ids, _ := strings.Cut(variable, "=")
-		if name != gpuVariables[0] && name != gpuVariables[1] || ids == "" {
+		if name != GPUVariables[0] && name != GPUVariables[1] || ids == "" {
 			continue
 		}
 		found = nil // an allocation has GPUs of one vendor, but Slurm sets both variables for AMD
 		for id := range strings.SplitSeq(ids, ",") {
-			found = append(found, Device{Kind: KindGPU, ID: id, AMD: name == gpuVariables[1]})
+			found = append(found, Device{Kind: KindGPU, ID: id, AMD: name == GPUVariables[1]})
 		}
 	}
 	return found
 }
 
 // errReclaimed stops tasks whose machine the engine is reclaiming.
-var errTaken = errors.New("the engine reclaimed its node")
+var errReclaimed = errors.New("the engine reclaimed its node")
 
 // errReplaced stops a task whose slot is needed for its replacement.
 var errReplaced = errors.New("a replacement task is taking its slot")
 
 // RunOrders supervises tasks on an engine's machine as an agent would, and writes their statuses to the blob store
 // (EN2). It returns the exit of a task that failed and was not replaced, or nil. Canceling ctx stops the tasks.
-func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Place) (*weirv1.Exit, error) {
+func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation Place) (*weirv1.Exit, error) {
 	if len(orders) == 0 {
 		return nil, errors.New("no task spec was provided")
 	}
-	directory, remove, err := openDirectory(place.Directory)
+	directory, remove, err := openDirectory(allocation.Directory)
 	if err != nil {
 		return nil, fmt.Errorf("create the task directory: %w", err)
 	}
@@ -79,30 +79,30 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, place Plac
 	settings := orders[0].Settings // all orders come from one agent
 	r := &runner{
 		cfg: Config{
-			Node: settings.Node, Host: place.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts, Directory: directory, Cache: place.Cache, Version: place.Version,
-			Environment: append(slices.Clone(place.Environment), settings.Environment...), TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
-			Given: handedOn, LogLimitBytes: settings.LogLimitBytes,
+			Node: settings.Node, Host: allocation.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts, Directory: directory, Cache: allocation.Cache, Version: allocation.Version,
+			Environment: append(slices.Clone(allocation.Environment), settings.Environment...), TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
+			Given: engineVariables, LogLimitBytes: settings.LogLimitBytes,
 		},
 		addresses: func() []string { return settings.Coordinators },
 		authority: func() string { return settings.Authority },
-		store:     store, launcher: Processes{}, logger: place.Logger, records: telemetry.NewTasks(),
-		copies:  &copies{folder: filepath.Join(place.Cache, "files"), objects: cas.In(store)},
-		devices: newDevices(gpusIn(place.Environment)),
+		store:     store, launcher: Processes{}, logger: allocation.Logger, telemetry: telemetry.NewTasks(),
+		copies:  &Cache{Dir: filepath.Join(allocation.Cache, "files"), Objects: cas.In(store)},
+		devices: NewAllocator(slurmGPUs(allocation.Environment)),
 	}
-	if r.ports, err = newPorts(PortRange{}, "", nil); err != nil {
+	if r.ports, err = newPortTable(PortRange{}, "", nil); err != nil {
 		return nil, err
 	}
-	defer r.keepParent()()
+	defer r.startForkServer()()
 
 	ending, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
-	defer context.AfterFunc(ctx, func() { end(errTaken) })()
+	defer context.AfterFunc(ctx, func() { end(errReclaimed) })()
 	var tasks sync.WaitGroup
 	exits, failures := make([]*weirv1.Exit, len(orders)), make([]error, len(orders))
 	for i, order := range orders {
 		tasks.Go(func() {
 			for next := &order; next != nil && failures[i] == nil; {
-				exits[i], next, failures[i] = r.occupy(ending, *next, place.Letters)
+				exits[i], next, failures[i] = r.runSlot(ending, *next, allocation.Letters)
 			}
 		})
 	}
@@ -123,65 +123,65 @@ func RefuseOrders(orders []Order, store blob.Store, reason error, logger *slog.L
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
 			continue // its task id is unknown
 		}
-		status := r.refused(spec, reason)
+		status := r.startFailure(spec, reason)
 		status.Exit.Permanent = false // another machine may work
-		openReports(store, reportsOf(order.Settings.Reports, spec.GetTaskId()), logger).tell(status)
+		NewStatusWriter(store, statusPrefix(order.Settings.Reports, spec.GetTaskId()), logger).SetStatus(status)
 	}
 }
 
 const (
 	// The inbox is polled every messageInterval while a task runs, and every replacementInterval while its slot is
 	// empty.
-	letterPause    = 5 * time.Second
-	successorPause = 500 * time.Millisecond
+	messageInterval     = 5 * time.Second
+	replacementInterval = 500 * time.Millisecond
 	// replacementTimeout is how long an empty slot is kept. The rest of the gang waits for the replacement, which
 	// usually arrives within a second.
-	successorPatience = 2 * time.Minute
+	replacementTimeout = 2 * time.Minute
 )
 
 // runSlot runs one task in a slot. It returns the task's exit if it failed, or the order of the task that replaces it.
-func (r *runner) occupy(ctx context.Context, order Order, letters *engine.Letters) (lost *weirv1.Exit, next *Order, err error) {
+func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lost *weirv1.Exit, next *Order, err error) {
 	spec := new(weirv1.TaskSpec)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
 		return nil, nil, fmt.Errorf("read the task spec: %w", err)
 	}
-	said := openReports(r.store, reportsOf(order.Settings.Reports, spec.GetTaskId()), r.logger)
-	tell := func(status *weirv1.TaskStatus) {
+	statuses := NewStatusWriter(r.store, statusPrefix(order.Settings.Reports, spec.GetTaskId()), r.logger)
+	onStatus := func(status *weirv1.TaskStatus) {
 		if status.GetState() == weirv1.TaskState_TASK_STATE_LOST {
 			lost = status.GetExit()
 		}
-		said.tell(status)
+		statuses.SetStatus(status)
 	}
-	if letters == nil {
-		r.run(ctx, spec, tell, said.keep)
+	if messages == nil {
+		r.run(ctx, spec, onStatus, statuses.SetCheckpoint)
 		return lost, nil, nil
 	}
 	running, end := context.WithCancelCause(ctx)
-	box := letters.Box(spec.GetTaskId())
-	var successor []byte
+	inbox := messages.Inbox(spec.GetTaskId())
+	var replacement []byte
 	var reading sync.WaitGroup
-	reading.Go(func() { successor = r.awaitLetter(running, box, letterPause, func() { end(errReplaced) }) })
-	r.run(running, spec, tell, said.keep)
+	reading.Go(func() { replacement = r.awaitReplacement(running, inbox, messageInterval, func() { end(errReplaced) }) })
+	r.run(running, spec, onStatus, statuses.SetCheckpoint)
 	replaced := context.Cause(running) == errReplaced
 	end(nil)
 	reading.Wait()
-	if successor == nil && (lost != nil || replaced) {
-		waiting, stop := context.WithTimeout(ctx, successorPatience)
+	if replacement == nil && (lost != nil || replaced) {
+		waiting, stop := context.WithTimeout(ctx, replacementTimeout)
 		defer stop()
-		successor = r.awaitLetter(waiting, box, successorPause, func() {})
+		replacement = r.awaitReplacement(waiting, inbox, replacementInterval, func() {})
 	}
 	if ctx.Err() != nil {
 		return lost, nil, nil
 	}
-	if successor == nil {
-		if successor, err = box.Close(ctx); err != nil {
+	if replacement == nil {
+		if replacement, err = inbox.Close(ctx); err != nil {
 			r.logger.Warn("cannot release the task's slot", "task", spec.GetTaskId(), "error", err)
 		}
 	}
-	if successor == nil {
+	if replacement == nil {
 		return lost, nil, nil
 	}
-	values, err := ReadOrders(bytes.NewReader(successor))
+	values, err := ReadOrders(bytes.NewReader(replacement))
 	if err == nil && (len(values) != 1 || len(values[0]) != 1) {
 		err = errors.New("expected exactly one task spec")
 	}
@@ -193,22 +193,22 @@ func (r *runner) occupy(ctx context.Context, order Order, letters *engine.Letter
 
 // awaitReplacement polls an inbox and returns the order of a replacement task, or nil if ctx is canceled. It calls stop
 // when the current task must stop.
-func (r *runner) awaitLetter(ctx context.Context, box *engine.Box, pause time.Duration, stop func()) []byte {
+func (r *runner) awaitReplacement(ctx context.Context, inbox *engine.Inbox, interval time.Duration, stop func()) []byte {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(pause):
+		case <-time.After(interval):
 		}
-		end, successor, err := box.Look(ctx)
+		end, replacement, err := inbox.Poll(ctx)
 		if err != nil && ctx.Err() == nil {
 			r.logger.Debug("cannot read messages from the agent", "error", err)
 		}
 		if end {
 			stop()
 		}
-		if successor != nil {
-			return successor
+		if replacement != nil {
+			return replacement
 		}
 	}
 }

@@ -23,34 +23,34 @@ import (
 const (
 	// metricsInterval is the minimum time between reads of a command's metrics. It grows to the command's running time
 	// divided by metricsDivisor.
-	pointsPause = time.Second
-	pointsShare = 50
+	metricsInterval = time.Second
+	metricsDivisor  = 50
 	// maxPoints bounds the points that are kept for a command, and maxMetricLine the length of a line.
-	maxReported     = 1 << 20
-	maxReportedLine = 64 << 10
+	maxPoints     = 1 << 20
+	maxMetricLine = 64 << 10
 	// maxWarnings is how many invalid lines are reported individually in the command's log.
-	maxComplaints = 5
+	maxWarnings = 5
 	// The final upload is bounded by finalUploadTimeout plus timePerPoint for each point, since a million points take a
 	// while.
-	pointsTimeout = 10 * time.Second
-	timePerPoint  = 100 * time.Microsecond
+	finalUploadTimeout = 10 * time.Second
+	timePerPoint       = 100 * time.Microsecond
 )
 
 // collectMetrics gives a command a file for its training metrics, $WEIR_METRICS, and uploads them while it runs. The
 // returned function uploads the rest. Warnings go to the command's log.
-func (r *runner) collectPoints(launch *Launch) (end func()) {
+func (r *runner) collectMetrics(launch *Launch) (end func()) {
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Only rank 0 reports for a gang.
 		return func() {}
 	}
-	folder, err := os.MkdirTemp(r.cfg.Directory, "points-")
+	dir, err := os.MkdirTemp(r.cfg.Directory, "points-")
 	if err != nil {
 		r.logger.Warn("$WEIR_METRICS is unavailable for this command", "task", launch.Spec.GetTaskId(), "error", err)
 		return func() {}
 	}
-	if err := launch.User.Own(folder); err != nil {
+	if err := launch.User.Own(dir); err != nil {
 		r.logger.Warn("command cannot write to $WEIR_METRICS", "task", launch.Spec.GetTaskId(), "error", err)
 	}
-	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(folder, "metrics.jsonl"), launch.Stderr)
+	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
 	c.user = launch.User
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -60,7 +60,7 @@ func (r *runner) collectPoints(launch *Launch) (end func()) {
 		cancel()
 		collecting.Wait()
 		c.finish(context.Background())
-		_ = os.RemoveAll(folder) // best effort
+		_ = os.RemoveAll(dir) // best effort
 	}
 }
 
@@ -72,14 +72,14 @@ type collector struct {
 	user        *uid.User // the file is read with this user's permissions
 	log         io.Writer
 
-	lineage  uint32 // increases with each restart, whose points supersede earlier ones
-	began    bool   // a point has been read
-	after    uint64
-	offset   int64  // of the first unread line
-	last     uint64 // training step of the last point
-	reported int
-	wrong    int
-	pending  []series.Point
+	lineage     uint32 // increases with each restart, whose points supersede earlier ones
+	started     bool   // a point has been read
+	after       uint64
+	offset      int64  // of the first unread line
+	last        uint64 // training step of the last point
+	numPoints   int
+	numWarnings int
+	pending     []series.Point
 }
 
 func newCollector(store blob.Store, taskID, path string, log io.Writer) *collector {
@@ -102,7 +102,7 @@ func (c *collector) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(max(pointsPause, time.Since(began)/pointsShare)):
+		case <-time.After(max(metricsInterval, time.Since(began)/metricsDivisor)):
 		}
 		c.read(false)
 		_ = c.write(ctx) // retried in the next iteration
@@ -112,21 +112,21 @@ func (c *collector) run(ctx context.Context) {
 // finish reads and uploads the rest of the file, including an unterminated last line.
 func (c *collector) finish(ctx context.Context) {
 	c.read(true)
-	if !c.began {
+	if !c.started {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, pointsTimeout+time.Duration(c.reported)*timePerPoint)
+	ctx, cancel := context.WithTimeout(ctx, finalUploadTimeout+time.Duration(c.numPoints)*timePerPoint)
 	defer cancel()
 	if err := cmp.Or(c.write(ctx), series.Join(ctx, c.store, c.runID, c.step)); err != nil {
-		c.complain("some metrics written to $WEIR_METRICS were not stored: %v", err)
+		c.warnf("some metrics written to $WEIR_METRICS were not stored: %v", err)
 	}
-	if c.wrong > maxComplaints {
-		fmt.Fprintf(c.log, "weir: skipped %d lines of $WEIR_METRICS\n", c.wrong)
+	if c.numWarnings > maxWarnings {
+		fmt.Fprintf(c.log, "weir: skipped %d lines of $WEIR_METRICS\n", c.numWarnings)
 	}
 }
 
-func (c *collector) complain(format string, args ...any) {
-	if c.wrong++; c.wrong <= maxComplaints {
+func (c *collector) warnf(format string, args ...any) {
+	if c.numWarnings++; c.numWarnings <= maxWarnings {
 		fmt.Fprintf(c.log, "weir: "+format+"\n", args...)
 	}
 }
@@ -137,7 +137,7 @@ func (c *collector) read(ended bool) {
 	file, err := c.user.Open(c.path)
 	if err != nil {
 		if !errors.Is(err, os.ErrNotExist) {
-			c.complain("$WEIR_METRICS: %v", err)
+			c.warnf("$WEIR_METRICS: %v", err)
 		}
 		return
 	}
@@ -150,12 +150,12 @@ func (c *collector) read(ended bool) {
 		switch {
 		case ended && err != nil:
 			whole = n
-		case whole == 0 && n > maxReportedLine:
-			c.complain("a line of $WEIR_METRICS is longer than %d bytes", maxReportedLine)
+		case whole == 0 && n > maxMetricLine:
+			c.warnf("a line of $WEIR_METRICS is longer than %d bytes", maxMetricLine)
 			whole = n
 		}
 		for line := range bytes.Lines(chunk[:whole]) {
-			c.take(bytes.TrimSpace(line))
+			c.parseLine(bytes.TrimSpace(line))
 		}
 		if c.offset += int64(whole); err != nil || whole == 0 {
 			return
@@ -163,7 +163,7 @@ func (c *collector) read(ended bool) {
 	}
 }
 
-func (c *collector) take(line []byte) {
+func (c *collector) parseLine(line []byte) {
 	if len(line) == 0 {
 		return
 	}
@@ -173,22 +173,22 @@ func (c *collector) take(line []byte) {
 	}
 	switch {
 	case err != nil:
-		c.complain("$WEIR_METRICS: %v", err)
+		c.warnf("$WEIR_METRICS: %v", err)
 		return
 	case len(p.Values) == 0:
 		return
-	case c.reported == maxReported:
-		c.complain("$WEIR_METRICS has more than %d lines; log less often, such as every tenth step", maxReported)
+	case c.numPoints == maxPoints:
+		c.warnf("$WEIR_METRICS has more than %d lines; log less often, such as every tenth step", maxPoints)
 		return
 	}
 	if p.Time.IsZero() {
 		p.Time = time.Now()
 	}
-	if !c.began {
-		c.began, c.after = true, max(p.Step, 1)-1
+	if !c.started {
+		c.started, c.after = true, max(p.Step, 1)-1
 	}
 	c.last = p.Step
-	c.reported++
+	c.numPoints++
 	c.pending = append(c.pending, p)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // storedPoints formats the step's points in the store.
-func reported(t *testing.T, store blob.Store) string {
+func storedPoints(t *testing.T, store blob.Store) string {
 	t.Helper()
 	series, err := series.Read(t.Context(), store, "R", "fit")
 	if err != nil {
@@ -27,7 +27,7 @@ func reported(t *testing.T, store blob.Store) string {
 	return strings.Join(text, " ")
 }
 
-func TestCommandsReportByLines(t *testing.T) {
+func TestCollectorUploadsMetricLines(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
@@ -44,25 +44,25 @@ func TestCommandsReportByLines(t *testing.T) {
 	}
 	var log bytes.Buffer
 	c := newCollector(store, "R/fit/1/command/0/1", path, &log)
-	look := func() {
+	upload := func() {
 		c.read(false)
 		if err := c.write(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look() // the file does not exist yet
+	upload() // the file does not exist yet
 	add(`{"step": 1, "loss": 3}` + "\n" + `{"step": 2, "lo`)
-	look()
-	if got, want := reported(t, store), "1 map[loss:3]"; got != want {
+	upload()
+	if got, want := storedPoints(t, store), "1 map[loss:3]"; got != want {
 		t.Errorf("got %s, want %s without the incomplete line", got, want)
 	}
 	add(`ss": 2}` + "\nepoch 1 done\n" + `{"acc": NaN}` + "\n" + `{"step": 4, "loss": 1}` + "\n")
-	look()
+	upload()
 	add(`{"step": 4, "acc": 0.5}` + "\n")
-	look()
+	upload()
 	add(`{"step": 5, "loss": 0.5}`)
 	c.finish(t.Context())
-	if got, want := reported(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[acc:NaN] 4 map[acc:0.5 loss:1] 5 map[loss:0.5]"; got != want {
+	if got, want := storedPoints(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[acc:NaN] 4 map[acc:0.5 loss:1] 5 map[loss:0.5]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if got := log.String(); !strings.Contains(got, `"epoch 1 done" is not a JSON object`) || strings.Count(got, "\n") != 1 {
@@ -76,7 +76,7 @@ func TestCommandsReportByLines(t *testing.T) {
 	c = newCollector(store, "R/fit/1/command/0/2", path, &log)
 	add(`{"step": 3, "loss": 1.5}` + "\n")
 	c.finish(t.Context())
-	if got, want := reported(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[loss:1.5]"; got != want {
+	if got, want := storedPoints(t, store), "1 map[loss:3] 2 map[loss:2] 3 map[loss:1.5]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -24,60 +24,60 @@ const portsFile = "ports.json"
 
 // portTable remembers the port of each serving slot, so that a replacement process gets the same address, even after a
 // reboot. A client that calls a model by its address must not reach another model.
-type ports struct {
-	limit  PortRange
-	folder string // "" if the table is not persisted
+type portTable struct {
+	portRange PortRange
+	dir       string // "" if the table is not persisted
 	// isFree reports whether a port is available for listening.
-	free func(port int) bool
+	isFree func(port int) bool
 
-	mu      sync.Mutex // guards the fields below
-	holders map[int]holder
-	turn    int
+	mu       sync.Mutex // guards the fields below
+	leases   map[int]portLease
+	sequence int
 }
 
 // portLease records the slot that last had a port.
-type holder struct {
-	Place string `json:"place"`
-	Turn  int    `json:"turn"` // increases with every assignment, from 1
+type portLease struct {
+	Slot     string `json:"place"`
+	Sequence int    `json:"turn"` // increases with every assignment, from 1
 }
 
 // newPortTable loads the table that an earlier agent saved in dir. If that fails, it returns an empty table along with
 // the error.
-func newPorts(limit PortRange, folder string, free func(port int) bool) (*ports, error) {
-	p := &ports{limit: limit, folder: folder, free: free, holders: make(map[int]holder)}
-	if folder == "" {
+func newPortTable(limit PortRange, dir string, free func(port int) bool) (*portTable, error) {
+	p := &portTable{portRange: limit, dir: dir, isFree: free, leases: make(map[int]portLease)}
+	if dir == "" {
 		return p, nil
 	}
-	content, err := os.ReadFile(filepath.Join(folder, portsFile))
+	content, err := os.ReadFile(filepath.Join(dir, portsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
-	var holders map[int]holder
+	var leases map[int]portLease
 	if err == nil {
-		err = json.Unmarshal(content, &holders)
+		err = json.Unmarshal(content, &leases)
 	}
 	if err != nil {
 		return p, fmt.Errorf("read the saved deployment ports: %w", err)
 	}
-	for port, held := range holders {
-		p.holders[port], p.turn = held, max(p.turn, held.Turn)
+	for port, lease := range leases {
+		p.leases[port], p.sequence = lease, max(p.sequence, lease.Sequence)
 	}
 	return p, nil
 }
 
 // save replaces the file atomically. The caller holds p.mu.
-func (p *ports) save() error {
-	if p.folder == "" {
+func (p *portTable) save() error {
+	if p.dir == "" {
 		return nil
 	}
-	content, err := json.Marshal(p.holders)
+	content, err := json.Marshal(p.leases)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(p.folder, 0o700); err != nil {
+	if err := os.MkdirAll(p.dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(p.folder, portsFile)
+	path := filepath.Join(p.dir, portsFile)
 	if err := os.WriteFile(path+".new", content, 0o600); err != nil {
 		return err
 	}
@@ -90,51 +90,51 @@ func (p *ports) save() error {
 // ports directly. The leader reports such a legacy port with the replica that had it, but other processes may start
 // before that replica. So where a gateway is the address for clients, new ports come from the top of the range.
 func (r *runner) servePort(spec *weirv1.TaskSpec) (int, error) {
-	hasGateway := r.ports.limit != r.cfg.ServePorts
-	return r.ports.take(place(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
+	hasGateway := r.ports.portRange != r.cfg.ServePorts
+	return r.ports.acquire(Slot(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
 }
 
 // acquire returns a free port for a slot. In order of preference, that is its legacy port, its previous port, the first
 // port that was never used, or the least recently assigned one. If all are in use it returns 0, which lets the OS
 // choose. An error means that the assignment was not saved; the port is still valid.
-func (p *ports) take(place string, legacy int, fromTop bool) (int, error) {
-	if p.limit == (PortRange{}) {
+func (p *portTable) acquire(slot string, legacy int, fromTop bool) (int, error) {
+	if p.portRange == (PortRange{}) {
 		return 0, nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if legacy >= p.limit.First && legacy <= p.limit.Last && p.free(legacy) {
-		return p.give(legacy, place)
+	if legacy >= p.portRange.First && legacy <= p.portRange.Last && p.isFree(legacy) {
+		return p.assign(legacy, slot)
 	}
 	best := 0
-	for i := range p.limit.Last - p.limit.First + 1 {
-		port := p.limit.First + i
+	for i := range p.portRange.Last - p.portRange.First + 1 {
+		port := p.portRange.First + i
 		if fromTop {
-			port = p.limit.Last - i
+			port = p.portRange.Last - i
 		}
-		held := p.holders[port]
-		if held.Place == place && p.free(port) {
+		lease := p.leases[port]
+		if lease.Slot == slot && p.isFree(port) {
 			return port, nil
 		}
-		if (best == 0 || held.Turn < p.holders[best].Turn) && p.free(port) {
+		if (best == 0 || lease.Sequence < p.leases[best].Sequence) && p.isFree(port) {
 			best = port
 		}
 	}
 	if best == 0 {
 		return 0, nil
 	}
-	return p.give(best, place)
+	return p.assign(best, slot)
 }
 
 // assign makes port the only port of a slot. The caller holds p.mu.
-func (p *ports) give(port int, place string) (int, error) {
-	for other, held := range p.holders {
-		if held.Place == place {
-			p.holders[other] = holder{Turn: held.Turn}
+func (p *portTable) assign(port int, slot string) (int, error) {
+	for other, lease := range p.leases {
+		if lease.Slot == slot {
+			p.leases[other] = portLease{Sequence: lease.Sequence}
 		}
 	}
-	p.turn++
-	p.holders[port] = holder{place, p.turn}
+	p.sequence++
+	p.leases[port] = portLease{slot, p.sequence}
 	return port, p.save()
 }
 
@@ -149,8 +149,8 @@ func canListen(host string) func(port int) bool {
 // freePort returns a free port below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
 // connection while the gateway restarts.
 func freePort(free func(port int) bool) (int, error) {
-	const first, last, tries = 20000, 32000, 1000
-	for range tries {
+	const first, last, attempts = 20000, 32000, 1000
+	for range attempts {
 		if port := first + rand.IntN(last-first); free(port) {
 			return port, nil
 		}

@@ -11,9 +11,9 @@ import (
 
 func TestReplicaKeepsItsPort(t *testing.T) {
 	elsewhere := map[int]bool{8000: true} // ports that other programs use
-	folder := t.TempDir() + "/cache"
-	start := func() *ports {
-		p, err := newPorts(PortRange{First: 8000, Last: 8002}, folder, func(port int) bool { return !elsewhere[port] })
+	dir := t.TempDir() + "/cache"
+	start := func() *portTable {
+		p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, func(port int) bool { return !elsewhere[port] })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,22 +38,22 @@ func TestReplicaKeepsItsPort(t *testing.T) {
 		if step.change != nil {
 			step.change()
 		}
-		if got, err := p.take(step.place, 0, false); got != step.want || err != nil {
+		if got, err := p.acquire(step.place, 0, false); got != step.want || err != nil {
 			t.Errorf("%s: port %d, want %d: %v", step.what, got, step.want, err)
 		}
 	}
-	if p, err := newPorts(PortRange{}, "", nil); err != nil {
+	if p, err := newPortTable(PortRange{}, "", nil); err != nil {
 		t.Error(err)
-	} else if port, err := p.take("a", 0, false); port != 0 || err != nil {
+	} else if port, err := p.acquire("a", 0, false); port != 0 || err != nil {
 		t.Errorf("port without a range = %d, want 0: %v", port, err)
 	}
 }
 
 // After an upgrade from the first release, replicas start in any order, mixed with new processes.
 func TestReplicaGetsItsLegacyPort(t *testing.T) {
-	folder := t.TempDir()
+	dir := t.TempDir()
 	start := func() *runner {
-		p, err := newPorts(PortRange{First: 8001, Last: 8099}, folder, func(int) bool { return true })
+		p, err := newPortTable(PortRange{First: 8001, Last: 8099}, dir, func(int) bool { return true })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,20 +82,20 @@ func TestReplicaGetsItsLegacyPort(t *testing.T) {
 	}
 }
 
-func TestDamagedListOfPortsIsMadeAnew(t *testing.T) {
-	folder := t.TempDir()
-	if err := os.WriteFile(filepath.Join(folder, portsFile), []byte("{"), 0o600); err != nil {
+func TestCorruptPortsFileIsReplaced(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, portsFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	free := func(int) bool { return true }
-	p, err := newPorts(PortRange{First: 8000, Last: 8002}, folder, free)
+	p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, free)
 	if err == nil {
 		t.Error("no error for a corrupt file")
 	}
-	if port, err := p.take("a", 0, false); port != 8000 || err != nil {
+	if port, err := p.acquire("a", 0, false); port != 8000 || err != nil {
 		t.Errorf("port %d, %v", port, err)
 	}
-	if _, err := newPorts(PortRange{First: 8000, Last: 8002}, folder, free); err != nil {
+	if _, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, free); err != nil {
 		t.Error(err)
 	}
 }

@@ -23,16 +23,16 @@ import (
 
 // prepare returns the launch of a task, and creates its work directory if it needs one. The caller removes w even after
 // an error. For a Slurm job, the launch has only the spec; see prepareJob.
-func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (Launch, error) {
+func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (Launch, error) {
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
 		environment := r.platformEnvironment(spec, 0)
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
-			if w.directory, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
+			if w.Path, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
 				return Launch{}, fmt.Errorf("create the directory for the model's code: %w", err)
 			}
-			environment = append(environment, "WEIR_FOLDER="+w.directory)
+			environment = append(environment, "WEIR_FOLDER="+w.Path)
 		}
 		environment, err := r.withUser(environment, w)
 		if err != nil {
@@ -42,7 +42,7 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		if err != nil {
 			return Launch{}, err
 		}
-		return Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), Parent: r.parent}, nil
+		return Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), ForkServer: r.forkServer}, nil
 	case weirv1.Role_ROLE_PS:
 		return Launch{Spec: spec, Arguments: []string{"ps"}, Environment: r.platformEnvironment(spec, 0)}, nil
 	case weirv1.Role_ROLE_SERVE:
@@ -52,14 +52,14 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		}
 		return Launch{Spec: spec, Arguments: []string{"serve"}, Environment: r.platformEnvironment(spec, port)}, nil
 	case weirv1.Role_ROLE_COMMAND:
-		spec, err := r.furnish(ctx, spec, w)
+		spec, err := r.Prepare(ctx, spec, w)
 		if err != nil {
 			return Launch{}, err
 		}
 		if len(spec.GetCommand()) == 0 && spec.GetJob() == nil {
 			return Launch{}, errors.New("the command is empty")
 		}
-		python, err := r.python.in(r.cfg.Directory)
+		python, err := r.python.ensure(r.cfg.Directory)
 		if err != nil {
 			return Launch{}, err
 		}
@@ -69,34 +69,34 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		if err := r.confine(spec, w); err != nil {
 			return Launch{}, err
 		}
-		environment := withPackage(r.commandEnvironment(spec, w), python)
-		return Launch{Spec: spec, Arguments: withInterpreter(spec.GetCommand(), r.cfg.Environment), Environment: environment, User: w.user}, nil
+		environment := WithPythonPath(r.commandEnvironment(spec, w), python)
+		return Launch{Spec: spec, Arguments: withInterpreter(spec.GetCommand(), r.cfg.Environment), Environment: environment, User: w.User}, nil
 	}
 	return Launch{}, fmt.Errorf("this agent does not support the role %v", spec.GetRole())
 }
 
 // withUser adds the variables that make a worker start its programs as the run's user, with a world-readable copy of
 // the Python package.
-func (r *runner) withUser(environment []string, w *workplace) ([]string, error) {
-	if w.user == nil {
+func (r *runner) withUser(environment []string, w *Dir) ([]string, error) {
+	if w.User == nil {
 		return environment, nil
 	}
-	python, err := r.python.in(r.cfg.Directory)
-	if err == nil && w.directory != "" {
-		err = os.Chmod(w.directory, 0o711) // the programs traverse it to reach their code
+	python, err := r.python.ensure(r.cfg.Directory)
+	if err == nil && w.Path != "" {
+		err = os.Chmod(w.Path, 0o711) // the programs traverse it to reach their code
 	}
-	return append(environment, uid.Variable+"="+w.user.String(), plugin.PackageVariable+"="+python), err
+	return append(environment, uid.Variable+"="+w.User.String(), plugin.PackageVariable+"="+python), err
 }
 
 // defaultServingMillis is the CPU weight, in thousandths of a CPU, of a serving process that reserves no CPU. It equals
 // the default request of a task.
-const busyReplica = 250
+const defaultServingMillis = 250
 
 // CPUShare returns a task's CPU weight in thousandths of a CPU. 0 means the kernel's default.
-func shareOf(spec *weirv1.TaskSpec) uint32 {
+func CPUShare(spec *weirv1.TaskSpec) uint32 {
 	millis := spec.GetResources().GetCpuMillis()
 	if millis == 0 && spec.GetRole() == weirv1.Role_ROLE_SERVE {
-		return busyReplica
+		return defaultServingMillis
 	}
 	return millis
 }
@@ -115,7 +115,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		// Make the garbage collector work harder before the process reaches its memory limit.
 		environment = append(environment, "GOMEMLIMIT="+strconv.FormatUint(memory/10*9, 10))
 	}
-	if millis := int(shareOf(spec)); millis > 0 {
+	if millis := int(CPUShare(spec)); millis > 0 {
 		// Use at least two, so that network I/O proceeds during computation.
 		threads := max((millis+999)/1000, 2)
 		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
@@ -135,17 +135,17 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		"WEIR_FAULT="+spec.GetFault(),
 		"WEIR_PORT="+strconv.Itoa(port),
 		"WEIR_PORTS="+r.cfg.TaskPorts.String(),
-		"WEIR_PARENT="+r.parent.Address(),
-	), r.lifeline(r.outlives(spec))...)
+		"WEIR_PARENT="+r.forkServer.Address(),
+	), r.watchdogEnvironment(r.isDetached(spec))...)
 }
 
 // orphanTimeout is how long a detached process keeps running without an agent (Q3).
-const orphanTime = 7 * 24 * time.Hour
+const orphanTimeout = 7 * 24 * time.Hour
 
 // watchdogEnvironment returns the variables that make a process exit when no supervisor is left to stop it.
-func (r *runner) lifeline(lasts bool) []string {
-	if r.cfg.WhileLocked == "" && lasts {
-		return []string{"WEIR_WHILE_LOCKED=" + r.serving.lock.Name(), "WEIR_UNLOCKED_FOR=" + orphanTime.String()}
+func (r *runner) watchdogEnvironment(detached bool) []string {
+	if r.cfg.WhileLocked == "" && detached {
+		return []string{"WEIR_WHILE_LOCKED=" + r.serving.lock.Name(), "WEIR_UNLOCKED_FOR=" + orphanTimeout.String()}
 	}
 	return []string{"WEIR_WHILE_LOCKED=" + r.cfg.WhileLocked}
 }
@@ -160,12 +160,12 @@ func (r *runner) gatewayEnvironment() []string {
 	return append(append(CalmRuntime(environment),
 		"WEIR_LOG_LEVEL="+r.cfg.TaskLogLevel,
 		"WEIR_LOG_FORMAT="+r.cfg.TaskLogFormat,
-	), r.lifeline(true)...)
+	), r.watchdogEnvironment(true)...)
 }
 
 // commandEnvironment returns the environment of a user's command. It contains no coordinator address, token or blob
 // store credentials.
-func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workplace) []string {
+func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *Dir) []string {
 	environment := []string{"PYTHONUNBUFFERED=1"} // otherwise output is delayed, and lost if the command is killed
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
@@ -173,18 +173,18 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workplace) []strin
 			environment = append(environment, variable)
 		}
 	}
-	environment = w.user.Environment(environment)
+	environment = w.User.Environment(environment)
 	for name, value := range spec.GetEnvironment() {
 		environment = append(environment, name+"="+value)
 	}
-	environment = withThreads(environment, spec.GetResources().GetCpuMillis())
+	environment = WithThreads(environment, spec.GetResources().GetCpuMillis())
 	run, rest, _ := strings.Cut(spec.GetTaskId(), "/")
 	step, _, _ := strings.Cut(rest, "/")
 	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.outputs.file)
 }
 
 // outputsFile is $WEIR_OUTPUTS, in which a command writes values for later steps. The zero value has no outputs.
-type outputs struct {
+type outputsFile struct {
 	file string
 	// user is the user with whose permissions the file is read.
 	user *uid.User
@@ -196,7 +196,7 @@ type outputs struct {
 const maxOutputsBytes = 1 << 20
 
 // read returns the outputs by name, each as JSON. It returns none if the file does not exist.
-func (o outputs) read() (map[string]string, error) {
+func (o outputsFile) read() (map[string]string, error) {
 	if o.file == "" {
 		return nil, nil
 	}

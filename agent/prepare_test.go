@@ -6,7 +6,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestShareOfTheProcessors(t *testing.T) {
+func TestCPUShare(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		role         weirv1.Role
@@ -18,7 +18,7 @@ func TestShareOfTheProcessors(t *testing.T) {
 		{"a worker without a request", weirv1.Role_ROLE_WORKER, 0, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := shareOf(&weirv1.TaskSpec{Role: c.role, Resources: &weirv1.Resources{CpuMillis: c.millis}}); got != c.want {
+			if got := CPUShare(&weirv1.TaskSpec{Role: c.role, Resources: &weirv1.Resources{CpuMillis: c.millis}}); got != c.want {
 				t.Errorf("got %d, want %d", got, c.want)
 			}
 		})

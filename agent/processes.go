@@ -22,18 +22,18 @@ import (
 
 // memoryUse is the result of monitoring a task's memory.
 type memoryUse struct {
-	peak, asked uint64  // bytes
-	programs    float64 // CPU seconds used by programs from the fork server
-	exceeded    bool    // an OOM kill happened
-	certain     bool    // the killed process is known to belong to this task
-	machine     bool    // the whole machine ran out of memory
+	peak, limit   uint64  // bytes
+	forkedSeconds float64 // CPU seconds used by programs from the fork server
+	exceeded      bool    // an OOM kill happened
+	certain       bool    // the killed process is known to belong to this task
+	machine       bool    // the whole machine ran out of memory
 }
 
 func (m memoryUse) String() string {
 	if m.machine {
 		return "the node ran out of memory"
 	}
-	return fmt.Sprintf("it exceeded its memory limit of %d MiB; raise resources.memory", m.asked>>20)
+	return fmt.Sprintf("it exceeded its memory limit of %d MiB; raise resources.memory", m.limit>>20)
 }
 
 // Local launches tasks as processes on this machine. Each gets its own process group and, unless it is detached, a
@@ -52,7 +52,7 @@ const (
 	// taskOpenFiles limits the open file descriptors of a task.
 	taskOpenFiles = 1 << 16
 	// OutputDelay is how long output is still read after an exit if another process keeps the pipe open.
-	outputDelay = 2 * time.Second
+	OutputDelay = 2 * time.Second
 )
 
 // Start starts the process of a task.
@@ -61,31 +61,31 @@ func (p Processes) Start(l Launch) (Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	process := &process{command: command, done: make(chan struct{}), groups: p.Groups, parent: l.Parent, linger: l.Linger, umask: l.Umask}
-	process.sandbox = l.User.Sandbox()
-	process.memory.Store(l.Spec.GetResources().GetMemoryBytes())
+	proc := &child{command: command, done: make(chan struct{}), groups: p.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
+	proc.sandbox = l.User.Sandbox()
+	proc.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
-		if err := p.startLasting(process, l); err != nil {
+		if err := p.startDetached(proc, l); err != nil {
 			return nil, err
 		}
-		return process, nil
+		return proc, nil
 	}
 	if l.Within != nil {
-		process.group, process.guest = groupOf(l.Within), true
-	} else if process.group, err = p.Groups.group(l.Spec); err != nil {
+		proc.group, proc.sharesGroup = groupOf(l.Within), true
+	} else if proc.group, err = p.Groups.Create(l.Spec); err != nil {
 		return nil, err
 	}
 	started := make(chan error, 1)
-	go process.run(started)
+	go proc.run(started)
 	if err := <-started; err != nil {
 		return nil, err
 	}
-	return process, nil
+	return proc, nil
 }
 
 // groupOf returns the cgroup of a process that Local started, or nil.
-func groupOf(p Process) group {
-	if own, ok := p.(*process); ok {
+func groupOf(p Process) Group {
+	if own, ok := p.(*child); ok {
 		return own.group
 	}
 	return nil
@@ -106,8 +106,8 @@ func (p Processes) command(l Launch) (*exec.Cmd, error) {
 	command.Dir = l.Spec.GetDirectory()
 	command.Env = l.Environment
 	command.Stdout, command.Stderr = l.Stdout, l.Stderr
-	command.WaitDelay = outputDelay
-	command.SysProcAttr = l.User.Attributes(attributes())
+	command.WaitDelay = OutputDelay
+	command.SysProcAttr = l.User.Attributes(sysProcAttr())
 	if l.Stdin != nil {
 		command.Stdin = l.Stdin
 	}
@@ -118,21 +118,21 @@ func (p Processes) command(l Launch) (*exec.Cmd, error) {
 }
 
 // child is a supervised process and its process group.
-type process struct {
-	command *exec.Cmd      // nil if it was adopted
-	group   group          // nil if it has no cgroup
-	groups  *Groups        // may be nil
-	memory  atomic.Uint64  // limit in bytes; 0 for none
-	parent  *plugin.Parent // see Launch
-	exit    *weirv1.Exit
-	done    chan struct{} // closed when exit is set or the process is detached
-	trace   Trace         // set only for a detached process
-	left    chan struct{} // closed by Detach; nil if the process exits with the agent
+type child struct {
+	command    *exec.Cmd      // nil if it was adopted
+	group      Group          // nil if it has no cgroup
+	groups     *Groups        // may be nil
+	memory     atomic.Uint64  // limit in bytes; 0 for none
+	forkServer *plugin.Parent // see Launch
+	exit       *weirv1.Exit
+	done       chan struct{} // closed when exit is set or the process is detached
+	identity   Identity      // set only for a detached process
+	detached   chan struct{} // closed by Detach; nil if the process exits with the agent
 	// keepChildren is Launch.KeepChildren.
-	sparesOthers bool
-	guest        bool    // group belongs to another process
-	linger       func()  // see Launch
-	umask        *uint32 // see Launch
+	keepChildren  bool
+	sharesGroup   bool    // group belongs to another process
+	beforeCleanup func()  // see Launch
+	umask         *uint32 // see Launch
 
 	sandbox *sandbox.Sandbox // nil for the host's namespaces
 
@@ -140,22 +140,22 @@ type process struct {
 	exited bool       // the process group id may be reused from here on
 }
 
-func (p *process) PID() int {
+func (p *child) PID() int {
 	if p.command == nil {
-		return p.trace.PID
+		return p.identity.PID
 	}
 	return p.command.Process.Pid
 }
 
-func (p *process) Wait() *weirv1.Exit {
+func (p *child) Wait() *weirv1.Exit {
 	<-p.done
 	return p.exit
 }
 
-func (p *process) Signal(signal syscall.Signal) {
+func (p *child) Signal(signal syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.exited && (p.command != nil || p.trace.lives()) {
+	if !p.exited && (p.command != nil || p.identity.Alive()) {
 		_ = unix.Kill(-p.PID(), signal) // fails only if the whole group has exited
 	}
 }
@@ -165,9 +165,9 @@ func (p *process) Signal(signal syscall.Signal) {
 // The goroutine locks its thread and never unlocks it, so the thread exits with it. There are two reasons: Linux sends
 // the parent-death signal when the forking thread exits, not the process; and the thread's priority, which the child
 // inherits, cannot be raised again.
-func (p *process) run(started chan<- error) {
+func (p *child) run(started chan<- error) {
 	runtime.LockOSThread()
-	if onFirstThread() {
+	if onMainThread() {
 		// The main thread never exits, and its cgroup is charged with the agent's memory. Keep it locked, so that the
 		// new goroutine runs on another thread.
 		go p.run(started)
@@ -176,54 +176,54 @@ func (p *process) run(started chan<- error) {
 		return
 	}
 	defer close(p.done)
-	if p.left == nil { // serving is latency-sensitive and keeps its priority
+	if p.detached == nil { // serving is latency-sensitive and keeps its priority
 		lowerPriority(taskNice)
 	}
 	if err := p.start(); err != nil {
 		started <- err
 		return
 	}
-	limit(p.PID())
-	if p.left != nil {
-		p.trace = traceOf(p.PID())
+	setRlimits(p.PID())
+	if p.detached != nil {
+		p.identity = Identify(p.PID())
 		started <- nil
-		p.watch(func() bool { return p.trace.await(p.left) })
+		p.watch(func() bool { return p.identity.AwaitExit(p.detached) })
 		return
 	}
 	started <- nil
-	p.watch(func() bool { awaitExit(p.PID()); return true })
+	p.watch(func() bool { AwaitChild(p.PID()); return true })
 }
 
 // watch monitors the process until await returns. If await returns true, it cleans up and records the exit.
-func (p *process) watch(await func() (ended bool)) {
+func (p *child) watch(await func() (ended bool)) {
 	watched := make(chan memoryUse, 1)
 	stop := make(chan struct{})
 	go func() { watched <- p.watchMemory(stop) }()
 	ended := await()
-	if p.linger != nil {
-		p.linger()
+	if p.beforeCleanup != nil {
+		p.beforeCleanup()
 	}
 	close(stop)
 	memory := <-watched // reads the cgroup, so it must finish before the cgroup is removed
 	if !ended {
 		return
 	}
-	p.endGroup()
+	p.killDescendants()
 	if p.command == nil {
-		p.exit = describeFound(memory)
+		p.exit = adoptedExit(memory)
 		return
 	}
 	err := p.command.Wait()
-	p.exit = describe(p.command.ProcessState, err, memory)
+	p.exit = exitOf(p.command.ProcessState, err, memory)
 }
 
 // sharedUmask is held while the whole agent temporarily has a task's umask.
 var sharedUmask sync.Mutex
 
 // start starts the command in its sandbox and cgroup, if it has them.
-func (p *process) start() error {
+func (p *child) start() error {
 	if p.umask != nil {
-		if !ownUmask() { // The change then briefly affects the whole agent.
+		if !unshareUmask() { // The change then briefly affects the whole agent.
 			sharedUmask.Lock()
 			defer sharedUmask.Unlock()
 		}
@@ -232,33 +232,33 @@ func (p *process) start() error {
 	if p.group == nil {
 		return p.sandbox.StartOnThread(p.command, p.command.Start)
 	}
-	err := p.sandbox.StartOnThread(p.command, func() error { return p.group.start(p.command) })
-	if err != nil && !p.guest {
-		_ = end(p.group) // at the latest, it is removed with the agent's cgroups
+	err := p.sandbox.StartOnThread(p.command, func() error { return p.group.Start(p.command) })
+	if err != nil && !p.sharesGroup {
+		_ = Destroy(p.group) // at the latest, it is removed with the agent's cgroups
 	}
 	return err
 }
 
 // killDescendants kills the remaining processes of the task and removes its cgroup. The child has not been reaped, so
 // its process group id cannot have been reused.
-func (p *process) endGroup() {
+func (p *child) killDescendants() {
 	p.mu.Lock()
-	if p.command != nil && !p.sparesOthers {
+	if p.command != nil && !p.keepChildren {
 		_ = unix.Kill(-p.PID(), unix.SIGKILL) // usually nothing is left
 	}
 	p.exited = true
 	p.mu.Unlock()
 	switch {
-	case p.group == nil || p.guest:
-	case p.sparesOthers:
-		vacate(p.group)
+	case p.group == nil || p.sharesGroup:
+	case p.keepChildren:
+		RemoveIfEmpty(p.group)
 	default:
-		_ = end(p.group) // at the latest, it is removed with the agent's cgroups
+		_ = Destroy(p.group) // at the latest, it is removed with the agent's cgroups
 	}
 }
 
 // adoptedExit returns the exit of an adopted process. Its exit code is unknown, since it is not a child.
-func describeFound(memory memoryUse) *weirv1.Exit {
+func adoptedExit(memory memoryUse) *weirv1.Exit {
 	exit := &weirv1.Exit{PeakMemoryBytes: memory.peak, OutOfMemory: memory.exceeded && memory.certain}
 	if exit.OutOfMemory {
 		exit.Message = memory.String()
@@ -266,10 +266,10 @@ func describeFound(memory memoryUse) *weirv1.Exit {
 	return exit
 }
 
-func describe(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
+func exitOf(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
 	exit := &weirv1.Exit{
 		Code:            int32(state.ExitCode()),
-		CpuSeconds:      (state.UserTime() + state.SystemTime()).Seconds() + memory.programs,
+		CpuSeconds:      (state.UserTime() + state.SystemTime()).Seconds() + memory.forkedSeconds,
 		PeakMemoryBytes: memory.peak,
 	}
 	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {

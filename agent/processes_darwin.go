@@ -7,20 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 // lowerPriority does nothing: macOS has no per-thread nice value, and the agent must keep its priority.
 func lowerPriority(int) {}
 
 // onMainThread returns false. It matters only for cgroups, which macOS lacks.
-func onFirstThread() bool { return false }
+func onMainThread() bool { return false }
 
 // setRlimits does nothing: macOS cannot set the limits of another process.
-func limit(int) {}
+func setRlimits(int) {}
 
 // AwaitChild blocks until a child process exits, without reaping it. Until it is reaped, its PID and process group id
 // cannot be reused.
-func awaitExit(pid int) {
+func AwaitChild(pid int) {
 	queue, err := unix.Kqueue()
 	for ; err != nil; queue, err = unix.Kqueue() {
 		time.Sleep(100 * time.Millisecond) // out of descriptors; that must not be mistaken for an exit
@@ -36,13 +36,13 @@ func awaitExit(pid int) {
 }
 
 // KillStrays does nothing: macOS does not expose the environment of other processes.
-func killStrays(string) {}
+func KillStrays(string) {}
 
 // watchMemory only waits: macOS does not report the memory of a process group.
-func (p *process) watchMemory(stop <-chan struct{}) memoryUse {
+func (p *child) watchMemory(stop <-chan struct{}) memoryUse {
 	<-stop
 	return memoryUse{}
 }
 
 // unshareUmask returns false: all threads share one umask on macOS.
-func ownUmask() bool { return false }
+func unshareUmask() bool { return false }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func attributes() *syscall.SysProcAttr {
+func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
@@ -25,14 +25,14 @@ func lowerPriority(by int) {
 
 // unshareUmask gives the calling thread a private umask, and reports whether that succeeded. The thread must exit with
 // its goroutine.
-func ownUmask() bool { return unix.Unshare(unix.CLONE_FS) == nil }
+func unshareUmask() bool { return unix.Unshare(unix.CLONE_FS) == nil }
 
 // onMainThread reports whether the caller runs on the process's main thread.
-func onFirstThread() bool { return unix.Gettid() == unix.Getpid() }
+func onMainThread() bool { return unix.Gettid() == unix.Getpid() }
 
 // setRlimits disables core dumps and limits the open files of a process. A child that it forks before this call
 // inherits the agent's limits.
-func limit(pid int) {
+func setRlimits(pid int) {
 	_ = unix.Prlimit(pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil) // fails only if the process has exited
 	var files unix.Rlimit
 	if unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &files) == nil && files.Max > taskOpenFiles {
@@ -43,7 +43,7 @@ func limit(pid int) {
 
 // AwaitChild blocks until a child process exits, without reaping it. Until it is reaped, its PID and process group id
 // cannot be reused.
-func awaitExit(pid int) {
+func AwaitChild(pid int) {
 	for {
 		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != unix.EINTR {
 			return
@@ -53,11 +53,11 @@ func awaitExit(pid int) {
 
 // KillStrays kills the descendants of the commands of a crashed agent that used this task directory. The parent-death
 // signal killed the commands, but not their children, which are identified by their environment.
-func killStrays(directory string) {
+func KillStrays(directory string) {
 	mark := []byte("WEIR_OUTPUTS=" + directory + "/")
 	// Repeat until nothing is found: a process takes a moment to die, and may fork meanwhile.
-	const tries = 100
-	for range tries {
+	const attempts = 100
+	for range attempts {
 		found := false
 		environments, _ := filepath.Glob("/proc/[0-9]*/environ") // fails only for an invalid pattern
 		for _, path := range environments {
@@ -88,7 +88,7 @@ func statm(pid int) [][]byte {
 }
 
 // privateMemory returns the resident bytes that are not shared, given the fields of statm.
-func ownMemory(fields [][]byte) uint64 {
+func privateMemory(fields [][]byte) uint64 {
 	resident, _ := strconv.ParseUint(string(fields[1]), 10, 64)
 	shared, _ := strconv.ParseUint(string(fields[2]), 10, 64)
 	return (resident - min(shared, resident)) * uint64(os.Getpagesize())
@@ -97,35 +97,35 @@ func ownMemory(fields [][]byte) uint64 {
 const memoryInterval = 500 * time.Millisecond
 
 // watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
-func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
+func (p *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	ticker := time.NewTicker(memoryInterval)
 	defer ticker.Stop()
 	var kills uint64 // machine-wide count, used only without a cgroup
 	if p.group == nil {
-		kills = kernelKills()
+		kills = oomKills()
 	}
 	programs := make(forkedPrograms)
-	defer func() { use.programs = programs.seconds() }()
+	defer func() { use.forkedSeconds = programs.cpuSeconds() }()
 	for {
-		use.asked = p.memory.Load()
+		use.limit = p.memory.Load()
 		select {
 		case <-stop:
 			if p.group == nil {
 				// An OOM kill since the last sample is attributed to this process if it died of SIGKILL.
-				use.exceeded, use.machine = kernelKills() > kills, true
+				use.exceeded, use.machine = oomKills() > kills, true
 				return use
 			}
 			var limited bool
-			use.exceeded, limited = p.group.outOfMemory()
+			use.exceeded, limited = p.group.OutOfMemory()
 			use.certain, use.machine = true, !limited
 			return use
 		case <-ticker.C:
-			kills = kernelKills()
+			kills = oomKills()
 		}
-		used := treeMemory(p.PID()) + programs.look(p.parent.PID(), p.PID())
+		used := treeMemory(p.PID()) + programs.sample(p.forkServer.PID(), p.PID())
 		use.peak = max(use.peak, used)
 		if p.group != nil {
-			if killed, _ := p.group.outOfMemory(); killed {
+			if killed, _ := p.group.OutOfMemory(); killed {
 				// The kernel may have killed only one process, and the others could mistake that for the end of their
 				// input.
 				p.Signal(unix.SIGKILL)
@@ -133,7 +133,7 @@ func (p *process) watchMemory(stop <-chan struct{}) (use memoryUse) {
 			continue
 		}
 		// An address space limit would not work: a Go program reserves far more than it touches.
-		if use.asked > 0 && used > use.asked+use.asked/4 {
+		if use.limit > 0 && used > use.limit+use.limit/4 {
 			p.Signal(unix.SIGKILL)
 			use.exceeded, use.certain = true, true
 			return use
@@ -148,7 +148,7 @@ func treeMemory(pid int) uint64 {
 	if fields == nil {
 		return 0
 	}
-	bytesUsed := ownMemory(fields)
+	bytesUsed := privateMemory(fields)
 
 	directory := "/proc/" + strconv.Itoa(pid)
 	threads, _ := os.ReadDir(directory + "/task")
@@ -164,7 +164,7 @@ func treeMemory(pid int) uint64 {
 }
 
 // oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.
-func kernelKills() uint64 {
+func oomKills() uint64 {
 	statistics, _ := os.ReadFile("/proc/vmstat")
 	_, rest, _ := bytes.Cut(statistics, []byte("\noom_kill "))
 	number, _, _ := bytes.Cut(rest, newline)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestStraysOfAKilledAgentAreEnded(t *testing.T) {
+func TestStraysOfCrashedAgentAreKilled(t *testing.T) {
 	directory := t.TempDir()
 	stray := exec.Command("sleep", "1000")
 	stray.Env = []string{"HOME=/", "WEIR_OUTPUTS=" + directory + "/command-1/outputs.json"}
@@ -16,7 +16,7 @@ func TestStraysOfAKilledAgentAreEnded(t *testing.T) {
 	if err := stray.Start(); err != nil {
 		t.Fatal(err)
 	}
-	_, _, stop := start(t, func(c *Config) { c.Directory = directory })
+	_, _, stop := startAgent(t, func(c *Config) { c.Directory = directory })
 	defer stop()
 	_ = stray.Wait() // hangs if the agent does not kill it
 	if status := stray.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != unix.SIGKILL {

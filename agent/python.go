@@ -14,31 +14,31 @@ import (
 )
 
 // PythonPath is the variable with Python's module search path.
-const pythonPath = "PYTHONPATH"
+const PythonPath = "PYTHONPATH"
 
 // pythonPackage is an on-disk copy of the embedded Python package. Commands import it without installing it, and it
 // always matches the agent's release.
 type pythonPackage struct {
-	layout
+	Lazy
 }
 
 // Lazy is a directory of the agent that is filled on first use. A failure is not cached, because a full disk may have
 // been repaired by the next use.
-type layout struct {
+type Lazy struct {
 	mu     sync.Mutex // guards the fields, and is held while the directory is filled
-	folder string
+	Path   string
 	filled bool
 }
 
 // Ensure sets Path and calls fill, unless an earlier call has succeeded.
-func (l *layout) ensure(folder string, fill func() error) error {
+func (l *Lazy) Ensure(dir string, fill func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.filled {
 		return nil
 	}
-	l.folder = folder
-	err := os.RemoveAll(folder) // a failed call may have left partial contents
+	l.Path = dir
+	err := os.RemoveAll(dir) // a failed call may have left partial contents
 	if err == nil {
 		err = fill()
 	}
@@ -47,21 +47,21 @@ func (l *layout) ensure(folder string, fill func() error) error {
 }
 
 // ensure returns the package's directory, and creates it below the agent's task directory on first use.
-func (p *pythonPackage) in(directory string) (string, error) {
-	if err := p.ensure(filepath.Join(directory, "python"), func() error {
-		if err := os.CopyFS(p.folder, python.Weir); err != nil {
+func (p *pythonPackage) ensure(directory string) (string, error) {
+	if err := p.Ensure(filepath.Join(directory, "python"), func() error {
+		if err := os.CopyFS(p.Path, python.Weir); err != nil {
 			return err
 		}
-		return makeReadable(p.folder)
+		return makeReadable(p.Path)
 	}); err != nil {
 		return "", fmt.Errorf("install the weir Python package for commands: %w", err)
 	}
-	return p.folder, nil
+	return p.Path, nil
 }
 
 // makeReadable makes a directory tree world-readable, since commands may run as per-run users.
-func makeReadable(folder string) error {
-	return filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
+func makeReadable(dir string) error {
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		mode := fs.FileMode(0o644)
 		if err == nil && entry.IsDir() {
 			mode = 0o755
@@ -71,15 +71,15 @@ func makeReadable(folder string) error {
 }
 
 // WithPythonPath appends dir to PYTHONPATH, after any directories that the command sets.
-func withPackage(environment []string, folder string) []string {
-	i := slices.IndexFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, pythonPath+"=") })
+func WithPythonPath(environment []string, dir string) []string {
+	i := slices.IndexFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, PythonPath+"=") })
 	if i < 0 {
-		return append(environment, pythonPath+"="+folder)
+		return append(environment, PythonPath+"="+dir)
 	}
-	if environment[i] != pythonPath+"=" {
-		folder = environment[i][len(pythonPath)+1:] + string(os.PathListSeparator) + folder
+	if environment[i] != PythonPath+"=" {
+		dir = environment[i][len(PythonPath)+1:] + string(os.PathListSeparator) + dir
 	}
-	environment[i] = pythonPath + "=" + folder
+	environment[i] = PythonPath + "=" + dir
 	return environment
 }
 

@@ -13,12 +13,12 @@ import (
 
 // Scripts import the package of the agent's release, and function steps use the node's Python interpreter.
 func TestCommandsHaveThePythonPackage(t *testing.T) {
-	a := newFurnisher(t)
+	a := newManager(t)
 	a.cfg.Environment = []string{"PATH=" + os.Getenv("PATH"), "WEIR_PYTHON=/opt/python"}
 	launch := func(environment map[string]string, command ...string) Launch {
 		t.Helper()
-		w := new(workplace)
-		t.Cleanup(w.leave)
+		w := new(Dir)
+		t.Cleanup(w.Remove)
 		l, err := a.prepare(t.Context(), commandSpec(t, map[string]any{"command": command, "environment": environment}), w)
 		if err != nil {
 			t.Fatal(err)
@@ -49,8 +49,8 @@ func TestCommandsHaveThePythonPackage(t *testing.T) {
 }
 
 // A pattern lets a command choose the format of a file output.
-func TestPatternsNameOneFile(t *testing.T) {
-	a := newFurnisher(t)
+func TestOutputPatternMustMatchOneFile(t *testing.T) {
+	a := newManager(t)
 	for name, test := range map[string]struct {
 		files []string
 		want  string
@@ -59,11 +59,11 @@ func TestPatternsNameOneFile(t *testing.T) {
 		"none": {nil, "did not create table.* for the output table"},
 		"two":  {[]string{"table.csv", "table.parquet"}, "created both table.csv and table.parquet"},
 	} {
-		w := &workplace{folder: t.TempDir(), files: map[string]string{"table": "table.*"}}
+		w := &Dir{Cwd: t.TempDir(), files: map[string]string{"table": "table.*"}}
 		for _, file := range test.files {
-			write(t, filepath.Join(w.folder, file), "x")
+			writeInput(t, filepath.Join(w.Cwd, file), "x")
 		}
-		values, err := a.deliver(t.Context(), new(weirv1.TaskSpec), w)
+		values, err := a.Collect(t.Context(), new(weirv1.TaskSpec), w)
 		got := values["table"]
 		if err != nil {
 			got = err.Error()

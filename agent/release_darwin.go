@@ -1,4 +1,4 @@
 package agent
 
 // punchHole does nothing. The space is freed when the process exits and its file is deleted.
-func release(string, int64) {}
+func punchHole(string, int64) {}

@@ -12,49 +12,49 @@ import (
 // renameWatcher uses inotify(7) to track the entries that are renamed into directories. Timestamps cannot reveal a
 // rename in the same clock tick as the last write. The process shares one watcher, because a user may have only about a
 // hundred inotify instances.
-type renames struct {
+type renameWatcher struct {
 	mu     sync.Mutex
 	events int                          // the inotify descriptor; negative if unavailable
 	names  map[int32]map[string]arrival // by watch; only names that have not been written to since their rename
 	hidden map[int32]uint32             // by watch: the cookie of the last rename from a name that starts with a dot
 }
 
-var sharedRenames = sync.OnceValue(func() *renames {
+var sharedWatcher = sync.OnceValue(func() *renameWatcher {
 	events, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		events = -1
 	}
-	return &renames{events: events, names: make(map[int32]map[string]arrival), hidden: make(map[int32]uint32)}
+	return &renameWatcher{events: events, names: make(map[int32]map[string]arrival), hidden: make(map[int32]uint32)}
 })
 
 // watchRenames tracks the renames into dir until stop is called. arrivalOf reports how an entry was created.
-func watchRenames(folder string) (arrived func(name string) arrival, end func()) {
-	r := sharedRenames()
+func watchRenames(dir string) (arrivalOf func(name string) arrival, stop func()) {
+	r := sharedWatcher()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	watch, err := unix.InotifyAddWatch(r.events, folder, unix.IN_MOVED_FROM|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE)
+	watch, err := unix.InotifyAddWatch(r.events, dir, unix.IN_MOVED_FROM|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE)
 	if err != nil {
 		return func(string) arrival { return unobserved }, func() {}
 	}
 	r.names[int32(watch)] = make(map[string]arrival)
-	arrived = func(name string) arrival {
+	arrivalOf = func(name string) arrival {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.read()
+		r.drain()
 		return r.names[int32(watch)][name]
 	}
-	return arrived, func() {
+	return arrivalOf, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.names, int32(watch))
 		delete(r.hidden, int32(watch))
 		_, _ = unix.InotifyRmWatch(r.events, uint32(watch)) // fails if the directory has been deleted
-		r.read()
+		r.drain()
 	}
 }
 
 // drain processes all queued events. The caller holds r.mu.
-func (r *renames) read() {
+func (r *renameWatcher) drain() {
 	var buffer [4096]byte
 	for {
 		n, err := unix.Read(r.events, buffer[:])

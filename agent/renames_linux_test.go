@@ -11,7 +11,7 @@ import (
 )
 
 // A command may write, rename and exit within one tick of the file system's clock.
-func TestLastCheckpointIsKnownByItsRename(t *testing.T) {
+func TestFinalCheckpointIsDetectedByRename(t *testing.T) {
 	for name, c := range map[string]struct {
 		renamed, writtenOn bool
 		want               int
@@ -20,25 +20,25 @@ func TestLastCheckpointIsKnownByItsRename(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		told := 0
-		s := &saver{store: store, folder: t.TempDir(), log: os.Stderr, tell: func(*weirv1.Checkpoint) { told++ }}
+		stored := 0
+		s := &checkpointUploader{store: store, dir: t.TempDir(), log: os.Stderr, onCheckpoint: func(*weirv1.Checkpoint) { stored++ }}
 		s.place.Step, s.place.Version = "r/s", 1
-		s.arrived, s.unwatch = watchRenames(s.folder)
-		path := filepath.Join(s.folder, "done")
+		s.arrivalOf, s.unwatch = watchRenames(s.dir)
+		path := filepath.Join(s.dir, "done")
 		if c.renamed {
-			write(t, filepath.Join(s.folder, ".done"), "whole")
-			if err := os.Rename(filepath.Join(s.folder, ".done"), path); err != nil {
+			writeInput(t, filepath.Join(s.dir, ".done"), "whole")
+			if err := os.Rename(filepath.Join(s.dir, ".done"), path); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if c.writtenOn {
-			write(t, path, "half")
+			writeInput(t, path, "half")
 		}
 		if err := os.Chtimes(path, time.Time{}, time.Now().Add(time.Minute)); err != nil { // The timestamps must not reveal the rename.
 			t.Fatal(err)
 		}
-		if s.look(t.Context(), true); told != c.want {
-			t.Errorf("%s: %d checkpoints were stored", name, told)
+		if s.scan(t.Context(), true); stored != c.want {
+			t.Errorf("%s: %d checkpoints were stored", name, stored)
 		}
 		s.close()
 	}

@@ -12,27 +12,27 @@ import (
 var errOutdated = errors.New("was started by a different release than the agent's")
 
 const (
-	renewPause = 100 * time.Millisecond
+	upgradePollInterval = 100 * time.Millisecond
 	// upgradeTimeout is how long to wait for a replacement to run on this node before the next process is replaced. The
 	// replacement may have been placed on another node.
-	renewPatience = 10 * time.Second
+	upgradeTimeout = 10 * time.Second
 )
 
 // upgradeServing replaces the serving processes of another release one at a time, so that the others keep serving;
 // requests for a sole replica wait for its replacement (Q5). A process is stopped only once a leader lists it as
 // desired, because without a leader it would not be replaced.
-func (a *Agent) renew(ctx context.Context, outdated []*task) {
+func (a *Agent) upgradeServing(ctx context.Context, outdated []*task) {
 	for _, t := range outdated {
 		id := t.spec.GetTaskId()
-		if !a.until(ctx, func() bool { return a.wished[id] || t.ended }) {
+		if !a.pollUntil(ctx, func() bool { return a.desired[id] || t.ended }) {
 			return
 		}
 		a.logger.Info("restarting task with the agent's release", "task", id)
-		t.end(errOutdated)
-		patience, cancel := context.WithTimeout(ctx, renewPatience)
-		a.until(patience, func() bool {
+		t.cancel(errOutdated)
+		timeout, cancel := context.WithTimeout(ctx, upgradeTimeout)
+		a.pollUntil(timeout, func() bool {
 			for _, other := range a.tasks {
-				if other != t && place(other.spec.GetTaskId()) == place(id) && other.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
+				if other != t && Slot(other.spec.GetTaskId()) == Slot(id) && other.status.GetState() == weirv1.TaskState_TASK_STATE_RUNNING {
 					return true
 				}
 			}
@@ -44,7 +44,7 @@ func (a *Agent) renew(ctx context.Context, outdated []*task) {
 
 // pollUntil returns true when the condition holds, or false if ctx is canceled first. It evaluates the condition with
 // a.mu held.
-func (a *Agent) until(ctx context.Context, holds func() bool) bool {
+func (a *Agent) pollUntil(ctx context.Context, holds func() bool) bool {
 	for {
 		a.mu.Lock()
 		ok := holds()
@@ -55,7 +55,7 @@ func (a *Agent) until(ctx context.Context, holds func() bool) bool {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(renewPause):
+		case <-time.After(upgradePollInterval):
 		}
 	}
 }

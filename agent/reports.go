@@ -23,15 +23,15 @@ import (
 // recorded the exit.
 
 // maxStatusBytes bounds a stored status. It exceeds the limit on a command's inline outputs.
-const maxReportBytes = 4 << 20
+const maxStatusBytes = 4 << 20
 
 // statusRoot returns the blob key prefix for the statuses of a node's tasks.
-func reportsRoot(node string) string { return "engine/" + safeName(node) + "/" }
+func statusRoot(node string) string { return "engine/" + safeName(node) + "/" }
 
-func reportsOf(root, taskID string) string { return root + taskID + "/" }
+func statusPrefix(root, taskID string) string { return root + taskID + "/" }
 
 // taskOfKey returns the id of the task that stored the status at key, or "".
-func taskOfReport(root, key string) string {
+func taskOfKey(root, key string) string {
 	id, ok := strings.CutPrefix(key, root)
 	if last := strings.LastIndexByte(id, '/'); ok && last > 0 {
 		return id[:last]
@@ -50,7 +50,7 @@ func safeName(name string) string {
 }
 
 // StatusWriter stores the statuses of one task in order. It is safe for concurrent use.
-type reports struct {
+type StatusWriter struct {
 	store  blob.Store
 	prefix string
 	logger *slog.Logger
@@ -62,12 +62,12 @@ type reports struct {
 }
 
 // NewStatusWriter returns a writer for a task's statuses below the key prefix root.
-func openReports(store blob.Store, prefix string, logger *slog.Logger) *reports {
-	return &reports{store: store, prefix: prefix, logger: logger}
+func NewStatusWriter(store blob.Store, prefix string, logger *slog.Logger) *StatusWriter {
+	return &StatusWriter{store: store, prefix: prefix, logger: logger}
 }
 
 // SetStatus stores a status. It blocks until that succeeds or retryTimeout has passed.
-func (r *reports) tell(status *weirv1.TaskStatus) {
+func (r *StatusWriter) SetStatus(status *weirv1.TaskStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status = proto.CloneOf(status)
@@ -75,7 +75,7 @@ func (r *reports) tell(status *weirv1.TaskStatus) {
 }
 
 // SetCheckpoint adds a command's latest checkpoint to its stored status.
-func (r *reports) keep(c *weirv1.Checkpoint) {
+func (r *StatusWriter) SetCheckpoint(c *weirv1.Checkpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.saved = c
@@ -86,34 +86,34 @@ func (r *reports) keep(c *weirv1.Checkpoint) {
 
 const (
 	// retryTimeout is how long a status is retried. After that, only the engine reports that the task is gone.
-	reportWithin = 5 * time.Minute
-	reportPause  = time.Second
+	retryTimeout        = 5 * time.Minute
+	statusRetryInterval = time.Second
 )
 
 // put stores the current status and checkpoint. The caller holds r.mu.
-func (r *reports) put() {
+func (r *StatusWriter) put() {
 	r.status.Saved = r.saved
 	content, err := protojson.Marshal(r.status)
 	if err != nil {
 		panic(fmt.Sprintf("agent: marshal a status: %v", err)) // this process built it
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), reportWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), retryTimeout)
 	defer cancel()
-	for said := false; ; {
-		try, end := context.WithTimeout(ctx, storeTimeout)
-		err := r.store.Put(try, r.key(r.number+1), content)
+	for warned := false; ; {
+		attempt, end := context.WithTimeout(ctx, storeTimeout)
+		err := r.store.Put(attempt, r.key(r.number+1), content)
 		end()
 		if err == nil {
 			break
 		}
-		if !said {
-			said = true
+		if !warned {
+			warned = true
 			r.logger.Warn("cannot store the task status; retrying", "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(reportPause):
+		case <-time.After(statusRetryInterval):
 		}
 	}
 	r.number++
@@ -122,4 +122,4 @@ func (r *reports) put() {
 	}
 }
 
-func (r *reports) key(number int) string { return fmt.Sprintf("%s%08d.json", r.prefix, number) }
+func (r *StatusWriter) key(number int) string { return fmt.Sprintf("%s%08d.json", r.prefix, number) }

@@ -19,10 +19,10 @@ import (
 
 // Routes maintains the routing table file that the gateway watches. The file is replaced atomically, so a gateway can
 // start and serve without an agent or a leader (Q4). Its methods are safe for concurrent use.
-type routes struct {
-	path   string
-	logger *slog.Logger
-	news   chan struct{} // signaled when a table needs to be written
+type Routes struct {
+	path    string
+	logger  *slog.Logger
+	changed chan struct{} // signaled when a table needs to be written
 	// unconfirmed is signaled when a table was written that the gateway may not use yet.
 	unconfirmed chan struct{}
 
@@ -44,53 +44,53 @@ type routeProgress struct {
 
 const (
 	// confirmInterval is the initial delay before the gateway is polled again. It doubles, up to loadInterval.
-	confirmPause = 10 * time.Millisecond
+	confirmInterval = 10 * time.Millisecond
 	// confirmGrace is how long a gateway that cannot confirm is given to notice a new table.
 	confirmGrace = time.Second
 )
 
 // NewRoutes returns the routing table of the gateway whose state is in dir.
-func newRoutes(folder string, logger *slog.Logger) *routes {
-	return &routes{
-		path: filepath.Join(folder, discovery.RoutesFile), logger: logger,
-		news: make(chan struct{}, 1), unconfirmed: make(chan struct{}, 1), progress: new(routeProgress),
+func NewRoutes(dir string, logger *slog.Logger) *Routes {
+	return &Routes{
+		path: filepath.Join(dir, discovery.RoutesFile), logger: logger,
+		changed: make(chan struct{}, 1), unconfirmed: make(chan struct{}, 1), progress: new(routeProgress),
 	}
 }
 
 // Exist reports whether this or an earlier agent has written a table.
-func (r *routes) exist() bool {
+func (r *Routes) Exist() bool {
 	_, err := os.Stat(r.path)
 	return err == nil
 }
 
 // Reset discards the table in memory. It is called for each new stream, on which the leader sends the full table.
-func (r *routes) begin() {
+func (r *Routes) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.table, r.progress = nil, new(routeProgress)
 }
 
 // Update merges an update from the leader into the table.
-func (r *routes) take(news *weirv1.Routes) error {
+func (r *Routes) Update(update *weirv1.Routes) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	table, err := route.Merge(r.table, news)
+	table, err := route.Merge(r.table, update)
 	if err != nil {
 		return fmt.Errorf("apply the routing table update: %w", err)
 	}
 	if r.table = table; !table.GetMore() {
-		wake(r.news)
+		Notify(r.changed)
 	}
 	return nil
 }
 
 // Run writes each new table to the file until ctx is canceled.
-func (r *routes) run(ctx context.Context) {
+func (r *Routes) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.news:
+		case <-r.changed:
 		}
 		r.mu.Lock()
 		table, progress := r.table, r.progress
@@ -109,13 +109,13 @@ func (r *routes) run(ctx context.Context) {
 		r.mu.Lock()
 		progress.last = table.GetIndex()
 		r.mu.Unlock()
-		wake(r.unconfirmed)
+		Notify(r.unconfirmed)
 	}
 }
 
 // Confirm makes the gateway apply each table that was written, until ctx is canceled. It signals confirmed when Report
 // has a result.
-func (r *routes) confirm(ctx context.Context, reload func(context.Context) (uint64, error), news chan struct{}) {
+func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint64, error), confirmed chan struct{}) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -126,7 +126,7 @@ func (r *routes) confirm(ctx context.Context, reload func(context.Context) (uint
 		p, wanted := r.progress, r.progress.last
 		r.mu.Unlock()
 		began := time.Now()
-		for pause := confirmPause; ctx.Err() == nil; pause = min(2*pause, loadInterval) {
+		for pause := confirmInterval; ctx.Err() == nil; pause = min(2*pause, loadInterval) {
 			index, err := reload(ctx)
 			// A gateway that is not running reads the table when it starts, and one of an earlier release polls the file.
 			// One that times out may be frozen, and could resume with its old table.
@@ -134,16 +134,16 @@ func (r *routes) confirm(ctx context.Context, reload func(context.Context) (uint
 				index = wanted
 			}
 			if r.record(p, index, wanted) {
-				wake(news)
+				Notify(confirmed)
 				break
 			}
-			wait(ctx, pause)
+			Sleep(ctx, pause)
 		}
 	}
 }
 
 // record stores the index of the gateway's table. It reports whether the caller can stop waiting for the wanted index.
-func (r *routes) record(p *routeProgress, index, wanted uint64) bool {
+func (r *Routes) record(p *routeProgress, index, wanted uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index < wanted || index > p.last {
@@ -154,7 +154,7 @@ func (r *routes) record(p *routeProgress, index, wanted uint64) bool {
 }
 
 // Report returns a confirmation that has not been sent to the leader yet, or nil. r may be nil.
-func (r *routes) report() *weirv1.NodeReport {
+func (r *Routes) Report() *weirv1.NodeReport {
 	if r == nil {
 		return nil
 	}

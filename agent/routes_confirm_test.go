@@ -25,14 +25,14 @@ func TestRoutesAreConfirmedOnlyWhenTheGatewayHasThem(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRoutes(t.TempDir(), slog.New(slog.DiscardHandler))
-				go r.run(t.Context()) // Both end with the test.
-				go r.confirm(t.Context(), func(context.Context) (uint64, error) { return c.index, c.err }, make(chan struct{}, 1))
-				if err := r.take(&weirv1.Routes{Index: 7}); err != nil {
+				r := NewRoutes(t.TempDir(), slog.New(slog.DiscardHandler))
+				go r.Run(t.Context()) // Both end with the test.
+				go r.Confirm(t.Context(), func(context.Context) (uint64, error) { return c.index, c.err }, make(chan struct{}, 1))
+				if err := r.Update(&weirv1.Routes{Index: 7}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Minute) // virtual time
-				if got := r.report().GetRoutesApplied(); got == nil || got.Index != c.want || r.report() != nil {
+				if got := r.Report().GetRoutesApplied(); got == nil || got.Index != c.want || r.Report() != nil {
 					t.Errorf("reported %v, want index %d once", got, c.want)
 				}
 			})

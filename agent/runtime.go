@@ -6,15 +6,15 @@ import "strings"
 // Workers and parameter servers wait for each other in every training step, so they go idle thousands of times a
 // second, and on a virtual machine each poll costs more than a small message. With schedtrace enabled, sysmon keeps
 // polling every 10 ms instead. The value is the interval between trace lines in milliseconds, about 25 days.
-const calmRuntime = "schedtrace=2147483647"
+const sysmonSetting = "schedtrace=2147483647"
 
 // ThrottleSysmon adds a GODEBUG setting to environment that reduces the Go runtime's idle polling in a training or
 // serving process.
 func CalmRuntime(environment []string) []string {
-	value := "GODEBUG=" + calmRuntime
+	value := "GODEBUG=" + sysmonSetting
 	for _, variable := range environment {
 		if given, ok := strings.CutPrefix(variable, "GODEBUG="); ok && given != "" {
-			value = "GODEBUG=" + calmRuntime + "," + given // later settings take precedence
+			value = "GODEBUG=" + sysmonSetting + "," + given // later settings take precedence
 		}
 	}
 	return append(environment, value)

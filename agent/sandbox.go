@@ -88,7 +88,7 @@ func (s *runSandbox) close() {
 func backingOf(user *uid.User) string { return user.Home + ".tmp" }
 
 // sandboxOf returns the sandbox of a run that has acquired a user, or nil if sandboxes are disabled.
-func (u *users) sandboxOf(run string) (*sandbox.Sandbox, error) {
+func (u *userPool) sandboxOf(run string) (*sandbox.Sandbox, error) {
 	if u == nil || u.noSandbox != nil {
 		return nil, nil
 	}
@@ -103,7 +103,7 @@ func (u *users) sandboxOf(run string) (*sandbox.Sandbox, error) {
 }
 
 // sandboxPerProgram returns the environment that makes a worker or serving process create a sandbox for each program.
-func (u *users) sandboxPerProgram() []string {
+func (u *userPool) sandboxPerProgram() []string {
 	if u == nil || u.noSandbox != nil {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (r *runner) workerSandbox(spec *weirv1.TaskSpec) ([]string, error) {
 	if spec.GetFolder() == nil {
 		return r.users.sandboxPerProgram(), nil
 	}
-	box, err := r.users.sandboxOf(runOf(spec.GetTaskId()))
+	box, err := r.users.sandboxOf(RunID(spec.GetTaskId()))
 	if box == nil {
 		return nil, err
 	}
@@ -126,14 +126,14 @@ func (r *runner) workerSandbox(spec *weirv1.TaskSpec) ([]string, error) {
 
 // confine moves the user of a command into the run's sandbox, where the command's inputs and the Python interpreter
 // stay visible. The paths in its arguments and environment are exposed when it starts.
-func (r *runner) confine(spec *weirv1.TaskSpec, w *workplace) error {
-	box, err := r.users.sandboxOf(runOf(spec.GetTaskId()))
+func (r *runner) confine(spec *weirv1.TaskSpec, w *Dir) error {
+	box, err := r.users.sandboxOf(RunID(spec.GetTaskId()))
 	if box == nil {
 		return err
 	}
-	w.user = w.user.In(box)
-	w.outputs.user = w.user
-	paths := []string{w.directory}
+	w.User = w.User.In(box)
+	w.outputs.user = w.User
+	paths := []string{w.Path}
 	if interpreter, err := exec.LookPath(plugin.Interpreter()); err == nil {
 		paths = append(paths, interpreter)
 	}

@@ -44,10 +44,10 @@ func writePublic(t *testing.T, root, name string) string {
 }
 
 // startSandboxed starts an agent below /tmp whose runs have their own user ids.
-func startSandboxed(t *testing.T, launcher Launcher, change func(*Config)) (*stream, *memory) {
+func startSandboxed(t *testing.T, launcher Launcher, change func(*Config)) (*stream, *fakeStore) {
 	t.Helper()
 	dir := publicDir(t)
-	l, store, _ := startWith(t, launcher, func(cfg *Config) {
+	l, store, _ := startAgentWith(t, launcher, func(cfg *Config) {
 		cfg.UserIDs, cfg.Directory, cfg.Storage = testIDs, filepath.Join(dir, "tasks"), "mem://"
 		cfg.Environment = []string{"PATH=/usr/bin:/bin"}
 		if change != nil {
@@ -61,7 +61,7 @@ func startSandboxed(t *testing.T, launcher Launcher, change func(*Config)) (*str
 // succeeds runs a script as a new task of a run, beside other tasks, and reports whether it exits with code 0.
 func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.TaskSpec) bool {
 	t.Helper()
-	spec := cmd(fmt.Sprintf("%s/%x/1/command/0/1", run, script[max(len(script)-40, 0):]), "sh", "-c", script)
+	spec := commandTask(fmt.Sprintf("%s/%x/1/command/0/1", run, script[max(len(script)-40, 0):]), "sh", "-c", script)
 	s.order(t, nil, append(beside, spec)...)
 	exit := s.exit(t, spec.TaskId).GetExit()
 	if exit.GetCode() == 127 {
@@ -73,10 +73,10 @@ func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.Tas
 func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 	s, store := startSandboxed(t, Processes{}, nil)
 	name := fmt.Sprint("weir-sandbox-test-", os.Getpid())
-	first := cmd("a/first/1/command/0/1", "sh", "-c",
+	first := commandTask("a/first/1/command/0/1", "sh", "-c",
 		fmt.Sprintf("touch /tmp/%[1]s /var/tmp/%[1]s /dev/shm/%[1]s; echo ready; while sleep 1; do :; done", name))
 	s.order(t, nil, first)
-	pid := s.runs(t, first.TaskId)
+	pid := s.awaitRunning(t, first.TaskId)
 	store.await(t, first.TaskId, "stdout: ready")
 	if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); !strings.Contains(string(line), name) {
 		t.Errorf("the reported PID is that of %q on the host", line)
@@ -96,13 +96,13 @@ func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 func TestExitsAreReportedFromASandbox(t *testing.T) {
 	s, store := startSandboxed(t, Processes{}, nil)
 	for script, want := range map[string]*weirv1.Exit{"exit 7": {Code: 7}, "kill -USR1 $$": {Code: 138, Signal: "SIGUSR1"}} {
-		spec := cmd(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
+		spec := commandTask(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
 		s.order(t, nil, spec)
 		if got := s.exit(t, spec.TaskId).GetExit(); got.GetCode() != want.Code || got.GetSignal() != want.Signal {
 			t.Errorf("%s ended with %v", script, got)
 		}
 	}
-	graceful := cmd("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 1; do :; done")
+	graceful := commandTask("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 1; do :; done")
 	s.order(t, nil, graceful)
 	store.await(t, graceful.TaskId, "stdout: ready")
 	s.order(t, nil)
@@ -113,7 +113,7 @@ func TestExitsAreReportedFromASandbox(t *testing.T) {
 
 func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 	s, _ := startSandboxed(t, Processes{Groups: openGroups(t, false)}, nil)
-	spec := cmd("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
+	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
 	spec.Resources = &weirv1.Resources{MemoryBytes: 32 << 20}
 	s.order(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !exit.GetOutOfMemory() {
@@ -123,7 +123,7 @@ func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 
 func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 	s, _ := startSandboxed(t, Processes{}, nil)
-	spec := cmd("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
+	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
 	spec.Resources = &weirv1.Resources{DiskBytes: 2 << 20}
 	s.order(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !strings.Contains(exit.GetMessage(), "disk limit") {
@@ -134,7 +134,7 @@ func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
 	file := writePublic(t, publicDir(t), "file")
 	s, _ := startSandboxed(t, Processes{}, nil)
-	spec := cmd("r/job/1/command/0/1")
+	spec := commandTask("r/job/1/command/0/1")
 	spec.Resources, spec.Job = &weirv1.Resources{CpuMillis: 1000}, &weirv1.JobPlace{
 		Spec:   &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_BATCH, Script: fmt.Appendf(nil, "#!/bin/sh\ntest -e %s && test -e /proc/%d && exit 42", file, os.Getpid())},
 		Layout: &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}},
@@ -147,9 +147,9 @@ func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
 
 func TestFilesPassThroughThePrivateTmp(t *testing.T) {
 	inputs, tools := publicDir(t), publicDir(t)
-	l, _, _ := startApart(t)
+	l, _, _ := startWithUsers(t)
 	s, _ := l.accept(t)
-	input, program := write(t, filepath.Join(inputs, "d.csv"), "1,2"), filepath.Join(tools, "interpreter")
+	input, program := writeInput(t, filepath.Join(inputs, "d.csv"), "1,2"), filepath.Join(tools, "interpreter")
 	if err := errors.Join(os.Symlink("/bin/sh", program), makeReadable(inputs)); err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func TestRunGetsANewSandboxWhenItsInitIsKilled(t *testing.T) {
 	if err := syscall.Kill(first.PID(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	awaitExit(first.PID())
+	AwaitChild(first.PID())
 	if second, err := run.get(backing); err != nil || !second.Alive() {
 		t.Errorf("no new sandbox: %v", err)
 	}
@@ -193,13 +193,13 @@ func TestSandboxCanBeTurnedOff(t *testing.T) {
 
 func TestDoctorReportsMissingSandboxes(t *testing.T) {
 	for want, test := range map[string]struct {
-		users *users
+		users *userPool
 		state string
 	}{
-		"every run":       {new(users), enroll.OK},
+		"every run":       {new(userPool), enroll.OK},
 		"--user-ids":      {nil, enroll.Warning},
-		"--sandbox=false": {&users{noSandbox: errSandboxOff}, enroll.Warning},
-		"not permitted":   {&users{noSandbox: syscall.EPERM}, enroll.Warning},
+		"--sandbox=false": {&userPool{noSandbox: errSandboxOff}, enroll.Warning},
+		"not permitted":   {&userPool{noSandbox: syscall.EPERM}, enroll.Warning},
 	} {
 		findings := (&runner{users: test.users}).checkRuns()
 		if len(findings) != 1 || findings[0].State != test.state || !strings.Contains(findings[0].Text, want) {
@@ -237,7 +237,7 @@ func TestSharedDirectoriesKeepTheirPermissions(t *testing.T) {
 	if err := errors.Join(os.Mkdir(shared, 0o700), os.Chmod(shared, os.ModeSticky|0o777), os.Mkdir(tasks, 0o700), os.Chmod(root, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	r := &runner{users: new(users), cfg: Config{Cache: shared, Serving: root, Directory: tasks}}
+	r := &runner{users: new(userPool), cfg: Config{Cache: shared, Serving: root, Directory: tasks}}
 	if problems := r.restrictPaths(); len(problems) != 1 || !strings.Contains(problems[0], shared) {
 		t.Errorf("the problems are %q", problems)
 	}

@@ -13,13 +13,13 @@ import (
 )
 
 // startWithStore runs an agent with real processes and a complete in-memory blob store.
-func startStoring(t *testing.T) *leader {
+func startWithStore(t *testing.T) *fakeLeader {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newLeader()
+	l := newFakeLeader()
 	a, err := New(Config{Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30}, Environment: []string{"PATH=" + os.Getenv("PATH")}, Directory: filepath.Join(t.TempDir(), "tasks")}, l, store, Processes{})
 	if err != nil {
 		t.Fatal(err)
@@ -36,10 +36,10 @@ func startStoring(t *testing.T) *leader {
 	return l
 }
 
-func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
-	l := startStoring(t)
+func TestCommandResumesFromLatestCheckpoint(t *testing.T) {
+	l := startWithStore(t)
 	s, _ := l.accept(t)
-	first := cmd("r/count/1/command/0/1", "sh", "-c", `
+	first := commandTask("r/count/1/command/0/1", "sh", "-c", `
 		mkdir "$WEIR_CHECKPOINTS/.new" && echo 1 > "$WEIR_CHECKPOINTS/.new/n" && mv "$WEIR_CHECKPOINTS/.new" "$WEIR_CHECKPOINTS/one"
 		while [ -e "$WEIR_CHECKPOINTS/one" ] && [ ! -e "$WEIR_CHECKPOINTS/two" ]; do
 			echo 2 > "$WEIR_CHECKPOINTS/.two" && mv "$WEIR_CHECKPOINTS/.two" "$WEIR_CHECKPOINTS/two"
@@ -53,7 +53,7 @@ func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetSaved().GetFile() != "three" {
 		t.Fatalf("exit = %v", exit)
 	}
-	next := cmd("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
+	next := commandTask("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
 	next.Saved = []*weirv1.Checkpoint{exit.Saved}
 	s.order(t, nil, next)
 	exit = s.exit(t, next.TaskId)
@@ -62,29 +62,29 @@ func TestCommandGoesOnFromItsNewestCheckpoint(t *testing.T) {
 	}
 }
 
-func TestCheckpointThatIsWrittenInPlaceIsTakenWhenItIsQuiet(t *testing.T) {
-	folder := t.TempDir()
+func TestInPlaceCheckpointIsUploadedOnceStable(t *testing.T) {
+	dir := t.TempDir()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var told []string
-	s := &saver{store: store, folder: folder, log: os.Stderr, tell: func(c *weirv1.Checkpoint) { told = append(told, c.File) }}
+	var stored []string
+	s := &checkpointUploader{store: store, dir: dir, log: os.Stderr, onCheckpoint: func(c *weirv1.Checkpoint) { stored = append(stored, c.File) }}
 	s.place.Step, s.place.Version = "r/s", 1
-	s.arrived = func(string) arrival { return unobserved }
-	write(t, filepath.Join(folder, "model.pt"), "half")
-	s.look(t.Context(), false)
-	write(t, filepath.Join(folder, "model.pt"), "half and the rest")
-	if err := os.Chtimes(filepath.Join(folder, "model.pt"), time.Time{}, time.Now().Add(time.Minute)); err != nil { // as if written later
+	s.arrivalOf = func(string) arrival { return unobserved }
+	writeInput(t, filepath.Join(dir, "model.pt"), "half")
+	s.scan(t.Context(), false)
+	writeInput(t, filepath.Join(dir, "model.pt"), "half and the rest")
+	if err := os.Chtimes(filepath.Join(dir, "model.pt"), time.Time{}, time.Now().Add(time.Minute)); err != nil { // as if written later
 		t.Fatal(err)
 	}
-	if s.look(t.Context(), false); len(told) > 0 {
-		t.Errorf("%v was stored while it was being written", told)
+	if s.scan(t.Context(), false); len(stored) > 0 {
+		t.Errorf("%v was stored while it was being written", stored)
 	}
-	if s.look(t.Context(), false); strings.Join(told, " ") != "model.pt" {
-		t.Errorf("stored checkpoints = %v", told)
+	if s.scan(t.Context(), false); strings.Join(stored, " ") != "model.pt" {
+		t.Errorf("stored checkpoints = %v", stored)
 	}
-	if s.look(t.Context(), false); len(told) != 1 {
-		t.Errorf("the checkpoint was stored twice: %v", told)
+	if s.scan(t.Context(), false); len(stored) != 1 {
+		t.Errorf("the checkpoint was stored twice: %v", stored)
 	}
 }

@@ -11,11 +11,11 @@ import (
 func TestSecretsDoNotConfigureWorkers(t *testing.T) {
 	for role, want := range map[weirv1.Role]bool{weirv1.Role_ROLE_COMMAND: true, weirv1.Role_ROLE_WORKER: false} {
 		launch := Launch{Spec: &weirv1.TaskSpec{Role: role, Secrets: []*weirv1.TaskSecret{{Variable: "AWS_ENDPOINT_URL", Value: []byte("value")}}}}
-		hidden, err := secretsOf(launch.Spec)
+		hidden, err := SecretsOf(launch.Spec)
 		if err != nil {
 			t.Fatal(err)
 		}
-		hidden.addTo(&launch)
+		hidden.AddTo(&launch)
 		if len(launch.Environment) != 1 || slices.Contains(launch.Environment, "AWS_ENDPOINT_URL=value") != want {
 			t.Errorf("%v: environment %q", role, launch.Environment)
 		}

@@ -12,13 +12,13 @@ import (
 
 // Secrets are the team secrets that a task's user code receives in its environment. The Redactor removes their values
 // from the task's output.
-type secrets struct {
+type Secrets struct {
 	*redact.Redactor
 	variables []string // "NAME=value"
 }
 
 // SecretsOf returns a task's secrets. The error lists those that the leader could not resolve.
-func secretsOf(spec *weirv1.TaskSpec) (s secrets, err error) {
+func SecretsOf(spec *weirv1.TaskSpec) (s Secrets, err error) {
 	var values [][]byte
 	for _, secret := range spec.GetSecrets() {
 		if secret.GetProblem() != "" {
@@ -33,7 +33,7 @@ func secretsOf(spec *weirv1.TaskSpec) (s secrets, err error) {
 }
 
 // With returns a copy of s that redacts the given values in addition to the secrets of spec.
-func (s secrets) and(spec *weirv1.TaskSpec, values [][]byte) secrets {
+func (s Secrets) With(spec *weirv1.TaskSpec, values [][]byte) Secrets {
 	for _, secret := range spec.GetSecrets() {
 		values = append(values, secret.GetValue())
 	}
@@ -43,7 +43,7 @@ func (s secrets) and(spec *weirv1.TaskSpec, values [][]byte) secrets {
 
 // AddTo adds the secrets to a task's environment. For Weir's processes the names are prefixed, so that the secrets
 // reach the programs that they start but cannot reconfigure the processes themselves.
-func (s secrets) addTo(launch *Launch) {
+func (s Secrets) AddTo(launch *Launch) {
 	for _, variable := range s.variables {
 		if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
 			variable = plugin.SecretPrefix + variable
@@ -54,20 +54,20 @@ func (s secrets) addTo(launch *Launch) {
 
 // Stream is the standard output or standard error of a task. It redacts secrets, and is safe for concurrent use, so the
 // agent can add notes to it.
-type outlet struct {
+type Stream struct {
 	mu sync.Mutex // guards the fields below
 	to io.WriteCloser
 	// lineWriter receives the redacted output.
-	*lines
+	*lineWriter
 }
 
 // Stream returns a writer for the named stream, "stdout" or "stderr".
-func (s secrets) newOutlet(journal *journal, name string) *outlet {
-	end := journal.stream(name)
-	return &outlet{to: s.Writer(end), lines: end}
+func (s Secrets) newOutlet(shipper *Shipper, name string) *Stream {
+	end := shipper.newLineWriter(name)
+	return &Stream{to: s.Writer(end), lineWriter: end}
 }
 
-func (s *outlet) Write(p []byte) (int, error) {
+func (s *Stream) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.to.Write(p)
@@ -75,9 +75,9 @@ func (s *outlet) Write(p []byte) (int, error) {
 
 // Flush writes the output that the redactor has held back, and an unterminated last line. It is called once, after the
 // last write.
-func (s *outlet) end() {
+func (s *Stream) Flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_ = s.to.Close() // a lineWriter never fails
-	s.lines.end()
+	s.lineWriter.finish()
 }

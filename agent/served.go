@@ -13,16 +13,16 @@ import (
 )
 
 // ErrDetach is the cancellation cause that makes Await leave a Detached process running.
-var errStays = errors.New("the task keeps running after its agent exits")
+var ErrDetach = errors.New("the task keeps running after its agent exits")
 
 // isDetached reports whether a task outlives the agent. Serving processes do if there is a serving directory.
-func (r *runner) outlives(spec *weirv1.TaskSpec) bool {
+func (r *runner) isDetached(spec *weirv1.TaskSpec) bool {
 	return r.serving != nil && spec.GetRole() == weirv1.Role_ROLE_SERVE
 }
 
 // adoptServing adopts the serving processes that an earlier agent left running, and returns those of another release
 // (Q2).
-func (a *Agent) resume() (outdated []*task) {
+func (a *Agent) adoptServing() (outdated []*task) {
 	known, err := a.serving.records()
 	if err != nil {
 		a.logger.Warn("cannot reattach to a serving process; replacing it", "error", err)
@@ -31,39 +31,39 @@ func (a *Agent) resume() (outdated []*task) {
 	defer a.mu.Unlock()
 	for _, r := range known {
 		id := r.spec.GetTaskId()
-		ctx, end := context.WithCancelCause(context.Background())
-		t := &task{spec: r.spec, end: end, gone: make(chan struct{}), version: r.Version}
-		t.status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(r.Trace.PID)}
+		ctx, cancel := context.WithCancelCause(context.Background())
+		t := &task{spec: r.spec, cancel: cancel, done: make(chan struct{}), version: r.Version}
+		t.status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(r.Identity.PID)}
 		a.tasks[id] = t
 		if r.Version != a.cfg.Version {
 			outdated = append(outdated, t)
 		}
-		had, err := a.serving.residence(id).hadDevices()
+		owned, err := a.serving.processDir(id).loadDevices()
 		if err != nil {
 			a.logger.Warn("cannot reserve a serving process's devices; other tasks may get them", "task", id, "error", err)
 		}
-		release := a.devices.claim(id, had)
-		a.tasksEnded.Go(func() {
-			defer close(t.gone)
-			defer end(nil)
+		release := a.devices.Claim(id, owned)
+		a.supervisors.Go(func() {
+			defer close(t.done)
+			defer cancel(nil)
 			defer release()
-			a.logger.Info("reattached to task", "task", id, "pid", r.Trace.PID)
-			a.users.recall(a.serving.residence(id))
-			a.serve(ctx, t, func(residence) (Lasting, error) { return a.keeper.Find(Launch{Spec: r.spec}, r.Trace), nil })
+			a.logger.Info("reattached to task", "task", id, "pid", r.Identity.PID)
+			a.users.adoptServing(a.serving.processDir(id))
+			a.superviseServing(ctx, t, func(processDir) (Detached, error) { return a.detacher.Adopt(Launch{Spec: r.spec}, r.Identity), nil })
 		})
 	}
 	return outdated
 }
 
 // runServing starts a detached serving process and supervises it.
-func (a *Agent) host(ctx context.Context, t *task) {
-	allotted, release, err := a.devices.take(ctx, t.spec)
+func (a *Agent) runServing(ctx context.Context, t *task) {
+	allocation, release, err := a.devices.Acquire(ctx, t.spec)
 	if err != nil {
-		a.tell(t, skipped(t.spec, err))
+		a.setStatus(t, Skipped(t.spec, err))
 		return
 	}
 	defer release()
-	a.serve(ctx, t, func(home residence) (Lasting, error) {
+	a.superviseServing(ctx, t, func(state processDir) (Detached, error) {
 		if err := a.requireHealthy(t.spec); err != nil {
 			return nil, err
 		}
@@ -71,89 +71,89 @@ func (a *Agent) host(ctx context.Context, t *task) {
 		if err != nil {
 			return nil, err
 		}
-		home.leave() // leftovers of a forgotten process
-		if err := os.MkdirAll(home.path, 0o700); err != nil {
+		state.remove() // leftovers of a forgotten process
+		if err := os.MkdirAll(state.path, 0o700); err != nil {
 			return nil, err
 		}
-		if err := home.keepDevices(allotted.devices); err != nil {
+		if err := state.saveDevices(allocation.Devices); err != nil {
 			return nil, err
 		}
-		launch.Output = home.output()
-		environment, err := a.users.lodge(home)
+		launch.Output = state.output()
+		environment, err := a.users.acquireServing(state)
 		if err != nil {
 			return nil, err
 		}
-		launch.Environment = append(append(allotted.in(launch.Environment, t.spec), "WEIR_METRICS="+home.metrics()), environment...)
-		started, err := a.keeper.Start(launch)
+		launch.Environment = append(append(allocation.Environment(launch.Environment, t.spec), "WEIR_METRICS="+state.metrics()), environment...)
+		started, err := a.detacher.Start(launch)
 		if err != nil {
 			return nil, err
 		}
-		process := started.(Lasting) // because the launch has an Output
-		if err := home.write(t.spec, process.Trace(), a.cfg.Version); err != nil {
+		proc := started.(Detached) // because the launch has an Output
+		if err := state.write(t.spec, proc.Identity(), a.cfg.Version); err != nil {
 			a.logger.Warn("cannot save the task's state; a restarted agent will not reattach to it", "task", t.spec.GetTaskId(), "error", err)
 		}
-		return process, nil
+		return proc, nil
 	})
 }
 
 // superviseServing supervises the process that open starts or adopts, until the process exits or the agent detaches
 // from it.
-func (a *Agent) serve(ctx context.Context, t *task, begin func(residence) (Lasting, error)) {
+func (a *Agent) superviseServing(ctx context.Context, t *task, open func(processDir) (Detached, error)) {
 	id := t.spec.GetTaskId()
 	logger := a.logger.With("task", id)
-	home := a.serving.residence(id)
-	process, err := begin(home)
+	state := a.serving.processDir(id)
+	proc, err := open(state)
 	if err != nil {
-		a.users.vacate(home)
-		home.leave()
-		a.tell(t, a.refused(t.spec, err))
+		a.users.releaseServing(state)
+		state.remove()
+		a.setStatus(t, a.startFailure(t.spec, err))
 		return
 	}
-	logger.Info("task is running", "pid", process.PID())
-	a.tell(t, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(process.PID())})
+	logger.Info("task is running", "pid", proc.PID())
+	a.setStatus(t, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(proc.PID())})
 	a.mu.Lock()
-	t.process = process
-	a.fit(t)
+	t.process = proc
+	a.applySize(t)
 	a.mu.Unlock()
-	a.records.Begin(home.metrics(), roleName(t.spec.GetRole()))
+	a.telemetry.Begin(state.metrics(), roleName(t.spec.GetRole()))
 
-	written := openOutput(home)
-	from := written.mark
-	journal := resumeJournal(a.store, "logs/"+id, logger, from.Chunk, written.keep)
-	written.journal = journal
-	said := journal.stream("stderr")
+	written := newTailer(state)
+	from := written.position
+	shipper := resumeJournal(a.store, "logs/"+id, logger, from.Chunk, written.commit)
+	written.shipper = shipper
+	said := shipper.newLineWriter("stderr")
 	ended := make(chan struct{})
 	var reading sync.WaitGroup
 	reading.Go(func() { written.follow(said, from.Offset, ended) })
-	exit := await(ctx, process, graceOf(t.spec))
+	exit := Await(ctx, proc, Grace(t.spec))
 	a.mu.Lock()
 	t.process = nil
 	a.mu.Unlock()
 	close(ended)
 	reading.Wait()
 	if exit == nil { // it keeps running, and may be in the middle of a line
-		journal.close()
+		shipper.Close()
 		return
 	}
-	said.end()
-	journal.close() // the log must be complete before the exit is reported
-	a.records.End(home.metrics())
-	a.users.vacate(home)
-	home.leave()
-	a.conclude(ctx, t, process.PID(), exit)
+	said.finish()
+	shipper.Close() // the log must be complete before the exit is reported
+	a.telemetry.End(state.metrics())
+	a.users.releaseServing(state)
+	state.remove()
+	a.reportServingExit(ctx, t, proc.PID(), exit)
 }
 
 // resize records a serving process's new resources and applies them. The caller holds a.mu.
 func (a *Agent) resize(size *weirv1.TaskSize) {
-	if t := a.tasks[size.GetTaskId()]; t != nil && a.outlives(t.spec) {
+	if t := a.tasks[size.GetTaskId()]; t != nil && a.isDetached(t.spec) {
 		t.size = size.GetResources()
-		a.fit(t)
+		a.applySize(t)
 	}
 }
 
 // applySize applies a task's new resources, if any, to its running process, and saves them for the next agent. The
 // caller holds a.mu.
-func (a *Agent) fit(t *task) {
+func (a *Agent) applySize(t *task) {
 	if t.process == nil || t.size == nil || t.ended {
 		return
 	}
@@ -161,7 +161,7 @@ func (a *Agent) fit(t *task) {
 	spec.Resources = t.size
 	err := t.process.Resize(spec)
 	if err == nil {
-		err = a.serving.residence(spec.TaskId).write(spec, t.process.Trace(), cmp.Or(t.version, a.cfg.Version))
+		err = a.serving.processDir(spec.TaskId).write(spec, t.process.Identity(), cmp.Or(t.version, a.cfg.Version))
 	}
 	if err != nil {
 		a.logger.Warn("cannot resize a serving process", "task", spec.TaskId, "error", err)
@@ -169,25 +169,25 @@ func (a *Agent) fit(t *task) {
 }
 
 // reportServingExit reports the exit of a serving process.
-func (a *Agent) conclude(ctx context.Context, t *task, pid int, exit *weirv1.Exit) {
+func (a *Agent) reportServingExit(ctx context.Context, t *task, pid int, exit *weirv1.Exit) {
 	status := &weirv1.TaskStatus{TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(pid), Exit: exit}
 	switch cause := context.Cause(ctx); {
-	case cause == errNotWished:
+	case cause == ErrUnwanted:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
 		exit.Message, exit.WithNode = cause.Error(), true
 	}
 	a.logExit(status)
-	a.tell(t, status)
+	a.setStatus(t, status)
 }
 
 // survivors returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
-func (a *Agent) staying() (ids []string) {
+func (a *Agent) survivors() (ids []string) {
 	if a.cfg.EndsAll {
 		return nil
 	}
 	for id, t := range a.tasks {
-		if a.outlives(t.spec) && t.status != nil && !t.ended {
+		if a.isDetached(t.spec) && t.status != nil && !t.ended {
 			ids = append(ids, id)
 		}
 	}

@@ -21,8 +21,8 @@ import (
 
 // runFakeGateway implements the parts of a gateway that an agent uses, until it receives SIGTERM. Its load report
 // carries its PID.
-func playGateway(folder, address string) error {
-	socket, release, err := discovery.Socket(folder, discovery.SocketFile)
+func runFakeGateway(dir, address string) error {
+	socket, release, err := discovery.Socket(dir, discovery.SocketFile)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func playGateway(folder, address string) error {
 	if err != nil {
 		return err
 	}
-	if err := discovery.Tell(folder, discovery.Place{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
+	if err := discovery.Tell(dir, discovery.Place{Address: address, PID: os.Getpid(), Version: "v1"}); err != nil {
 		return err
 	}
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -44,16 +44,16 @@ func playGateway(folder, address string) error {
 }
 
 // isAlive reports whether a process is running.
-func lives(pid uint32) bool { return traceOf(int(pid)).lives() }
+func isAlive(pid uint32) bool { return Identify(int(pid)).Alive() }
 
 func serveTask(index int) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{TaskId: fmt.Sprintf("deployment/digits/1/serve/%d/1", index), Role: weirv1.Role_ROLE_SERVE, Token: "t"}
 }
 
 func TestServingProcessOutlivesItsAgent(t *testing.T) {
-	folder := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart = folder, true }
-	l, store, stop := start(t, served)
+	dir := t.TempDir()
+	served := func(c *Config) { c.Serving, c.GatewayApart = dir, true }
+	l, store, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	training := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}
@@ -66,10 +66,10 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	pid := pids[spec.TaskId]
 	store.await(t, spec.TaskId, "stderr: ready")
 	stop()
-	if !lives(pid) {
+	if !isAlive(pid) {
 		t.Fatal("the serving process exited with its agent")
 	}
-	if lives(pids[training.TaskId]) {
+	if isAlive(pids[training.TaskId]) {
 		t.Error("a parameter server outlived its agent")
 	}
 	goodbye := s.goodbye(t)
@@ -77,7 +77,7 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 		t.Errorf("goodbye = %v", goodbye)
 	}
 
-	l, second, _ := start(t, served)
+	l, second, _ := startAgent(t, served)
 	s, hello := l.accept(t)
 	if tasks := hello.GetTasks(); len(tasks) != 1 || tasks[0].GetTaskId() != spec.TaskId || tasks[0].GetPid() != pid {
 		t.Fatalf("hello of the next agent = %v, want process %d", hello, pid)
@@ -86,57 +86,57 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetPid() != pid {
 		t.Errorf("exit = %v", exit)
 	}
-	if lives(pid) {
+	if isAlive(pid) {
 		t.Error("a process that is no longer desired is still running")
 	}
-	if log := second.texts(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
+	if log := second.logLines(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
 		t.Errorf("log after adoption = %q", log)
 	}
-	if left, _ := filepath.Glob(filepath.Join(folder, "tasks", "*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(dir, "tasks", "*")); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 }
 
-func TestEndOfAServingProcessWithoutAgentIsTold(t *testing.T) {
-	folder := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart = folder, true }
-	l, store, stop := start(t, served)
+func TestNextAgentReportsExitOfServingProcess(t *testing.T) {
+	dir := t.TempDir()
+	served := func(c *Config) { c.Serving, c.GatewayApart = dir, true }
+	l, store, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	s.order(t, nil, spec)
-	pid := s.runs(t, spec.TaskId)
+	pid := s.awaitRunning(t, spec.TaskId)
 	store.await(t, spec.TaskId, "stderr: ready")
 	stop()
 	if err := syscall.Kill(int(pid), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(deadline); lives(pid); {
+	for end := time.Now().Add(deadline); isAlive(pid); {
 		if time.Now().After(end) {
 			t.Fatal("the process did not exit")
 		}
 	}
 
-	l, second, _ := start(t, served)
+	l, second, _ := startAgent(t, served)
 	s, _ = l.accept(t)
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST {
 		t.Errorf("exit = %v", exit)
 	}
-	if log := second.texts(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
+	if log := second.logLines(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
 		t.Errorf("final output = %q", log)
 	}
 }
 
 func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
-	folder := t.TempDir()
-	served := func(c *Config) { c.Serving, c.GatewayApart, c.Version = folder, true, "v1" }
-	l, _, stop := start(t, served)
+	dir := t.TempDir()
+	served := func(c *Config) { c.Serving, c.GatewayApart, c.Version = dir, true, "v1" }
+	l, _, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	s.order(t, nil, spec)
-	s.runs(t, spec.TaskId)
+	s.awaitRunning(t, spec.TaskId)
 	stop()
 
-	l, _, _ = start(t, func(c *Config) { served(c); c.Version, c.EndsAll = "v2", true })
+	l, _, _ = startAgent(t, func(c *Config) { served(c); c.Version, c.EndsAll = "v2", true })
 	s, _ = l.accept(t)
 	s.order(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {
@@ -144,8 +144,8 @@ func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 	}
 }
 
-func TestNoOtherProcessIsTakenForAServingOne(t *testing.T) {
-	folder := t.TempDir()
+func TestReusedPIDIsNotAdopted(t *testing.T) {
+	dir := t.TempDir()
 	sleeper := exec.Command("sleep", "1000")
 	if err := sleeper.Start(); err != nil {
 		t.Fatal(err)
@@ -153,57 +153,57 @@ func TestNoOtherProcessIsTakenForAServingOne(t *testing.T) {
 	defer func() { _ = sleeper.Process.Kill(); _ = sleeper.Wait() }() // only cleanup
 	other := sleeper.Process.Pid
 	spec := serveTask(0)
-	home := (&serving{path: folder}).residence(spec.TaskId)
-	if err := os.MkdirAll(home.path, 0o700); err != nil {
+	state := (&servingDir{path: dir}).processDir(spec.TaskId)
+	if err := os.MkdirAll(state.path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := home.write(spec, Trace{PID: other, Began: "before"}, ""); err != nil {
+	if err := state.write(spec, Identity{PID: other, StartTime: "before"}, ""); err != nil {
 		t.Fatal(err)
 	}
-	l, _, _ := start(t, func(c *Config) { c.Serving, c.GatewayApart = folder, true })
+	l, _, _ := startAgent(t, func(c *Config) { c.Serving, c.GatewayApart = dir, true })
 	s, _ := l.accept(t)
 	s.order(t, nil)
 	s.exit(t, spec.TaskId)
-	if !lives(uint32(other)) {
+	if !isAlive(uint32(other)) {
 		t.Error("an unrelated process was killed")
 	}
 }
 
 // writeRoutes creates the routing table that a node gets when it joins.
-func joined(t *testing.T, folder string) {
+func writeRoutes(t *testing.T, dir string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(folder, discovery.RoutesFile), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, discovery.RoutesFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // A leftover gateway would occupy the port that the machine's next agent needs.
 func TestNodesThatNeverJoinedLeaveNoGateway(t *testing.T) {
-	l, _, stop := start(t, func(c *Config) { c.Serving, c.Version = t.TempDir(), "v1" })
+	l, _, stop := startAgent(t, func(c *Config) { c.Serving, c.Version = t.TempDir(), "v1" })
 	s, _ := l.accept(t)
 	pid := s.load(t).GetDeployments()[0].GetWaiting()
-	if stop(); lives(pid) {
+	if stop(); isAlive(pid) {
 		t.Errorf("gateway %d is left over", pid)
 	}
 }
 
 func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
-	folder := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // longer than the limit for a Unix socket's address
-	served := func(c *Config) { c.Serving, c.Version = folder, "v1" }
-	l, _, stop := start(t, served)
+	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // longer than the limit for a Unix socket's address
+	served := func(c *Config) { c.Serving, c.Version = dir, "v1" }
+	l, _, stop := startAgent(t, served)
 	s, hello := l.accept(t)
 	address := hello.GetGateway()
 	if host, _, err := net.SplitHostPort(address); err != nil || host != "127.0.0.1" {
 		t.Fatalf("hello = %v, want the address of the gateway", hello)
 	}
 	first := s.load(t).GetDeployments()[0].GetWaiting() // its pid
-	joined(t, folder)
+	writeRoutes(t, dir)
 	stop()
-	if !lives(first) {
+	if !isAlive(first) {
 		t.Fatal("the gateway exited with the agent")
 	}
 
-	l, _, stop = start(t, func(c *Config) { served(c); c.EndsAll = true })
+	l, _, stop = startAgent(t, func(c *Config) { served(c); c.EndsAll = true })
 	s, hello = l.accept(t)
 	if again := s.load(t).GetDeployments()[0].GetWaiting(); again != first || hello.GetGateway() != address {
 		t.Errorf("after the agent restart, process %d serves at %s; want %d at %s", again, hello.GetGateway(), first, address)
@@ -216,18 +216,18 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 		second = s.load(t).GetDeployments()[0].GetWaiting()
 	}
 	stop()
-	if lives(second) {
+	if isAlive(second) {
 		t.Errorf("gateway %d outlived an agent with StopServingOnExit", second)
 	}
 }
 
 // The agent reports its serving address to the leader, so an adopted gateway must not keep listening on another.
-func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
-	folder := t.TempDir()
-	l, _, stop := start(t, func(c *Config) { c.Serving, c.Version = folder, "v1" })
+func TestGatewayMovesToConfiguredAddress(t *testing.T) {
+	dir := t.TempDir()
+	l, _, stop := startAgent(t, func(c *Config) { c.Serving, c.Version = dir, "v1" })
 	s, hello := l.accept(t)
 	before, first := hello.GetGateway(), s.load(t).GetDeployments()[0].GetWaiting()
-	joined(t, folder)
+	writeRoutes(t, dir)
 	stop()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -235,8 +235,8 @@ func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	}
 	port := listener.Addr().(*net.TCPAddr).Port
 	listener.Close()
-	l, _, stop = start(t, func(c *Config) {
-		c.Serving, c.Version, c.EndsAll, c.ServePorts = folder, "v1", true, PortRange{First: port, Last: port + 1}
+	l, _, stop = startAgent(t, func(c *Config) {
+		c.Serving, c.Version, c.EndsAll, c.ServePorts = dir, "v1", true, PortRange{First: port, Last: port + 1}
 	})
 	defer stop()
 	s, hello = l.accept(t)
@@ -247,9 +247,9 @@ func TestGatewayMovesToTheAddressThatItsAgentIsGiven(t *testing.T) {
 	for next == first {
 		next = s.load(t).GetDeployments()[0].GetWaiting()
 	}
-	told, err := discovery.Find(folder)
-	if err != nil || told.Address != hello.GetGateway() {
-		t.Errorf("the gateway listens at %+v (%v), but the hello has %s", told, err, hello.GetGateway())
+	stored, err := discovery.Find(dir)
+	if err != nil || stored.Address != hello.GetGateway() {
+		t.Errorf("the gateway listens at %+v (%v), but the hello has %s", stored, err, hello.GetGateway())
 	}
-	traceOf(int(first)).await(t.Context().Done())
+	Identify(int(first)).AwaitExit(t.Context().Done())
 }

@@ -22,16 +22,16 @@ import (
 //	routes       the routing table, which the gateway watches
 //	gateway.*    the gateway's address, state and log
 //	tasks/TASK/  a serving process: record.json, output, upload position and metrics
-type serving struct {
+type servingDir struct {
 	path string
 	lock *os.File
 }
 
 // servingLockTimeout is how long a new agent waits for its predecessor to exit.
-const servingPatience = 10 * time.Second
+const servingLockTimeout = 10 * time.Second
 
 // openServingDir creates the directory and locks it until close is called.
-func openServing(path string) (*serving, error) {
+func openServingDir(path string) (*servingDir, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return nil, err
@@ -44,10 +44,10 @@ func openServing(path string) (*serving, error) {
 		return nil, err
 	}
 	const pause = 20 * time.Millisecond
-	for deadline := time.Now().Add(servingPatience); ; time.Sleep(pause) {
+	for deadline := time.Now().Add(servingLockTimeout); ; time.Sleep(pause) {
 		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
-			return &serving{path: path, lock: file}, nil
+			return &servingDir{path: path, lock: file}, nil
 		}
 		if err != unix.EINTR && (err != unix.EWOULDBLOCK || !time.Now().Before(deadline)) {
 			_ = file.Close() // only releases the lock
@@ -56,26 +56,26 @@ func openServing(path string) (*serving, error) {
 	}
 }
 
-func (s *serving) close() {
+func (s *servingDir) close() {
 	if s != nil {
 		_ = s.lock.Close() // only releases the lock
 	}
 }
 
 // processDir is the state directory of one serving process.
-type residence struct{ path string }
+type processDir struct{ path string }
 
-func (s *serving) residence(taskID string) residence {
-	return residence{filepath.Join(s.path, "tasks", strings.ReplaceAll(taskID, "/", ":"))}
+func (s *servingDir) processDir(taskID string) processDir {
+	return processDir{filepath.Join(s.path, "tasks", strings.ReplaceAll(taskID, "/", ":"))}
 }
 
-func (r residence) output() string  { return filepath.Join(r.path, "output") }
-func (r residence) devices() string { return filepath.Join(r.path, "devices.json") }
-func (r residence) metrics() string { return filepath.Join(r.path, "task.prom") }
+func (r processDir) output() string  { return filepath.Join(r.path, "output") }
+func (r processDir) devices() string { return filepath.Join(r.path, "devices.json") }
+func (r processDir) metrics() string { return filepath.Join(r.path, "task.prom") }
 
 // processRecord is what the next agent needs to adopt a serving process.
-type record struct {
-	Trace Trace `json:"trace"`
+type processRecord struct {
+	Identity Identity `json:"trace"`
 	// Version is the Weir release that the process runs.
 	Version string `json:"version"`
 	// Spec is the weirv1.TaskSpec in protobuf JSON.
@@ -84,12 +84,12 @@ type record struct {
 	spec *weirv1.TaskSpec
 }
 
-func (r residence) write(spec *weirv1.TaskSpec, trace Trace, version string) error {
+func (r processDir) write(spec *weirv1.TaskSpec, identity Identity, version string) error {
 	text, err := protojson.Marshal(spec)
 	if err != nil {
 		return err
 	}
-	content, err := json.Marshal(record{Trace: trace, Version: version, Spec: text})
+	content, err := json.Marshal(processRecord{Identity: identity, Version: version, Spec: text})
 	if err != nil {
 		return err
 	}
@@ -100,12 +100,12 @@ func (r residence) write(spec *weirv1.TaskSpec, trace Trace, version string) err
 	return os.Rename(path+".new", path)
 }
 
-func (r residence) read() (*record, error) {
+func (r processDir) read() (*processRecord, error) {
 	content, err := os.ReadFile(filepath.Join(r.path, "record.json"))
 	if err != nil {
 		return nil, err
 	}
-	known := &record{spec: new(weirv1.TaskSpec)}
+	known := &processRecord{spec: new(weirv1.TaskSpec)}
 	if err := json.Unmarshal(content, known); err != nil {
 		return nil, err
 	}
@@ -113,20 +113,20 @@ func (r residence) read() (*record, error) {
 }
 
 // remove deletes the directory. The process must have exited.
-func (r residence) leave() { _ = os.RemoveAll(r.path) } // leftovers are small
+func (r processDir) remove() { _ = os.RemoveAll(r.path) } // leftovers are small
 
 // records returns the records of the processes that earlier agents left running. It deletes unreadable ones; the
 // coordinators stop such a process (Q3).
-func (s *serving) records() (known []*record, err error) {
+func (s *servingDir) records() (known []*processRecord, err error) {
 	entries, err := os.ReadDir(filepath.Join(s.path, "tasks"))
 	for _, entry := range entries {
-		home := residence{filepath.Join(s.path, "tasks", entry.Name())}
-		found, readErr := home.read()
+		state := processDir{filepath.Join(s.path, "tasks", entry.Name())}
+		found, readErr := state.read()
 		if readErr != nil {
 			if !errors.Is(readErr, fs.ErrNotExist) {
 				err = errors.Join(err, readErr)
 			}
-			home.leave()
+			state.remove()
 			continue
 		}
 		known = append(known, found)

@@ -32,7 +32,7 @@ printf 'weir-software\tpython\tfake\troot=%%d,agent=%%d\t/x\nweir-software\tend\
 		return s.exit(t, spec.TaskId)
 	}
 
-	miss := finish(cmd("a/miss/1/command/0/1", interpreter, "x.py"), "other")
+	miss := finish(commandTask("a/miss/1/command/0/1", interpreter, "x.py"), "other")
 	if miss.Software.GetPython() != "fake root=0,agent=0" || miss.CacheHit || miss.Pid == 0 {
 		t.Fatalf("a command: %v", miss)
 	}
@@ -43,7 +43,7 @@ printf 'weir-software\tpython\tfake\troot=%%d,agent=%%d\t/x\nweir-software\tend\
 	if hit := finish(worker, miss.Software.Digest); !hit.CacheHit || hit.Pid != 0 {
 		t.Errorf("a worker with the same software: %v", hit)
 	}
-	broken := cmd("a/broken/1/command/0/1", interpreter, "x.py")
+	broken := commandTask("a/broken/1/command/0/1", interpreter, "x.py")
 	broken.Environment = map[string]string{"BROKEN": "1"}
 	if got := finish(broken, miss.Software.Digest); got.CacheHit || got.State != weirv1.TaskState_TASK_STATE_ENDED || !strings.HasSuffix(got.Software.GetProblem(), "no encodings") {
 		t.Errorf("an interpreter that cannot list its packages: %v", got)

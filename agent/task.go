@@ -11,12 +11,12 @@ import (
 )
 
 // Grace returns the time between SIGTERM and SIGKILL for a task.
-func graceOf(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
+func Grace(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
 
 // Causes with which the agent cancels a task.
 var (
-	errNotWished = errors.New("its step no longer needs it")
-	errAgentEnds = errors.New("the node's agent was stopped")
+	ErrUnwanted     = errors.New("its step no longer needs it")
+	errAgentStopped = errors.New("the node's agent was stopped")
 )
 
 // task is the agent's state for one process, from the leader's request to start it until the leader has recorded its
@@ -24,14 +24,14 @@ var (
 type task struct {
 	spec *weirv1.TaskSpec
 	// cancel stops the task with a cause. Only the first call has an effect.
-	end context.CancelCauseFunc
+	cancel context.CancelCauseFunc
 	// done is closed when the agent has finished supervising the task.
-	gone chan struct{}
+	done chan struct{}
 	// version is the Weir release of an adopted process.
 	version string
 
 	// Guarded by Agent.mu.
-	process   Lasting            // set while a detached process runs
+	process   Detached           // set while a detached process runs
 	size      *weirv1.Resources  // overrides the resources in spec
 	status    *weirv1.TaskStatus // nil until the process has started
 	saved     *weirv1.Checkpoint // a command's latest checkpoint
@@ -41,7 +41,7 @@ type task struct {
 
 // Slot returns a task id without its incarnation. A task shares its slot with the tasks that it replaces and that
 // replace it.
-func place(taskID string) string {
+func Slot(taskID string) string {
 	if i := strings.LastIndexByte(taskID, '/'); i > 0 {
 		return taskID[:i]
 	}
@@ -49,35 +49,35 @@ func place(taskID string) string {
 }
 
 // startTask starts a task asynchronously. The caller holds a.mu.
-func (a *Agent) begin(spec *weirv1.TaskSpec) {
-	ctx, end := context.WithCancelCause(context.Background())
-	t := &task{spec: spec, end: end, gone: make(chan struct{})}
+func (a *Agent) startTask(spec *weirv1.TaskSpec) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	t := &task{spec: spec, cancel: cancel, done: make(chan struct{})}
 	var predecessors []*task
 	for id, other := range a.tasks {
-		if spec.GetRole() == weirv1.Role_ROLE_SERVE && place(id) == place(spec.GetTaskId()) {
+		if spec.GetRole() == weirv1.Role_ROLE_SERVE && Slot(id) == Slot(spec.GetTaskId()) {
 			predecessors = append(predecessors, other)
 		}
 	}
 	a.tasks[spec.GetTaskId()] = t
 	if a.dispatcher != nil {
-		a.dispatcher.take(ctx, spec)
+		a.dispatcher.Add(ctx, spec)
 		return
 	}
-	a.tasksEnded.Go(func() {
-		defer close(t.gone)
-		defer end(nil)
+	a.supervisors.Go(func() {
+		defer close(t.done)
+		defer cancel(nil)
 		// A serving process reuses the port of the one that it replaces, which must exit first.
 		for _, p := range predecessors {
-			<-p.gone
+			<-p.done
 		}
 		if cause := context.Cause(ctx); cause != nil {
-			a.tell(t, skipped(t.spec, cause))
+			a.setStatus(t, Skipped(t.spec, cause))
 			return
 		}
-		if a.outlives(spec) {
-			a.host(ctx, t)
+		if a.isDetached(spec) {
+			a.runServing(ctx, t)
 			return
 		}
-		a.run(ctx, spec, func(status *weirv1.TaskStatus) { a.tell(t, status) }, func(c *weirv1.Checkpoint) { a.keep(t, c) })
+		a.run(ctx, spec, func(status *weirv1.TaskStatus) { a.setStatus(t, status) }, func(c *weirv1.Checkpoint) { a.setCheckpoint(t, c) })
 	})
 }

@@ -20,17 +20,17 @@ import (
 )
 
 // stubbornLauncher starts fake processes that exit only on SIGKILL, and records the signals that they get.
-type stubborn struct {
+type stubbornLauncher struct {
 	mu      sync.Mutex // guards signals
 	signals []syscall.Signal
 }
 
 type stubbornProcess struct {
-	launcher *stubborn
+	launcher *stubbornLauncher
 	killed   chan struct{}
 }
 
-func (s *stubborn) Start(Launch) (Process, error) {
+func (s *stubbornLauncher) Start(Launch) (Process, error) {
 	return stubbornProcess{s, make(chan struct{})}, nil
 }
 
@@ -51,11 +51,11 @@ func (p stubbornProcess) Signal(signal syscall.Signal) {
 }
 
 // withVirtualTime runs an agent in a synctest bubble.
-func inBubble(t *testing.T, launcher Launcher, test func(t *testing.T, l *leader)) {
+func withVirtualTime(t *testing.T, launcher Launcher, test func(t *testing.T, l *fakeLeader)) {
 	directory := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		l := newLeader()
-		a, err := New(Config{Node: "n", Host: "n", Resources: &weirv1.Resources{CpuMillis: 1, MemoryBytes: 1}, Directory: directory}, l, newMemory(), launcher)
+		l := newFakeLeader()
+		a, err := New(Config{Node: "n", Host: "n", Resources: &weirv1.Resources{CpuMillis: 1, MemoryBytes: 1}, Directory: directory}, l, newFakeStore(), launcher)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,9 +72,9 @@ func inBubble(t *testing.T, launcher Launcher, test func(t *testing.T, l *leader
 	})
 }
 
-func TestTaskHasFiveSecondsToEnd(t *testing.T) {
-	launcher := &stubborn{}
-	inBubble(t, launcher, func(t *testing.T, l *leader) {
+func TestTaskIsKilledAfterGracePeriod(t *testing.T) {
+	launcher := &stubbornLauncher{}
+	withVirtualTime(t, launcher, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
 		s.order(t, nil, &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS})
 		s.status(t)
@@ -90,8 +90,8 @@ func TestTaskHasFiveSecondsToEnd(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsComeEverySecond(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, l *leader) {
+func TestHeartbeatIsSentEverySecond(t *testing.T) {
+	withVirtualTime(t, nil, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
 		connected := time.Now()
 		for range 10 {
@@ -106,7 +106,7 @@ func TestHeartbeatsComeEverySecond(t *testing.T) {
 }
 
 func TestReplicaWaitsForItsPort(t *testing.T) {
-	inBubble(t, &stubborn{}, func(t *testing.T, l *leader) {
+	withVirtualTime(t, &stubbornLauncher{}, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
 		const first, second = "deployment/d/1/serve/0/1", "deployment/d/1/serve/0/2"
 		s.order(t, nil, &weirv1.TaskSpec{TaskId: first, Role: weirv1.Role_ROLE_SERVE})
@@ -121,17 +121,17 @@ func TestReplicaWaitsForItsPort(t *testing.T) {
 	})
 }
 
-func TestRefusedAgentSaysWhatToDo(t *testing.T) {
+func TestRejectionIsLoggedPeriodicallyWithAdvice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		logger := slog.New(slog.NewTextHandler(&log, nil))
-		var c complaint
+		var c connectLogger
 		for range 90 { // seconds
-			c.say(logger, fmt.Errorf("receive orders: %w", status.Error(codes.Unauthenticated, "the token is not valid in this cluster")))
+			c.log(logger, fmt.Errorf("receive orders: %w", status.Error(codes.Unauthenticated, "the token is not valid in this cluster")))
 			time.Sleep(time.Second)
 		}
-		if said := strings.Count(log.String(), "level=ERROR"); said != 2 || !strings.Contains(log.String(), "WEIR_TOKEN") {
-			t.Errorf("logged %d errors in 90 s, want 2:\n%s", said, &log)
+		if count := strings.Count(log.String(), "level=ERROR"); count != 2 || !strings.Contains(log.String(), "WEIR_TOKEN") {
+			t.Errorf("logged %d errors in 90 s, want 2:\n%s", count, &log)
 		}
 	})
 }

@@ -22,10 +22,10 @@ import (
 // userPool allocates a user id to each run on this machine (SB1). All of a run's processes share that user. When its
 // last task has exited, the user's remaining processes and files are removed, and the id can be reused. A nil pool
 // allocates no users.
-type users struct {
+type userPool struct {
 	ids uid.Range
 	// dir contains the home directories. All users can traverse it.
-	folder string
+	dir string
 	// locks is the directory through which the agents of one machine share the ids. Each locks one file per id in use.
 	locks string
 	// noSandbox is why runs share the host's namespaces; nil if they get their own. See openSandboxes.
@@ -33,58 +33,58 @@ type users struct {
 
 	mu    sync.Mutex // guards the fields below, and those of the leases
 	next  uint32
-	byRun map[string]*tenant
+	byRun map[string]*userLease
 }
 
 // userLease is a user id that is allocated to a run.
-type tenant struct {
+type userLease struct {
 	user  *uid.User
 	lock  *os.File
 	tasks int
 	// setUp creates the home directory on its first call. It may have much to delete, so it is called without
 	// userPool.mu.
-	settle func() error
+	setUp func() error
 	// sandbox has its own lock.
 	sandbox runSandbox
 }
 
 // openUserPool returns a pool whose home directories are below dir, or nil if ids is uid.None.
-func openUsers(ids uid.Range, folder string) (*users, error) {
+func openUserPool(ids uid.Range, dir string) (*userPool, error) {
 	if ids == uid.None {
 		return nil, nil
 	}
 	if !uid.Possible() {
 		return nil, errors.New("per-run user ids require an agent that runs as root; run it as root, or set --user-ids none")
 	}
-	u := &users{ids: ids, folder: filepath.Join(folder, "users"), locks: uid.LockDir, byRun: make(map[string]*tenant)}
+	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), locks: uid.LockDir, byRun: make(map[string]*userLease)}
 	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // a random start makes early reuse unlikely
 	// A coordinator on this machine looks up ids there, and need not be root.
 	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // see above
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(u.folder, 0o711), os.Chmod(folder, 0o711), os.Chmod(u.folder, 0o711)); err != nil { //nolint:gosec // see above
+	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil { //nolint:gosec // see above
 		return nil, err
 	}
-	return u, u.reachable()
+	return u, u.checkReachable()
 }
 
 // checkReachable returns an error unless all users can traverse the path to the home directories. No command could run
 // otherwise.
-func (u *users) reachable() error {
-	for folder := u.folder; folder != filepath.Dir(folder); folder = filepath.Dir(folder) {
-		info, err := os.Stat(folder)
+func (u *userPool) checkReachable() error {
+	for dir := u.dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		info, err := os.Stat(dir)
 		if err != nil {
 			return err
 		}
 		if info.Mode().Perm()&0o001 == 0 {
-			return fmt.Errorf("runs on this node use separate user ids, which cannot access the directory %s; choose another --dir, run 'chmod o+x %s', or set --user-ids none", folder, shell.Quote(folder))
+			return fmt.Errorf("runs on this node use separate user ids, which cannot access the directory %s; choose another --dir, run 'chmod o+x %s', or set --user-ids none", dir, shell.Quote(dir))
 		}
 	}
 	return nil
 }
 
 // checkInterpreter logs a warning if per-run users cannot execute the agent's Python interpreter.
-func (u *users) warn(logger *slog.Logger) {
+func (u *userPool) checkInterpreter(logger *slog.Logger) {
 	if u == nil {
 		return
 	}
@@ -98,25 +98,25 @@ func (u *users) warn(logger *slog.Logger) {
 }
 
 // acquire returns a run's user for one more of its tasks, until release is called.
-func (u *users) enter(run string) (user *uid.User, leave func(), err error) {
+func (u *userPool) acquire(run string) (user *uid.User, release func(), err error) {
 	if u == nil {
 		return nil, func() {}, nil
 	}
-	t, err := u.admit(run, u.folder+"/")
+	t, err := u.lease(run, u.dir+"/")
 	if err != nil {
 		return nil, nil, fmt.Errorf("allocate a user id for the run: %w", err)
 	}
-	leave = sync.OnceFunc(func() { u.leave(run, t) })
-	if err := t.settle(); err != nil {
-		leave()
+	release = sync.OnceFunc(func() { u.release(run, t) })
+	if err := t.setUp(); err != nil {
+		release()
 		return nil, nil, fmt.Errorf("create the run's home directory: %w", err)
 	}
-	return t.user, leave, nil
+	return t.user, release, nil
 }
 
 // lease counts one more task of a run, and allocates the next free id if the run has none. The home directory is homes
 // followed by the id.
-func (u *users) admit(run, homes string) (*tenant, error) {
+func (u *userPool) lease(run, homes string) (*userLease, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if t := u.byRun[run]; t != nil {
@@ -135,7 +135,7 @@ func (u *users) admit(run, homes string) (*tenant, error) {
 			continue
 		}
 		user := userAt(homes, id)
-		t := &tenant{user: user, lock: lock, tasks: 1, settle: sync.OnceValue(func() error { return settle(user) })}
+		t := &userLease{user: user, lock: lock, tasks: 1, setUp: sync.OnceValue(func() error { return setUpUser(user) })}
 		u.byRun[run] = t
 		return t, nil
 	}
@@ -144,7 +144,7 @@ func (u *users) admit(run, homes string) (*tenant, error) {
 
 // setUpUser removes the processes and files that a crashed agent left under a user id, and creates an empty home
 // directory.
-func settle(user *uid.User) error {
+func setUpUser(user *uid.User) error {
 	user.End()
 	user.Sweep()
 	err := os.RemoveAll(user.Home)
@@ -165,7 +165,7 @@ func userAt(homes string, id uint32) *uid.User {
 }
 
 // lock locks a user id. It returns nil if this or another agent is using the id.
-func (u *users) lock(id uint32) (*os.File, error) {
+func (u *userPool) lock(id uint32) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(u.locks, strconv.FormatUint(uint64(id), 10)), os.O_CREATE|os.O_RDWR, 0o600)
 	if err == nil && unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return nil, lock.Close()
@@ -179,30 +179,30 @@ func (u *users) lock(id uint32) (*os.File, error) {
 // servingHomes returns the path prefix of those home directories.
 func servingHomes() string { return filepath.Join(os.TempDir(), "weir-serving-") }
 
-func (r residence) user() string { return filepath.Join(r.path, "user") }
+func (r processDir) user() string { return filepath.Join(r.path, "user") }
 
 // acquireServing allocates a user for the programs of a serving process, and returns the variables that pass it to the
 // process.
-func (u *users) lodge(home residence) (environment []string, err error) {
+func (u *userPool) acquireServing(state processDir) (environment []string, err error) {
 	if u == nil {
 		return nil, nil
 	}
-	t, err := u.admit(home.path, servingHomes())
+	t, err := u.lease(state.path, servingHomes())
 	if err == nil {
-		err = t.settle()
+		err = t.setUp()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("allocate a user id for running model code: %w", err)
 	}
 	source := filepath.Join(t.user.Home, "python")
-	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Own(source), os.WriteFile(home.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
+	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Own(source), os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
 	environment = []string{uid.Variable + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }
 
 // adoptServing reserves the user of a serving process that an earlier agent started.
-func (u *users) recall(home residence) {
-	content, err := os.ReadFile(home.user())
+func (u *userPool) adoptServing(state processDir) {
+	content, err := os.ReadFile(state.user())
 	id, parseErr := strconv.ParseUint(string(content), 10, 32)
 	if u == nil || err != nil || parseErr != nil {
 		return // the process has no user
@@ -210,26 +210,26 @@ func (u *users) recall(home residence) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if lock, err := u.lock(uint32(id)); err == nil && lock != nil {
-		u.byRun[home.path] = &tenant{user: userAt(servingHomes(), uint32(id)), lock: lock, tasks: 1}
+		u.byRun[state.path] = &userLease{user: userAt(servingHomes(), uint32(id)), lock: lock, tasks: 1}
 	}
 }
 
 // releaseServing releases the user of a serving process that has exited.
-func (u *users) vacate(home residence) {
+func (u *userPool) releaseServing(state processDir) {
 	if u == nil {
 		return
 	}
 	u.mu.Lock()
-	t := u.byRun[home.path]
+	t := u.byRun[state.path]
 	u.mu.Unlock()
 	if t != nil {
-		u.leave(home.path, t)
+		u.release(state.path, t)
 	}
 }
 
 // release uncounts a task. After the run's last task, it kills the user's processes, deletes its files and unlocks the
 // id.
-func (u *users) leave(run string, t *tenant) {
+func (u *userPool) release(run string, t *userLease) {
 	u.mu.Lock()
 	t.tasks--
 	last := t.tasks == 0
@@ -244,6 +244,6 @@ func (u *users) leave(run string, t *tenant) {
 	t.sandbox.close()
 	t.user.End()
 	t.user.Sweep()
-	makeDeletable(t.user.Home)
+	MakeDeletable(t.user.Home)
 	_ = errors.Join(os.RemoveAll(t.user.Home), t.lock.Close()) // leftovers are removed when the id is reused
 }

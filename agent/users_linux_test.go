@@ -21,27 +21,27 @@ var testIDs = uid.Range{First: 1_800_000_000, Last: 1_800_000_999}
 
 // startWithUsers runs an agent with per-run users, and returns its directory, which all users can traverse. stop shuts
 // the agent down and waits; the test's cleanup does so too.
-func startApart(t *testing.T) (l *leader, folder string, stop func()) {
+func startWithUsers(t *testing.T) (l *fakeLeader, dir string, stop func()) {
 	t.Helper()
 	if !uid.Possible() {
 		t.Skip("only root can start processes as other users")
 	}
-	folder, err := os.MkdirTemp("", "weir-apart-")
+	dir, err := os.MkdirTemp("", "weir-apart-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(folder) })
-	if err := os.Chmod(folder, 0o711); err != nil {
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if err := os.Chmod(dir, 0o711); err != nil {
 		t.Fatal(err)
 	}
-	store, err := blob.Open(t.Context(), "file://"+filepath.Join(folder, "store"))
+	store, err := blob.Open(t.Context(), "file://"+filepath.Join(dir, "store"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	l = newLeader()
+	l = newFakeLeader()
 	a, err := New(Config{
 		Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30},
-		Environment: []string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "STORE_KEY=of the agent"}, Directory: filepath.Join(folder, "tasks"),
+		Environment: []string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "STORE_KEY=of the agent"}, Directory: filepath.Join(dir, "tasks"),
 		UserIDs: testIDs,
 	}, l, store, Processes{})
 	if err != nil {
@@ -57,23 +57,23 @@ func startApart(t *testing.T) (l *leader, folder string, stop func()) {
 		}
 	})
 	t.Cleanup(stop)
-	return l, folder, stop
+	return l, dir, stop
 }
 
 // A command cannot read or signal anything of the agent, the machine or other runs.
-func TestCommandsSeeNobodyElse(t *testing.T) {
-	l, folder, _ := startApart(t)
+func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
+	l, dir, _ := startWithUsers(t)
 	s, _ := l.accept(t)
-	key := filepath.Join(folder, "node.key")
+	key := filepath.Join(dir, "node.key")
 	if err := os.WriteFile(key, []byte(`{"stolen": "the key of the node"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("STORE_KEY", "of the agent")
 
 	// Another run has a file and a process.
-	other := cmd("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
+	other := commandTask("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
 	s.order(t, nil, other)
-	neighbour := s.runs(t, other.TaskId)
+	neighbour := s.awaitRunning(t, other.TaskId)
 
 	attempts := map[string]string{
 		"key of the node":             "cat " + key,
@@ -82,9 +82,9 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 		"files that the agent holds":  fmt.Sprintf("ls /proc/%d/fd/", os.Getpid()),
 		"environment of another run":  fmt.Sprintf("cat /proc/%d/environ", neighbour),
 		"files of another run":        fmt.Sprintf("ls /proc/%d/cwd/ && cat /proc/%d/cwd/*", neighbour, neighbour),
-		"folders of other tasks":      "ls " + filepath.Join(folder, "tasks"),
-		"homes of other runs":         "ls " + filepath.Join(folder, "tasks", "users"),
-		"what the store has":          "ls " + filepath.Join(folder, "store"),
+		"folders of other tasks":      "ls " + filepath.Join(dir, "tasks"),
+		"homes of other runs":         "ls " + filepath.Join(dir, "tasks", "users"),
+		"what the store has":          "ls " + filepath.Join(dir, "store"),
 		"the end of another run":      fmt.Sprintf("kill %d && echo killed", neighbour),
 		"the end of the agent":        fmt.Sprintf("kill -0 %d && echo killed", os.Getpid()),
 		"the passwords of the system": "cat /etc/shadow",
@@ -93,7 +93,7 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			id := "thief/" + strings.ReplaceAll(strings.ReplaceAll(what, " ", "-"), "/", "") + "/1/command/0/1"
 			script := fmt.Sprintf(`got=$(%s 2>/dev/null | tr -cd 'a-zA-Z0-9 ' | head -c 100); echo "{\"got\": \"$got\"}" > "$WEIR_OUTPUTS"`, attempt)
-			s.order(t, nil, other, cmd(id, "sh", "-c", script))
+			s.order(t, nil, other, commandTask(id, "sh", "-c", script))
 			if exit := s.exit(t, id); exit.GetOutputs()["got"] != `""` {
 				t.Errorf("a command ended with %v", exit)
 			}
@@ -101,7 +101,7 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 	}
 
 	// The agent reads outputs with the command's permissions, so symbolic links to its own files expose nothing (SB5).
-	links := cmd("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
+	links := commandTask("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
 	s.order(t, nil, other, links)
 	if exit := s.exit(t, links.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("$WEIR_OUTPUTS linked to the node's key: %v", exit)
@@ -115,11 +115,11 @@ func TestCommandsSeeNobodyElse(t *testing.T) {
 }
 
 // The steps of a run share a user, a home directory and temporary files, all of which are removed afterward.
-func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
-	l, folder, stop := startApart(t)
+func TestRunGetsPrivateUserAndHome(t *testing.T) {
+	l, dir, stop := startWithUsers(t)
 	s, _ := l.accept(t)
-	waits := cmd("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
-	looks := cmd("run/two/1/command/0/1", "sh", "-c", `
+	waits := commandTask("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
+	looks := commandTask("run/two/1/command/0/1", "sh", "-c", `
 		while [ ! -s "$HOME/shared" ]; do sleep 0.05; done
 		touch "$HOME/seen" "$TMPDIR/x"
 		python3 -c 'import getpass, weir; getpass.getuser()' || exit 1
@@ -141,28 +141,28 @@ func TestRunsHaveAHomeOfTheirOwn(t *testing.T) {
 		t.Errorf("outputs = %v", outputs)
 	}
 	stop()
-	left, err := filepath.Glob(filepath.Join(folder, "tasks", "users", fmt.Sprint(user)))
+	left, err := filepath.Glob(filepath.Join(dir, "tasks", "users", fmt.Sprint(user)))
 	if _, inTemp := os.Stat(fmt.Sprintf("/tmp/weir-left-%d", user)); err != nil || len(left) > 0 || !os.IsNotExist(inTemp) {
 		t.Errorf("%v and files in /tmp are left (%v, %v)", left, err, inTemp)
 	}
 }
 
-func TestSecretsReachNoLog(t *testing.T) {
-	l := startStoring(t)
+func TestSecretsAreRedacted(t *testing.T) {
+	l := startWithStore(t)
 	s, _ := l.accept(t)
-	spec := cmd("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)
+	spec := commandTask("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)
 	spec.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Value: []byte("hf_secret")}, {Variable: "PIN", Value: []byte("123456")}}
 	s.order(t, nil, spec)
 	if outputs := s.exit(t, spec.TaskId).GetOutputs(); outputs["token"] != `"***"` || outputs["number"] != `"***"` {
 		t.Errorf("outputs = %v", outputs)
 	}
-	fails := cmd("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
+	fails := commandTask("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
 	fails.Secrets = spec.Secrets
 	s.order(t, nil, fails)
 	if message := s.exit(t, fails.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
 		t.Errorf("failure message = %q", message)
 	}
-	lacks := cmd("r/l/1/command/0/1", "true")
+	lacks := commandTask("r/l/1/command/0/1", "true")
 	lacks.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}
 	s.order(t, nil, lacks)
 	if exit := s.exit(t, lacks.TaskId).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "there is no secret TOKEN") {
@@ -176,9 +176,9 @@ func TestProgramIsFoundWithTheUsersPermissions(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", private+":"+os.Getenv("PATH"))
-	l, _, _ := startApart(t)
+	l, _, _ := startWithUsers(t)
 	s, _ := l.accept(t)
-	s.order(t, nil, cmd("run/one/1/command/0/1", "true"))
+	s.order(t, nil, commandTask("run/one/1/command/0/1", "true"))
 	status := s.until(t, "an exit", func(r *weirv1.NodeReport) bool {
 		return r.GetStatus() != nil && r.GetStatus().GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 	}).GetStatus()

@@ -38,21 +38,21 @@ type commandSettings struct {
 }
 
 // writeValueFiles writes the values of the setting value_files to the work directory.
-func (w *workplace) writeValueFiles(values map[string]argument, paths *rewriter) error {
+func (w *Dir) writeValueFiles(values map[string]argument, paths *rewriter) error {
 	if len(values) == 0 {
 		return nil
 	}
-	if w.folder == "" {
-		return invalidCommand{errors.New("value_files: requires a private work directory; set 'own_folders' in the API request that submits the run")}
+	if w.Cwd == "" {
+		return InvalidCommandError{errors.New("value_files: requires a private work directory; set 'own_folders' in the API request that submits the run")}
 	}
-	root, err := os.OpenRoot(w.folder)
+	root, err := os.OpenRoot(w.Cwd)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if _, err := root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
-			return invalidCommand{fmt.Errorf("value_files: the command's code already has a file %s; choose another name", name)}
+			return InvalidCommandError{fmt.Errorf("value_files: the command's code already has a file %s; choose another name", name)}
 		}
 		content, err := paths.rewrite(string(values[name]))
 		if err == nil {
@@ -71,7 +71,7 @@ const maxFunctionArguments = 32 << 10
 
 // spillArguments moves the arguments of a Python function (python3 -m weir FILE:NAME ...) to a file if a command line
 // cannot hold them. The Python package reads "@PATH" as a JSON list of arguments.
-func (w *workplace) spillArguments(command []string) ([]string, error) {
+func (w *Dir) spillArguments(command []string) ([]string, error) {
 	const head = 4
 	if len(command) <= head || command[1] != "-m" || command[2] != "weir" || !strings.Contains(command[3], ":") {
 		return command, nil
@@ -87,31 +87,31 @@ func (w *workplace) spillArguments(command []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(w.directory, "arguments.json")
+	path := filepath.Join(w.Path, "arguments.json")
 	return append(command[:head:head], "@"+path), os.WriteFile(path, content, 0o600)
 }
 
 // InvalidCommandError is an error in the settings of a command. Every attempt on any node would fail in the same way.
-type invalidCommand struct{ error }
+type InvalidCommandError struct{ error }
 
 // ExplainStartError replaces the error for a command line that is too long by one that names the value and the fix.
-func explainStart(launch Launch, err error) error {
+func ExplainStartError(launch Launch, err error) error {
 	if !errors.Is(err, syscall.E2BIG) {
 		return err
 	}
-	what, size := "", 0
+	setting, size := "", 0
 	for i, word := range launch.Arguments {
 		if len(word) > size {
-			what, size = fmt.Sprintf("command[%d]", i), len(word)
+			setting, size = fmt.Sprintf("command[%d]", i), len(word)
 		}
 	}
 	for _, variable := range launch.Environment {
 		if name, value, _ := strings.Cut(variable, "="); len(value) > size {
-			what, size = "environment."+name, len(value)
+			setting, size = "environment."+name, len(value)
 		}
 	}
-	return invalidCommand{fmt.Errorf("%s: %d KiB exceeds the system's size limit for arguments and environment variables; pass the value as a file, with "+
-		`value_files: {value.json: "${steps.STEP.OUTPUT}"}`, what, size>>10)}
+	return InvalidCommandError{fmt.Errorf("%s: %d KiB exceeds the system's size limit for arguments and environment variables; pass the value as a file, with "+
+		`value_files: {value.json: "${steps.STEP.OUTPUT}"}`, setting, size>>10)}
 }
 
 // maxStoredOutputsBytes bounds $WEIR_OUTPUTS in runs that keep large values in the blob store. The agents of the step

@@ -19,27 +19,27 @@ import (
 // it.
 
 // pollStatuses reads the latest status of every task that has stored a new one.
-func (d *dispatcher) look(ctx context.Context) {
+func (d *Dispatcher) pollStatuses(ctx context.Context) {
 	began := time.Now()
-	left, err := d.store.List(ctx, d.reports)
+	objects, err := d.store.List(ctx, d.statusRoot)
 	if err != nil {
 		if ctx.Err() == nil {
 			d.logger.Warn("cannot read task statuses; retrying", "error", err)
 		}
 		return
 	}
-	d.looked = began
+	d.polledAt = began
 	newest := make(map[*charge]string)
-	for _, object := range left { // keys ascend, so the last one wins
-		id := taskOfReport(d.reports, object.Key)
-		if c := d.charges[id]; c != nil && object.Key > c.read {
+	for _, object := range objects { // keys ascend, so the last one wins
+		id := taskOfKey(d.statusRoot, object.Key)
+		if c := d.tasks[id]; c != nil && object.Key > c.statusKey {
 			newest[c] = object.Key
-		} else if c == nil && id != "" && d.leaving[id].IsZero() && d.led() {
-			d.leaving[id] = began.Add(enginePause) // a stray status, stored after the task was forgotten
+		} else if c == nil && id != "" && d.cleanupAt[id].IsZero() && d.hasLeader() {
+			d.cleanupAt[id] = began.Add(RetryInterval) // a stray status, stored after the task was forgotten
 		}
 	}
 	for c, key := range newest {
-		content, err := d.store.Get(ctx, key, maxReportBytes)
+		content, err := d.store.Get(ctx, key, maxStatusBytes)
 		if errors.Is(err, blob.ErrNotFound) {
 			continue // a newer status has replaced it
 		}
@@ -53,75 +53,75 @@ func (d *dispatcher) look(ctx context.Context) {
 			}
 			continue
 		}
-		c.read, c.status, c.readAt = key, status, time.Now()
-		if !isEnd(status) && !c.ended {
-			d.wait(c, "")
-			d.tell(proto.CloneOf(status))
+		c.statusKey, c.status, c.readAt = key, status, time.Now()
+		if !isFinal(status) && !c.ended {
+			d.setWaitReason(c, "")
+			d.onStatus(proto.CloneOf(status))
 		}
 	}
 }
 
-func isEnd(status *weirv1.TaskStatus) bool {
+func isFinal(status *weirv1.TaskStatus) bool {
 	return status != nil && status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 }
 
 // setWaitReason reports why a task has not started, if the reason has changed.
-func (d *dispatcher) wait(c *charge, reason string) {
-	if c.said != reason {
-		c.said = reason
-		d.waits(c.spec.GetTaskId(), reason)
+func (d *Dispatcher) setWaitReason(c *charge, reason string) {
+	if c.waitReason != reason {
+		c.waitReason = reason
+		d.onWait(c.spec.GetTaskId(), reason)
 	}
 }
 
 // checkExit reports a task's exit once it is certain and its reason is available. If known is set, info is the engine's
 // view of the task at listedAt.
-func (d *dispatcher) judge(c *charge, seen engine.Seen, known bool, seenAt, now time.Time) {
-	missing := !known && seenAt.Sub(c.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
-	if known && seen.State == engine.Running && c.placed.IsZero() {
+func (d *Dispatcher) checkExit(c *charge, info engine.TaskInfo, known bool, listedAt, now time.Time) {
+	missing := !known && listedAt.Sub(c.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
+	if known && info.State == engine.Running && c.placed.IsZero() {
 		c.placed = now
 	}
 	silent := c.status == nil && !c.placed.IsZero() && now.Sub(c.placed) > silentAfter
-	gone := missing || silent || known && seen.State == engine.Gone
-	if known && seen.State == engine.Waiting && c.status == nil {
-		d.wait(c, cmp.Or(seen.Reason, "waits for "+d.engine.Name()))
+	gone := missing || silent || known && info.State == engine.Gone
+	if known && info.State == engine.Waiting && c.status == nil {
+		d.setWaitReason(c, cmp.Or(info.Reason, "waits for "+d.engine.Name()))
 	}
 	if gone && c.gone.IsZero() {
 		c.gone = now
-		d.lookAgain = time.Time{} // it may have stored a final status
-		wake(d.news)
+		d.nextPoll = time.Time{} // it may have stored a final status
+		Notify(d.wakeup)
 	}
-	if !isEnd(c.status) && (!gone || !d.looked.After(c.gone)) {
+	if !isFinal(c.status) && (!gone || !d.polledAt.After(c.gone)) {
 		return
 	}
 	status := c.status
-	if !isEnd(status) { // it stored no final status
+	if !isFinal(status) { // it stored no final status
 		status = &weirv1.TaskStatus{
 			TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: status.GetPid(), Saved: status.GetSaved(),
 			Exit: &weirv1.Exit{Message: d.engine.Name() + " no longer has a record of it", WithNode: true},
 		}
 		if silent {
-			status.Exit.Message = fmt.Sprintf("the task did not report its status within %v of being scheduled; check that %s can reach the blob store and the coordinators", silentAfter, cmp.Or(seen.Machine, "its node"))
-		} else if seen.Exit != nil {
-			status.Exit = proto.CloneOf(seen.Exit)
+			status.Exit.Message = fmt.Sprintf("the task did not report its status within %v of being scheduled; check that %s can reach the blob store and the coordinators", silentAfter, cmp.Or(info.Machine, "its node"))
+		} else if info.Exit != nil {
+			status.Exit = proto.CloneOf(info.Exit)
 		}
 		if exit := status.Exit; exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {
 			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // the message follows the task's name
 		}
 	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
-		if !gone && now.Sub(c.readAt) < wordsWithin {
+		if !gone && now.Sub(c.readAt) < reasonTimeout {
 			return
 		}
-		if message := seen.Exit.GetMessage(); message != "" {
+		if message := info.Exit.GetMessage(); message != "" {
 			status.Exit.Message = message
 		}
 	}
-	if context.Cause(c.ctx) == errNotWished {
+	if context.Cause(c.ctx) == ErrUnwanted {
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	}
 	c.ended = true
-	d.wait(c, "")
+	d.setWaitReason(c, "")
 	exit := status.GetExit()
 	d.logger.Info("task ended", "task", status.GetTaskId(), "state", status.GetState(), "code", exit.GetCode(), "signal", exit.GetSignal(),
-		"message", exit.GetMessage(), "machine", seen.Machine)
-	d.tell(status)
+		"message", exit.GetMessage(), "machine", info.Machine)
+	d.onStatus(status)
 }

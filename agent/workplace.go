@@ -25,36 +25,36 @@ import (
 )
 
 // Dir is the work directory of one task. The zero value has no files on disk yet.
-type workplace struct {
+type Dir struct {
 	// User is the user that runs user code; nil means the agent's user.
-	user *uid.User
+	User *uid.User
 	// Path is the directory that the agent creates for the task, and deletes afterward.
-	directory string
+	Path string
 	// Cwd is the command's working directory. If it is empty, the command uses the agent's.
-	folder  string
-	outputs outputs
+	Cwd     string
+	outputs outputsFile
 	// files maps the name of each file output to its path.
 	files map[string]string
 	// initial has the stamps of the files in Cwd before the command starts.
-	laid map[string]stamp
+	initial map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
-	handed map[cas.File]string
+	staged map[cas.File]string
 	// Warning is added to the step's notes if the command succeeds.
-	warning string
-	job     *job
+	Warning string
+	job     *Job
 }
 
 // Remove deletes the directory. All of the task's processes must have exited.
-func (w *workplace) leave() {
-	if w.directory != "" {
-		_ = w.user.Do(func() error { makeDeletable(w.directory); return nil }) // best effort
-		_ = os.RemoveAll(w.directory)                                          // the next agent removes any leftovers
+func (w *Dir) Remove() {
+	if w.Path != "" {
+		_ = w.User.Do(func() error { MakeDeletable(w.Path); return nil }) // best effort
+		_ = os.RemoveAll(w.Path)                                          // the next agent removes any leftovers
 	}
 }
 
 // MakeDeletable restores the owner's permissions on all directories below dir, which a command may have removed.
-func makeDeletable(folder string) {
-	_ = filepath.WalkDir(folder, func(path string, entry fs.DirEntry, _ error) error {
+func MakeDeletable(dir string) {
+	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, _ error) error {
 		if entry != nil && entry.IsDir() {
 			_ = os.Chmod(path, 0o700) // on failure, the directory remains
 		}
@@ -64,12 +64,12 @@ func makeDeletable(folder string) {
 
 // Prepare creates a command's work directory and stages its code and inputs. It returns the spec with the command line,
 // environment and directory resolved for this node. The caller removes w even after an error.
-func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (*weirv1.TaskSpec, error) {
+func (r *runner) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*weirv1.TaskSpec, error) {
 	var err error
-	if w.directory, err = os.MkdirTemp(r.cfg.Directory, "command-"); err != nil {
+	if w.Path, err = os.MkdirTemp(r.cfg.Directory, "command-"); err != nil {
 		return nil, fmt.Errorf("create the command's output directory: %w", err)
 	}
-	w.outputs = outputs{file: filepath.Join(w.directory, "outputs.json"), user: w.user, limit: outputsLimit(spec)}
+	w.outputs = outputsFile{file: filepath.Join(w.Path, "outputs.json"), user: w.User, limit: outputsLimit(spec)}
 	if !spec.GetPacks() {
 		return spec, nil // from a client or coordinator of the first release
 	}
@@ -79,15 +79,15 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	if err := store.CompleteTask(ctx, spec); err != nil {
 		return nil, err
 	}
-	take := func(f cas.File) (string, error) {
+	stage := func(f cas.File) (string, error) {
 		if err := objects.CheckRead(ctx, f.Digest); err != nil { // All teams share the node's cache.
 			return "", fmt.Errorf("fetch %s: %w", f.Name, err)
 		}
-		return r.hand(ctx, f, w)
+		return r.stage(ctx, f, w)
 	}
 	private := r.cfg.private()
-	readable := func(path string) bool { return !private.Contains(path) && w.user.CanRead(path) }
-	settings, err := cas.Localize(spec.GetConfig(), take)
+	readable := func(path string) bool { return !private.Contains(path) && w.User.CanRead(path) }
+	settings, err := cas.Localize(spec.GetConfig(), stage)
 	if err != nil {
 		return nil, err
 	}
@@ -95,10 +95,10 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 	if err := json.Unmarshal([]byte(settings), &config); err != nil {
 		return nil, fmt.Errorf("invalid command settings: %w", err)
 	}
-	texts := newRewriter(spec, filepath.Join(w.directory, "inputs"), take, readable)
+	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, readable)
 	spec.Command, spec.Environment = nil, make(map[string]string)
 	for _, value := range config.Command {
-		word, err := texts.rewrite(string(value))
+		word, err := paths.rewrite(string(value))
 		if err != nil {
 			return nil, err
 		}
@@ -108,80 +108,80 @@ func (r *runner) furnish(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Environment)) {
-		if spec.Environment[name], err = texts.rewrite(string(config.Environment[name])); err != nil {
+		if spec.Environment[name], err = paths.rewrite(string(config.Environment[name])); err != nil {
 			return nil, err
 		}
 	}
 	w.files = config.Files
 	if spec.GetFolder() == nil {
-		return spec, w.writeValueFiles(config.ValueFiles, texts)
+		return spec, w.writeValueFiles(config.ValueFiles, paths)
 	}
-	w.folder = filepath.Join(w.directory, "work")
-	if err := os.Mkdir(w.folder, 0o700); err != nil {
+	w.Cwd = filepath.Join(w.Path, "work")
+	if err := os.Mkdir(w.Cwd, 0o700); err != nil {
 		return nil, err
 	}
-	spec.Directory = w.folder
+	spec.Directory = w.Cwd
 	if code := spec.GetFolder().GetCode(); code != nil {
 		r, err := objects.Open(ctx, code.GetDigest())
 		if err == nil {
-			err = cas.Unpack(r, w.folder)
+			err = cas.Unpack(r, w.Cwd)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("copy the workflow's code to the work directory: %w", err)
 		}
 	}
-	if err := w.writeValueFiles(config.ValueFiles, texts); err != nil {
+	if err := w.writeValueFiles(config.ValueFiles, paths); err != nil {
 		return nil, err
 	}
-	w.laid = stamps(w.folder)
+	w.initial = stampFiles(w.Cwd)
 	return spec, nil
 }
 
 // stage returns the path of a private copy of a file or directory from the blob store. A command may write to its
 // inputs, and read-only modes would not stop root.
-func (r *runner) hand(ctx context.Context, f cas.File, w *workplace) (string, error) {
-	if path, ok := w.handed[f]; ok {
+func (r *runner) stage(ctx context.Context, f cas.File, w *Dir) (string, error) {
+	if path, ok := w.staged[f]; ok {
 		return path, nil
 	}
-	kept, release, err := r.copies.take(ctx, f)
+	cached, release, err := r.copies.acquire(ctx, f)
 	if err != nil {
 		return "", err
 	}
 	defer release()
-	folder := filepath.Join(w.directory, "handed", fmt.Sprint(len(w.handed)))
-	path := filepath.Join(folder, f.Name)
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	dir := filepath.Join(w.Path, "handed", fmt.Sprint(len(w.staged)))
+	path := filepath.Join(dir, f.Name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	if err := duplicate(kept, path); err != nil {
+	if err := copyTree(cached, path); err != nil {
 		return "", fmt.Errorf("copy %s for the command: %w", f.Name, err)
 	}
-	if w.handed == nil {
-		w.handed = make(map[cas.File]string)
+	if w.staged == nil {
+		w.staged = make(map[cas.File]string)
 	}
-	w.handed[f] = path
+	w.staged[f] = path
 	return path, nil
 }
 
 // Collect reads the outputs of a command that has succeeded, uploads its files, and returns each output as JSON.
-func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplace) (map[string]string, error) {
+func (r *runner) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (map[string]string, error) {
 	values, err := w.outputs.read()
 	if err != nil {
 		return nil, err
 	}
-	if notes := w.forgotten(values); notes != nil {
+	if notes := w.deletionNotes(values); notes != nil {
 		if values == nil {
 			values = make(map[string]string)
 		}
 		values["notes"] = string(notes)
 	}
-	objects := cas.In(scope.ForTask(r.store, spec)).ReadingAs(w.user.Do)
+	objects := cas.In(scope.ForTask(r.store, spec)).ReadingAs(w.User.Do)
 	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
 		objects = objects.FollowingLinks()
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.files)) {
 		var path string // it may be in the run's private /tmp
-		if err := w.user.Do(func() (err error) { path, err = w.made(w.files[name]); return err }); err != nil {
+		if err := w.User.Do(func() (err error) { path, err = w.resolveOutput(w.files[name]); return err }); err != nil {
 			return nil, err
 		}
 		file, err := objects.PutFile(ctx, path)
@@ -212,9 +212,9 @@ func (r *runner) deliver(ctx context.Context, spec *weirv1.TaskSpec, w *workplac
 
 // resolveOutput returns the path of a file output. A pattern such as table.*, which lets the command choose the format,
 // must not match more than one file.
-func (w *workplace) made(path string) (string, error) {
+func (w *Dir) resolveOutput(path string) (string, error) {
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(w.folder, path)
+		path = filepath.Join(w.Cwd, path)
 	}
 	found := glob.Find(path)
 	if len(found) == 0 {
@@ -229,17 +229,17 @@ func (w *workplace) made(path string) (string, error) {
 // rewriter replaces the input paths in a command's settings by local copies if the submitted files are missing or
 // changed on this node.
 type rewriter struct {
-	spec   *weirv1.TaskSpec
-	folder string // holds the directories of symbolic links
-	take   func(cas.File) (string, error)
+	spec  *weirv1.TaskSpec
+	dir   string // holds the directories of symbolic links
+	stage func(cas.File) (string, error)
 	// readable reports whether the command may read a local path.
 	readable func(string) bool
 	paths    []string          // candidates for replacement, longest first
 	known    map[string]string // caches their replacements
 }
 
-func newRewriter(spec *weirv1.TaskSpec, folder string, take func(cas.File) (string, error), readable func(string) bool) *rewriter {
-	r := &rewriter{spec: spec, folder: folder, take: take, readable: readable, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
+func newRewriter(spec *weirv1.TaskSpec, dir string, stage func(cas.File) (string, error), readable func(string) bool) *rewriter {
+	r := &rewriter{spec: spec, dir: dir, stage: stage, readable: readable, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
 	slices.SortFunc(r.paths, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a, b)) })
 	return r
 }
@@ -292,7 +292,7 @@ func (r *rewriter) localize(path string) (string, error) {
 	case len(files) == 1 && files[0].GetPath() == path:
 		local, err = r.fetch(files[0])
 	default:
-		local, err = r.gather(path, files)
+		local, err = r.linkFiles(path, files)
 	}
 	r.known[path] = local
 	return local, err
@@ -309,7 +309,7 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 		return file.GetPath(), nil
 	}
 	if file.GetStored() {
-		return r.take(cas.File{
+		return r.stage(cas.File{
 			Name: filepath.Base(file.GetPath()), Bytes: int64(file.GetBytes()), Executable: file.GetExecutable(), Digest: file.GetSha256(),
 		})
 	}
@@ -330,14 +330,14 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 
 // linkFiles creates a directory of symbolic links to the files that a directory or glob matched, and returns the
 // equivalent of path in it.
-func (r *rewriter) gather(path string, files []*weirv1.InputFile) (string, error) {
+func (r *rewriter) linkFiles(path string, files []*weirv1.InputFile) (string, error) {
 	top := path // becomes the common directory of the files
 	if !slices.ContainsFunc(files, func(f *weirv1.InputFile) bool { return filepath.Dir(f.GetPath()) == filepath.Clean(path) }) {
 		for strings.ContainsAny(top, `*?[\`) {
 			top = filepath.Dir(top)
 		}
 	}
-	folder := filepath.Join(r.folder, fmt.Sprint(len(r.known)), filepath.Base(top))
+	dir := filepath.Join(r.dir, fmt.Sprint(len(r.known)), filepath.Base(top))
 	for _, file := range files {
 		local, err := r.fetch(file)
 		if err != nil {
@@ -350,7 +350,7 @@ func (r *rewriter) gather(path string, files []*weirv1.InputFile) (string, error
 		if !filepath.IsLocal(name) { // The agent would create the link outside the work directory.
 			return "", fmt.Errorf("%s: the file is outside %s; write its path without '..'", file.GetPath(), top)
 		}
-		link := filepath.Join(folder, name)
+		link := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(link), 0o755); err != nil {
 			return "", err
 		}
@@ -358,5 +358,5 @@ func (r *rewriter) gather(path string, files []*weirv1.InputFile) (string, error
 			return "", err
 		}
 	}
-	return folder + strings.TrimPrefix(path, filepath.Clean(top)), nil
+	return dir + strings.TrimPrefix(path, filepath.Clean(top)), nil
 }

@@ -15,20 +15,20 @@ import (
 )
 
 // newManager returns a manager with an empty store.
-func newFurnisher(t *testing.T) *runner {
+func newManager(t *testing.T) *runner {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	return &runner{
-		cfg: Config{Directory: folder}, store: store,
-		copies: &copies{folder: filepath.Join(folder, "files"), maxBytes: 1 << 30, objects: cas.In(store)},
+		cfg: Config{Directory: dir}, store: store,
+		copies: &Cache{Dir: filepath.Join(dir, "files"), MaxBytes: 1 << 30, Objects: cas.In(store)},
 	}
 }
 
-func write(t *testing.T, path, content string) *weirv1.InputFile {
+func writeInput(t *testing.T, path, content string) *weirv1.InputFile {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
@@ -53,35 +53,35 @@ func commandSpec(t *testing.T, config map[string]any) *weirv1.TaskSpec {
 }
 
 // A run uses its files as they were submitted, even if they have been changed or deleted since.
-func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
-	a, folder := newFurnisher(t), t.TempDir()
-	same := write(t, filepath.Join(folder, "same.csv"), "same")
-	changed := write(t, filepath.Join(folder, "parts/1.csv"), "as submitted")
-	gone := write(t, filepath.Join(folder, "parts/2.csv"), "gone")
+func TestCommandsSeeInputsAsSubmitted(t *testing.T) {
+	a, dir := newManager(t), t.TempDir()
+	same := writeInput(t, filepath.Join(dir, "same.csv"), "same")
+	changed := writeInput(t, filepath.Join(dir, "parts/1.csv"), "as submitted")
+	gone := writeInput(t, filepath.Join(dir, "parts/2.csv"), "gone")
 	for _, content := range []string{"as submitted", "gone"} {
 		if _, err := cas.In(a.store).Put(t.Context(), []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	changed.Stored, gone.Stored = true, true
-	write(t, changed.Path, "another version")
+	writeInput(t, changed.Path, "another version")
 	if err := os.Remove(gone.Path); err != nil {
 		t.Fatal(err)
 	}
-	glob := filepath.Join(folder, "parts/*.csv")
+	glob := filepath.Join(dir, "parts/*.csv")
 	spec := commandSpec(t, map[string]any{
 		"command":     []string{"cat", same.Path, "--from=" + changed.Path + ",x", changed.Path + ".old", glob},
 		"environment": map[string]string{"GONE": gone.Path},
 	})
 	spec.Files, spec.InputPaths = []*weirv1.InputFile{same, changed, gone}, []string{same.Path, changed.Path, gone.Path, glob}
-	w := new(workplace)
-	defer w.leave()
-	here, err := a.furnish(t.Context(), spec, w)
+	w := new(Dir)
+	defer w.Remove()
+	resolved, err := a.Prepare(t.Context(), spec, w)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if here.Command[1] != same.Path || here.Command[3] != changed.Path+".old" {
-		t.Errorf("an unchanged file and an unrelated path must not be rewritten: %q", here.Command)
+	if resolved.Command[1] != same.Path || resolved.Command[3] != changed.Path+".old" {
+		t.Errorf("an unchanged file and an unrelated path must not be rewritten: %q", resolved.Command)
 	}
 	read := func(path string) string {
 		content, err := os.ReadFile(path)
@@ -90,33 +90,33 @@ func TestCommandsSeeWhatWasSubmitted(t *testing.T) {
 		}
 		return string(content)
 	}
-	local := strings.TrimSuffix(strings.TrimPrefix(here.Command[2], "--from="), ",x")
+	local := strings.TrimSuffix(strings.TrimPrefix(resolved.Command[2], "--from="), ",x")
 	if got := read(local); got != "as submitted" || filepath.Base(local) != "1.csv" {
 		t.Errorf("%s has %q", local, got)
 	}
-	if got := read(here.Environment["GONE"]); got != "gone" {
+	if got := read(resolved.Environment["GONE"]); got != "gone" {
 		t.Errorf("contents of the deleted file = %q", got)
 	}
-	all, err := filepath.Glob(here.Command[4])
+	all, err := filepath.Glob(resolved.Command[4])
 	if err != nil || len(all) != 2 || read(all[0])+read(all[1]) != "as submittedgone" {
-		t.Errorf("%s matches %q, %v", here.Command[4], all, err)
+		t.Errorf("%s matches %q, %v", resolved.Command[4], all, err)
 	}
 }
 
-func TestChangedFilesThatWereNotStoredAreNamed(t *testing.T) {
-	a, folder := newFurnisher(t), t.TempDir()
-	file := write(t, filepath.Join(folder, "large.csv"), "before")
+func TestChangedInputThatWasNotUploadedIsRejected(t *testing.T) {
+	a, dir := newManager(t), t.TempDir()
+	file := writeInput(t, filepath.Join(dir, "large.csv"), "before")
 	later := time.Now().Add(time.Hour)
 	for content, want := range map[string]string{"before": "", "after!": "large.csv has changed since the run was submitted", "longer than before": "large.csv has changed"} {
-		write(t, file.Path, content)
+		writeInput(t, file.Path, content)
 		if err := os.Chtimes(file.Path, later, later); err != nil {
 			t.Fatal(err)
 		}
 		spec := commandSpec(t, map[string]any{"command": []string{"cat", file.Path}})
 		spec.Files, spec.InputPaths = []*weirv1.InputFile{file}, []string{file.Path}
-		w := new(workplace)
-		_, err := a.furnish(t.Context(), spec, w)
-		w.leave()
+		w := new(Dir)
+		_, err := a.Prepare(t.Context(), spec, w)
+		w.Remove()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		}
@@ -124,33 +124,33 @@ func TestChangedFilesThatWereNotStoredAreNamed(t *testing.T) {
 }
 
 // The next step finds a step's file outputs under their names, even where they are embedded in a string.
-func TestFilesGoFromStepToStep(t *testing.T) {
-	a := newFurnisher(t)
+func TestFileOutputsReachTheNextStep(t *testing.T) {
+	a := newManager(t)
 	first := commandSpec(t, map[string]any{"command": []string{"make"}, "files": map[string]string{"program": "bin/tool", "folder": "out"}})
-	w := new(workplace)
-	here, err := a.furnish(t.Context(), first, w)
+	w := new(Dir)
+	resolved, err := a.Prepare(t.Context(), first, w)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if entries, err := os.ReadDir(here.Directory); err != nil || len(entries) > 0 {
+	if entries, err := os.ReadDir(resolved.Directory); err != nil || len(entries) > 0 {
 		t.Errorf("initial contents of the work directory = %v, %v", entries, err)
 	}
-	if _, err := a.deliver(t.Context(), here, w); err == nil || !strings.Contains(err.Error(), "did not create out for the output folder") {
+	if _, err := a.Collect(t.Context(), resolved, w); err == nil || !strings.Contains(err.Error(), "did not create out for the output folder") {
 		t.Errorf("a missing file: %v", err)
 	}
-	write(t, filepath.Join(here.Directory, "bin/tool"), "a program")
-	write(t, filepath.Join(here.Directory, "out/a table.csv"), "1,2")
-	write(t, filepath.Join(here.Directory, "forgotten.txt"), "")
-	if err := os.Chmod(filepath.Join(here.Directory, "bin/tool"), 0o755); err != nil {
+	writeInput(t, filepath.Join(resolved.Directory, "bin/tool"), "a program")
+	writeInput(t, filepath.Join(resolved.Directory, "out/a table.csv"), "1,2")
+	writeInput(t, filepath.Join(resolved.Directory, "forgotten.txt"), "")
+	if err := os.Chmod(filepath.Join(resolved.Directory, "bin/tool"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, w.outputs.file, `{"loss": NaN, "bounds": [-Infinity, "NaN, \"Infinity"], "text": "forgotten.txt", "other": "no file"}`)
-	outputs, err := a.deliver(t.Context(), here, w)
+	writeInput(t, w.outputs.file, `{"loss": NaN, "bounds": [-Infinity, "NaN, \"Infinity"], "text": "forgotten.txt", "other": "no file"}`)
+	outputs, err := a.Collect(t.Context(), resolved, w)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.leave()
-	if _, err := os.Stat(here.Directory); err == nil {
+	w.Remove()
+	if _, err := os.Stat(resolved.Directory); err == nil {
 		t.Error("the work directory was not removed")
 	}
 	if outputs["loss"] != `"NaN"` || outputs["bounds"] != `["-Infinity", "NaN, \"Infinity"]` {
@@ -160,42 +160,42 @@ func TestFilesGoFromStepToStep(t *testing.T) {
 		t.Errorf("notes: %s", outputs["notes"])
 	}
 
-	var program, folder any
+	var program, dir any
 	if err := json.Unmarshal([]byte(outputs["program"]), &program); err != nil {
 		t.Fatal(err)
 	}
-	if err := json.Unmarshal([]byte(outputs["folder"]), &folder); err != nil {
+	if err := json.Unmarshal([]byte(outputs["folder"]), &dir); err != nil {
 		t.Fatal(err)
 	}
 	text, err := json.Marshal(program) // with sorted keys, as package workflow embeds it in a string
 	if err != nil {
 		t.Fatal(err)
 	}
-	second := commandSpec(t, map[string]any{"command": []any{program, fmt.Sprintf("ls '%s'", text), folder}})
-	w = new(workplace)
-	defer w.leave()
-	if here, err = a.furnish(t.Context(), second, w); err != nil {
+	second := commandSpec(t, map[string]any{"command": []any{program, fmt.Sprintf("ls '%s'", text), dir}})
+	w = new(Dir)
+	defer w.Remove()
+	if resolved, err = a.Prepare(t.Context(), second, w); err != nil {
 		t.Fatal(err)
 	}
-	tool := here.Command[0]
-	if info, err := os.Stat(tool); err != nil || info.Mode()&0o111 == 0 || filepath.Base(tool) != "tool" || here.Command[1] != "ls '"+tool+"'" {
-		t.Errorf("the program is %v, %v in %q", info, err, here.Command)
+	tool := resolved.Command[0]
+	if info, err := os.Stat(tool); err != nil || info.Mode()&0o111 == 0 || filepath.Base(tool) != "tool" || resolved.Command[1] != "ls '"+tool+"'" {
+		t.Errorf("the program is %v, %v in %q", info, err, resolved.Command)
 	}
-	if content, err := os.ReadFile(filepath.Join(here.Command[2], "a table.csv")); err != nil || string(content) != "1,2" {
+	if content, err := os.ReadFile(filepath.Join(resolved.Command[2], "a table.csv")); err != nil || string(content) != "1,2" {
 		t.Errorf("file in the staged directory = %q, %v", content, err)
 	}
 }
 
 // Commands can write to their inputs, and root can whatever the mode. That must affect neither concurrent nor later
 // commands.
-func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
-	a, made := newFurnisher(t), t.TempDir()
-	write(t, filepath.Join(made, "out/t.csv"), "1,2\n")
-	write(t, filepath.Join(made, "out/old.csv"), "old")
+func TestStagedInputsArePrivateCopies(t *testing.T) {
+	a, made := newManager(t), t.TempDir()
+	writeInput(t, filepath.Join(made, "out/t.csv"), "1,2\n")
+	writeInput(t, filepath.Join(made, "out/old.csv"), "old")
 	if err := os.Symlink("t.csv", filepath.Join(made, "out/link")); err != nil {
 		t.Fatal(err)
 	}
-	folder, err := cas.In(a.store).PutFile(t.Context(), filepath.Join(made, "out"))
+	dir, err := cas.In(a.store).PutFile(t.Context(), filepath.Join(made, "out"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,74 +203,74 @@ func TestCommandsWriteIntoTheirOwnCopies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	furnish := func() (folderPath, filePath string) {
+	furnish := func() (dirPath, filePath string) {
 		t.Helper()
-		w := new(workplace)
-		t.Cleanup(w.leave)
-		here, err := a.furnish(t.Context(), commandSpec(t, map[string]any{"command": []any{"append", folder, file, folder}}), w)
+		w := new(Dir)
+		t.Cleanup(w.Remove)
+		resolved, err := a.Prepare(t.Context(), commandSpec(t, map[string]any{"command": []any{"append", dir, file, dir}}), w)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if here.Command[1] != here.Command[3] {
-			t.Errorf("one directory was staged twice: %q", here.Command)
+		if resolved.Command[1] != resolved.Command[3] {
+			t.Errorf("one directory was staged twice: %q", resolved.Command)
 		}
-		return here.Command[1], here.Command[2]
+		return resolved.Command[1], resolved.Command[2]
 	}
-	check := func(who, folder, file string) {
+	check := func(who, dir, file string) {
 		t.Helper()
-		for _, path := range []string{filepath.Join(folder, "t.csv"), filepath.Join(folder, "link"), file} {
+		for _, path := range []string{filepath.Join(dir, "t.csv"), filepath.Join(dir, "link"), file} {
 			if content, err := os.ReadFile(path); err != nil || string(content) != "1,2\n" {
 				t.Errorf("%s reads %q, %v in %s", who, content, err, path)
 			}
 		}
-		if entries, err := os.ReadDir(folder); err != nil || len(entries) != 3 {
+		if entries, err := os.ReadDir(dir); err != nil || len(entries) != 3 {
 			t.Errorf("%s finds %v, %v", who, entries, err)
 		}
 	}
-	folder1, file1 := furnish()
-	folder2, file2 := furnish()
-	write(t, filepath.Join(folder1, "t.csv"), "1,2\n3,4\n")
-	write(t, filepath.Join(folder1, "new.csv"), "new")
-	write(t, file1, "3,4\n")
-	if err := os.Remove(filepath.Join(folder1, "old.csv")); err != nil {
+	dir1, file1 := furnish()
+	dir2, file2 := furnish()
+	writeInput(t, filepath.Join(dir1, "t.csv"), "1,2\n3,4\n")
+	writeInput(t, filepath.Join(dir1, "new.csv"), "new")
+	writeInput(t, file1, "3,4\n")
+	if err := os.Remove(filepath.Join(dir1, "old.csv")); err != nil {
 		t.Fatal(err)
 	}
-	check("a concurrent command", folder2, file2)
-	folder3, file3 := furnish()
-	check("a later command", folder3, file3)
+	check("a concurrent command", dir2, file2)
+	dir3, file3 := furnish()
+	check("a later command", dir3, file3)
 
 	// Modifying the cache entry directly has no effect either.
-	kept, release, err := a.copies.take(t.Context(), folder)
+	kept, release, err := a.copies.acquire(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(kept, "t.csv"), "other")
+	writeInput(t, filepath.Join(kept, "t.csv"), "other")
 	release()
-	folder4, file4 := furnish()
-	check("a command after the cache entry was modified", folder4, file4)
+	dir4, file4 := furnish()
+	check("a command after the cache entry was modified", dir4, file4)
 }
 
-func TestUnusedCopiesMakeRoom(t *testing.T) {
-	a := newFurnisher(t)
-	a.copies.maxBytes = 100_000
+func TestCacheEvictsUnpinnedEntries(t *testing.T) {
+	a := newManager(t)
+	a.copies.MaxBytes = 100_000
 	take := func(content string) (path string, release func(), err error) {
 		t.Helper()
 		ref, err := cas.In(a.store).Put(t.Context(), []byte(content))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return a.copies.take(t.Context(), cas.File{Name: "a", Bytes: ref.Bytes, Digest: ref.Digest})
+		return a.copies.acquire(t.Context(), cas.File{Name: "a", Bytes: ref.Bytes, Digest: ref.Digest})
 	}
 	used, release, err := take(strings.Repeat("1", 40_000))
 	if err != nil {
 		t.Fatal(err)
 	}
-	unused, give, err := take(strings.Repeat("2", 40_000))
+	unused, unpin, err := take(strings.Repeat("2", 40_000))
 	if err != nil {
 		t.Fatal(err)
 	}
-	give()
-	if _, give, err = take(strings.Repeat("3", 40_000)); err != nil {
+	unpin()
+	if _, unpin, err = take(strings.Repeat("3", 40_000)); err != nil {
 		t.Fatal(err)
 	}
 	for path, stays := range map[string]bool{used: true, unused: false} {
@@ -282,9 +282,9 @@ func TestUnusedCopiesMakeRoom(t *testing.T) {
 		t.Errorf("acquire from a full cache: %v", err)
 	}
 	release()
-	give()
+	unpin()
 	// A modified entry is downloaded again.
-	write(t, used, "changed")
+	writeInput(t, used, "changed")
 	path, release, err := take(strings.Repeat("1", 40_000))
 	if err != nil {
 		t.Fatal(err)

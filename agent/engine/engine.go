@@ -25,7 +25,7 @@ type Engine interface {
 	Name() string
 	// Capacity returns the resources that the engine could allocate to this node's tasks, whether or not they are free,
 	// since gangs can wait in its queue. It is polled periodically.
-	Room(ctx context.Context) (Room, error)
+	Capacity(ctx context.Context) (Capacity, error)
 	// Submit requests resources for all tasks of a gang, or for none. It returns when the engine has accepted the
 	// request; the tasks may start much later. It is idempotent. The replacement for a lost task is submitted as a
 	// separate gang.
@@ -36,13 +36,13 @@ type Engine interface {
 	// Watch calls update with all of this node's tasks that the engine knows: immediately, after each change, and every
 	// few seconds. It may report less often while no task is waiting or running. It returns when ctx is canceled or the
 	// engine does not respond. A task that is not listed well after its submission is gone.
-	Watch(ctx context.Context, tell func([]Seen)) error
+	Watch(ctx context.Context, update func([]TaskInfo)) error
 }
 
 // Capacity describes the resources that an engine can allocate.
-type Room struct {
+type Capacity struct {
 	// Total is the sum over all machines, within this user's limits.
-	Capacity *weirv1.Resources
+	Total *weirv1.Resources
 	// Largest is the most that one task can request, or nil if that is unknown.
 	Largest *weirv1.Resources
 	// Labels are matched against a step's "where" selector.
@@ -79,7 +79,7 @@ const (
 )
 
 // TaskInfo is the engine's view of a task.
-type Seen struct {
+type TaskInfo struct {
 	TaskID string
 	State  State
 	// Reason is the engine's reason why the task is waiting or gone, such as "Priority" or "Preempted". It may be

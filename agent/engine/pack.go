@@ -14,8 +14,8 @@ import (
 func Pack(orders [][][]byte) (string, error) {
 	var packed bytes.Buffer
 	compressed := gzip.NewWriter(&packed)
-	for _, place := range orders {
-		fmt.Fprintf(compressed, "[%s]\n", bytes.Join(place, []byte(","))) // writes to a bytes.Buffer cannot fail
+	for _, allocation := range orders {
+		fmt.Fprintf(compressed, "[%s]\n", bytes.Join(allocation, []byte(","))) // writes to a bytes.Buffer cannot fail
 	}
 	if err := compressed.Close(); err != nil {
 		return "", fmt.Errorf("engine: encode task specs: %w", err)

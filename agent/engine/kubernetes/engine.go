@@ -46,7 +46,7 @@ type Engine struct {
 	cfg      Config
 	client   *apiserver.Client
 	template template
-	news     chan struct{} // signaled for changes that do not come from the pod watch
+	changed  chan struct{} // signaled for changes that do not come from the pod watch
 
 	mu sync.Mutex // guards the fields below
 	// pods are this agent's pods by uid; nil until the first list.
@@ -56,9 +56,9 @@ type Engine struct {
 	// dropped are removed tasks that their gangs must stop waiting for.
 	dropped []string
 	// gone holds the tasks whose pods have disappeared, until Remove is called for them.
-	gone map[string]engine.Seen
+	gone map[string]engine.TaskInfo
 	// devices has the device resource names that were last seen on the nodes.
-	devices kinds
+	devices deviceNames
 	// removed is the set of uids of the pods that this engine has deleted.
 	removed map[string]bool
 }
@@ -81,8 +81,8 @@ func New(cfg Config, client *apiserver.Client) (*Engine, error) {
 		return nil, err
 	}
 	return &Engine{
-		cfg: cfg, client: client, template: t, news: make(chan struct{}, 1),
-		gangs: make(map[string]*gang), gone: make(map[string]engine.Seen), removed: make(map[string]bool),
+		cfg: cfg, client: client, template: t, changed: make(chan struct{}, 1),
+		gangs: make(map[string]*gang), gone: make(map[string]engine.TaskInfo), removed: make(map[string]bool),
 	}, nil
 }
 
@@ -126,11 +126,11 @@ func (e *Engine) Submit(ctx context.Context, submitted engine.Gang) error {
 			taskID: task.Spec.GetTaskId(), name: podName(submitted.Name, task.Spec.GetTaskId()), manifest: manifest, order: task.Order,
 		})
 	}
-	if err := e.create(ctx, g); err != nil {
+	if err := e.createPods(ctx, g); err != nil {
 		return err
 	}
 	if len(g.members) == 1 {
-		return e.begin(ctx, g)
+		return e.startPods(ctx, g)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -141,16 +141,16 @@ func (e *Engine) Submit(ctx context.Context, submitted engine.Gang) error {
 
 func (e *Engine) wake() {
 	select {
-	case e.news <- struct{}{}:
+	case e.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (e *Engine) end(ctx context.Context, name, uid string, options object) error {
+func (e *Engine) deletePod(ctx context.Context, name, uid string, options object) error {
 	e.mu.Lock()
 	e.removed[uid] = true
 	e.mu.Unlock()
-	err := e.client.Delete(ctx, e.path("pods/"+name), over(object{"preconditions": object{"uid": uid}}, options))
+	err := e.client.Delete(ctx, e.path("pods/"+name), merge(object{"preconditions": object{"uid": uid}}, options))
 	if apiserver.Refused(err, http.StatusConflict) { // another pod has the name now
 		return nil
 	}
@@ -160,10 +160,10 @@ func (e *Engine) end(ctx context.Context, name, uid string, options object) erro
 // Remove deletes the pods of the given tasks.
 func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	e.mu.Lock()
-	var doomed []pod
+	var victims []pod
 	for _, p := range e.pods {
 		if slices.Contains(taskIDs, p.task()) && (p.Metadata.DeletedAt == nil || !e.removed[p.Metadata.UID]) {
-			doomed = append(doomed, p)
+			victims = append(victims, p)
 		}
 	}
 	for _, id := range taskIDs {
@@ -173,36 +173,36 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	e.wake()
 	e.mu.Unlock()
 	var err error
-	for _, p := range doomed {
-		err = errors.Join(err, e.end(ctx, p.Metadata.Name, p.Metadata.UID, nil))
+	for _, p := range victims {
+		err = errors.Join(err, e.deletePod(ctx, p.Metadata.Name, p.Metadata.UID, nil))
 	}
 	return err
 }
 
 // reconcileInterval is how often waiting gangs are checked if nothing changes.
-const reviewEvery = 5 * time.Second
+const reconcileInterval = 5 * time.Second
 
 // Watch implements engine.Engine. It also starts the gangs whose pods are all scheduled.
-func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
-	var following sync.WaitGroup
-	defer following.Wait()
-	following.Go(func() {
+func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
 		query := url.Values{"labelSelector": {nodeLabel + "=" + labelValue(e.cfg.Node)}}
 		apiserver.Follow(ctx, e.client, e.path("pods"), query, e.cfg.Logger, func(pods map[string]pod) {
 			e.mu.Lock()
 			defer e.mu.Unlock()
-			e.learn(pods)
+			e.setPods(pods)
 			e.wake()
 		})
 	})
-	review := time.NewTicker(reviewEvery)
-	defer review.Stop()
+	ticker := time.NewTicker(reconcileInterval)
+	defer ticker.Stop()
 	for first := true; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-e.news:
-		case <-review.C:
+		case <-e.changed:
+		case <-ticker.C:
 		}
 		e.mu.Lock()
 		known := e.pods != nil
@@ -212,21 +212,21 @@ func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 		}
 		if first {
 			first = false
-			e.dropOrphans(ctx)
+			e.deleteOrphans(ctx)
 		}
-		e.review(ctx)
-		tell(e.seen())
+		e.reconcileGangs(ctx)
+		update(e.taskInfos())
 	}
 }
 
 // setPods replaces the known pods, and records those that disappeared unexpectedly. The caller holds e.mu.
-func (e *Engine) learn(pods map[string]pod) {
+func (e *Engine) setPods(pods map[string]pod) {
 	for uid, before := range e.pods {
 		if _, ok := pods[uid]; ok {
 			continue
 		}
 		if !e.removed[uid] {
-			e.gone[before.task()] = before.vanished()
+			e.gone[before.task()] = before.deletedInfo()
 		}
 		delete(e.removed, uid)
 	}
@@ -234,18 +234,18 @@ func (e *Engine) learn(pods map[string]pod) {
 }
 
 // taskInfos returns the state of all known tasks.
-func (e *Engine) seen() []engine.Seen {
+func (e *Engine) taskInfos() []engine.TaskInfo {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	known := maps.Clone(e.gone)
 	for uid, p := range e.pods {
 		if _, ok := known[p.task()]; !ok || !e.removed[uid] {
-			known[p.task()] = p.seen()
+			known[p.task()] = p.taskInfo()
 		}
 	}
 	for _, g := range e.gangs {
 		for _, m := range g.members {
-			known[m.taskID] = engine.Seen{TaskID: m.taskID, State: engine.Waiting, Reason: g.waits()}
+			known[m.taskID] = engine.TaskInfo{TaskID: m.taskID, State: engine.Waiting, Reason: g.waitReason()}
 		}
 	}
 	return slices.Collect(maps.Values(known))

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestGangsBeginTogether(t *testing.T) {
+func TestGangStartsTogetherOrBacksOff(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	g := &gang{members: []member{{name: "a", uid: "1"}, {name: "b", uid: "2"}}}
 	pods := make(map[string]pod)
@@ -18,39 +18,39 @@ func TestGangsBeginTogether(t *testing.T) {
 		}
 		pods[uid] = p
 	}
-	expect := func(what string, after time.Duration, want step) {
+	expect := func(what string, after time.Duration, want action) {
 		t.Helper()
 		now = now.Add(after)
-		if got := g.next(pods, now); got != want {
+		if got := g.nextAction(pods, now); got != want {
 			t.Fatalf("%s: action %d, want %d", what, got, want)
 		}
 	}
 	set("1", "a", "")
 	set("2", "b", "")
-	expect("no pod is scheduled", 0, rest)
-	expect("a gang that holds no nodes keeps waiting", time.Hour, rest)
+	expect("no pod is scheduled", 0, actionNone)
+	expect("a gang that holds no nodes keeps waiting", time.Hour, actionNone)
 	set("1", "a", "m1")
-	expect("one pod is scheduled", 0, rest)
-	if got := g.waits(); got != "1 of 2 pods are scheduled: Unschedulable: no room" {
+	expect("one pod is scheduled", 0, actionNone)
+	if got := g.waitReason(); got != "1 of 2 pods are scheduled: Unschedulable: no room" {
 		t.Errorf("wait reason = %q", got)
 	}
-	expect("just before the timeout", patience-1, rest)
-	expect("at the timeout", 1, giveBack)
-	g.retry(now, 0)
-	if !strings.Contains(g.waits(), "no room") {
-		t.Errorf("wait reason = %q", g.waits())
+	expect("just before the timeout", partialTimeout-1, actionNone)
+	expect("at the timeout", 1, actionRelease)
+	g.backOff(now, 0)
+	if !strings.Contains(g.waitReason(), "no room") {
+		t.Errorf("wait reason = %q", g.waitReason())
 	}
-	expect("during the backoff", 0, rest)
-	expect("the old pods still exist", lastRetry, rest)
+	expect("during the backoff", 0, actionNone)
+	expect("the old pods still exist", maxBackoff, actionNone)
 	clear(pods)
-	expect("the old pods are gone", 0, again)
+	expect("the old pods are gone", 0, actionRecreate)
 	g.retryAt = time.Time{}
 	g.members[0].uid, g.members[1].uid = "3", "4"
 	set("3", "a", "m1")
 	set("4", "b", "m2")
-	expect("all pods are scheduled", 0, begin)
+	expect("all pods are scheduled", 0, actionStart)
 	deleted := pods["3"]
 	deleted.Metadata.DeletedAt = &now
 	pods["3"] = deleted
-	expect("a pod is deleted before the start", 0, giveBack)
+	expect("a pod is deleted before the start", 0, actionRelease)
 }

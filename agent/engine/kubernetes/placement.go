@@ -10,13 +10,13 @@ import (
 // other pods (pod affinity, topology spread) or on volumes are left to the scheduler.
 
 // accepts reports whether the node is ready, not cordoned, and eligible for pods with this spec.
-func (m machine) takes(spec object) bool {
+func (m machine) accepts(spec object) bool {
 	ready := slices.ContainsFunc(m.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
-	if name := text(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
+	if name := scalar(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
 		return false
 	}
 	for name, want := range section(spec, "nodeSelector") {
-		if value, ok := m.Metadata.Labels[name]; !ok || value != text(want) {
+		if value, ok := m.Metadata.Labels[name]; !ok || value != scalar(want) {
 			return false
 		}
 	}
@@ -34,11 +34,11 @@ func (m machine) takes(spec object) bool {
 // matches only an empty value.
 func (t taint) toleratedBy(item any) bool {
 	toleration, _ := item.(object)
-	key, effect, value := text(toleration["key"]), text(toleration["effect"]), text(toleration["value"])
+	key, effect, value := scalar(toleration["key"]), scalar(toleration["effect"]), scalar(toleration["value"])
 	if key != "" && key != t.Key || effect != "" && effect != t.Effect {
 		return false
 	}
-	switch operator := text(toleration["operator"]); operator {
+	switch operator := scalar(toleration["operator"]); operator {
 	case "Exists":
 		return true
 	case "", "Equal":
@@ -64,10 +64,10 @@ func meetsAll(labels map[string]string, requirements []any) bool {
 }
 
 func meets(labels map[string]string, requirement object) bool {
-	value, exists := labels[text(requirement["key"])]
+	value, exists := labels[scalar(requirement["key"])]
 	values := list(requirement, "values")
-	listed := exists && slices.ContainsFunc(values, func(v any) bool { return text(v) == value })
-	switch operator := text(requirement["operator"]); operator {
+	listed := exists && slices.ContainsFunc(values, func(v any) bool { return scalar(v) == value })
+	switch operator := scalar(requirement["operator"]); operator {
 	case "In":
 		return listed
 	case "NotIn":
@@ -77,7 +77,7 @@ func meets(labels map[string]string, requirement object) bool {
 	case "DoesNotExist":
 		return !exists
 	default:
-		return len(values) == 1 && compares(value, operator, text(values[0]))
+		return len(values) == 1 && compares(value, operator, scalar(values[0]))
 	}
 }
 
@@ -89,7 +89,7 @@ func compares(left, operator, right string) bool {
 }
 
 // scalar returns a YAML scalar as a string, and "" for an absent one.
-func text(value any) string {
+func scalar(value any) string {
 	if value == nil {
 		return ""
 	}

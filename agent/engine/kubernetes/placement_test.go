@@ -60,7 +60,7 @@ func TestEligibleNodes(t *testing.T) {
 		var names []string
 		for _, node := range nodes {
 			node.Status.Conditions = []condition{{Type: "Ready", Status: "True"}}
-			if node.takes(spec) {
+			if node.accepts(spec) {
 				names = append(names, node.Metadata.Name)
 			}
 		}

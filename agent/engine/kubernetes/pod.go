@@ -24,20 +24,20 @@ const (
 
 // Mount points in a pod, chosen not to collide with any image's files.
 const (
-	orderFolder   = "/run/weir/order"   // the Secret with the task's order
-	workFolder    = "/run/weir/work"    // the task's files
-	programFolder = "/run/weir/program" // the Weir binary, for images that lack it
-	orderFile     = "order.json"
+	orderDir   = "/run/weir/order"   // the Secret with the task's order
+	workDir    = "/run/weir/work"    // the task's files
+	programDir = "/run/weir/program" // the Weir binary, for images that lack it
+	orderFile  = "order.json"
 )
 
 const (
 	// nonRootID is the user and group id of tasks, unless the template sets others.
-	nobody = 65532
+	nonRootID = 65532
 	// runnerMemory is the memory that a pod requests for `weir task run`, in addition to the task's.
-	ownMemory = 128 << 20
+	runnerMemory = 128 << 20
 	// runnerGrace is the extra grace period, in seconds, for uploading the log, checkpoint and status after the task
 	// has exited.
-	ownGrace = 60
+	runnerGrace = 60
 )
 
 // hash returns a short hexadecimal hash of text.
@@ -71,7 +71,7 @@ func podName(gang, taskID string) string {
 }
 
 // manifest returns the pod of a task.
-func (c Config) manifest(t template, gang engine.Gang, gangID string, task engine.Task, devices kinds) object {
+func (c Config) manifest(t template, gang engine.Gang, gangID string, task engine.Task, devices deviceNames) object {
 	name := podName(gang.Name, task.Spec.GetTaskId())
 	labels := object{"app.kubernetes.io/managed-by": "weir", nodeLabel: labelValue(c.Node), gangLabel: gangID}
 	annotations := object{taskAnnotation: task.Spec.GetTaskId(), sizeAnnotation: fmt.Sprint(len(gang.Tasks))}
@@ -83,25 +83,25 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 		object{"name": "weir-work", "emptyDir": object{}},
 		object{"name": "weir-shared-memory", "emptyDir": object{"medium": "Memory"}}, // the default of 64 MB is too small for PyTorch
 	}
-	container, prepare := c.container(t, task.Spec, devices)
-	if prepare != nil {
+	container, initContainers := c.container(t, task.Spec, devices)
+	if initContainers != nil {
 		volumes = append(volumes, object{"name": "weir-program", "emptyDir": object{}})
 	}
-	spec := over(object{
+	spec := merge(object{
 		"restartPolicy":                 "Never", // the leader decides about restarts
-		"terminationGracePeriodSeconds": int(task.Spec.GetGraceMs()/1000) + ownGrace,
-		"containers":                    with(t.others, container),
-		"initContainers":                with(prepare, t.init...),
-		"volumes":                       with(list(t.spec, "volumes"), volumes...),
-	}, over(t.spec, object{
+		"terminationGracePeriodSeconds": int(task.Spec.GetGraceMs()/1000) + runnerGrace,
+		"containers":                    concat(t.sidecars, container),
+		"initContainers":                concat(initContainers, t.init...),
+		"volumes":                       concat(list(t.spec, "volumes"), volumes...),
+	}, merge(t.spec, object{
 		"automountServiceAccountToken": false, "enableServiceLinks": false,
 		"securityContext": object{
-			"runAsNonRoot": true, "runAsUser": nobody, "runAsGroup": nobody, "fsGroup": nobody, "seccompProfile": object{"type": "RuntimeDefault"},
+			"runAsNonRoot": true, "runAsUser": nonRootID, "runAsGroup": nonRootID, "fsGroup": nonRootID, "seccompProfile": object{"type": "RuntimeDefault"},
 		},
 	}))
 	return object{
 		"apiVersion": "v1", "kind": "Pod", "spec": spec,
-		"metadata": object{"name": name, "labels": over(labels, t.labels), "annotations": over(annotations, t.annotations)},
+		"metadata": object{"name": name, "labels": merge(labels, t.labels), "annotations": merge(annotations, t.annotations)},
 	}
 }
 
@@ -111,36 +111,36 @@ func restricted() object {
 }
 
 // container returns a task's container, and the init containers that it needs.
-func (c Config) container(t template, spec *weirv1.TaskSpec, devices kinds) (task object, before []any) {
+func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames) (task object, initContainers []any) {
 	image, _ := t.container["image"].(string)
 	image = cmp.Or(image, c.Image)
 	mounts := []any{
-		object{"name": "weir-order", "mountPath": orderFolder, "readOnly": true},
-		object{"name": "weir-work", "mountPath": workFolder},
+		object{"name": "weir-order", "mountPath": orderDir, "readOnly": true},
+		object{"name": "weir-work", "mountPath": workDir},
 		object{"name": "weir-shared-memory", "mountPath": "/dev/shm"},
 	}
-	task = object{"args": []any{"task", "run", "--order=" + orderFolder + "/" + orderFile, "--host=$(WEIR_HOST)"}}
-	program := object{"name": "weir-program", "mountPath": programFolder}
+	task = object{"args": []any{"task", "run", "--order=" + orderDir + "/" + orderFile, "--host=$(WEIR_HOST)"}}
+	program := object{"name": "weir-program", "mountPath": programDir}
 	if image != c.Image {
-		task["command"] = []any{programFolder + "/weir"}
+		task["command"] = []any{programDir + "/weir"}
 		mounts = append(mounts, program)
 	}
 	task["name"], task["image"] = taskContainer, image
 	task["resources"] = resources(spec.GetResources(), devices)
-	task["volumeMounts"] = with(list(t.container, "volumeMounts"), mounts...)
-	task["env"] = with(list(t.container, "env"),
+	task["volumeMounts"] = concat(list(t.container, "volumeMounts"), mounts...)
+	task["env"] = concat(list(t.container, "env"),
 		object{"name": "WEIR_HOST", "valueFrom": object{"fieldRef": object{"fieldPath": "status.podIP"}}},
-		object{"name": "TMPDIR", "value": workFolder}, object{"name": "HOME", "value": workFolder},
+		object{"name": "TMPDIR", "value": workDir}, object{"name": "HOME", "value": workDir},
 	)
-	task = over(task, over(t.container, object{
+	task = merge(task, merge(t.container, object{
 		"securityContext": restricted(), "terminationMessagePolicy": "FallbackToLogsOnError",
 	}))
 	if image == c.Image {
 		return task, nil
 	}
-	return task, []any{over(object{
-		"name": programContainer, "args": []any{"task", "install", programFolder + "/weir"}, "volumeMounts": []any{program},
-	}, over(t.program, object{
+	return task, []any{merge(object{
+		"name": programContainer, "args": []any{"task", "install", programDir + "/weir"}, "volumeMounts": []any{program},
+	}, merge(t.program, object{
 		"image": c.Image, "securityContext": restricted(), "resources": initResources(section(task, "resources")),
 	}))}
 }
@@ -163,13 +163,13 @@ func initResources(task object) object {
 
 // resources returns a container's requests and limits. There is no CPU limit, so a task can use idle CPUs, as on Weir's
 // own nodes.
-func resources(r *weirv1.Resources, devices kinds) object {
+func resources(r *weirv1.Resources, devices deviceNames) object {
 	requests, limits := object{}, object{}
 	if millis := r.GetCpuMillis(); millis > 0 {
 		requests["cpu"] = fmt.Sprintf("%dm", millis)
 	}
 	if bytes := r.GetMemoryBytes(); bytes > 0 {
-		requests["memory"] = fmt.Sprint(bytes + ownMemory)
+		requests["memory"] = fmt.Sprint(bytes + runnerMemory)
 		limits["memory"] = requests["memory"]
 	}
 	if bytes := r.GetDiskBytes(); bytes > 0 { // Weir enforces the limit: the kubelet would count the pod's cache, too.

@@ -10,7 +10,7 @@ import (
 )
 
 // buildPod returns the manifest of a task's pod after a JSON round trip.
-func built(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any) {
+func buildPod(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any) {
 	t.Helper()
 	template, err := parseTemplate([]byte(yaml))
 	if err != nil {
@@ -18,7 +18,7 @@ func built(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any
 	}
 	cfg := Config{Node: "kubernetes", Image: "weir:1"}
 	task := engine.Task{Spec: spec}
-	content, err := json.Marshal(cfg.manifest(template, engine.Gang{Name: "digits-7-train", Tasks: []engine.Task{task, task}}, "a1", task, kinds{gpu: "amd.com/gpu"}))
+	content, err := json.Marshal(cfg.manifest(template, engine.Gang{Name: "digits-7-train", Tasks: []engine.Task{task, task}}, "a1", task, deviceNames{gpu: "amd.com/gpu"}))
 	if err == nil {
 		err = json.Unmarshal(content, &pod)
 	}
@@ -29,7 +29,7 @@ func built(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any
 }
 
 // lookup returns the value at a space-separated path. A list item is selected by its name field.
-func at(value any, path string) any {
+func lookup(value any, path string) any {
 	for name := range strings.SplitSeq(path, " ") {
 		switch v := value.(type) {
 		case map[string]any:
@@ -51,9 +51,9 @@ var worker = &weirv1.TaskSpec{
 	TaskId: "01J/train/1/worker/0/1", GraceMs: 20_000, Resources: &weirv1.Resources{CpuMillis: 1500, MemoryBytes: 1 << 30, Gpus: 2},
 }
 
-func TestPodOfATask(t *testing.T) {
-	plain := built(t, "", worker)
-	own := built(t, `
+func TestManifest(t *testing.T) {
+	plain := buildPod(t, "", worker)
+	own := buildPod(t, `
 metadata: {labels: {team: vision, kueue.x-k8s.io/queue-name: gpus}}
 spec:
   nodeSelector: {gpu: h100}
@@ -91,14 +91,14 @@ spec:
 		{"other defaults remain", own, "spec securityContext runAsNonRoot", true},
 		{"template cannot shorten the grace period", own, "spec terminationGracePeriodSeconds", 80.0},
 		{"template variables are kept", own, "spec containers task env HTTP_PROXY value", "http://proxy"},
-		{"Weir's variables are added", own, "spec containers task env TMPDIR value", workFolder},
+		{"Weir's variables are added", own, "spec containers task env TMPDIR value", workDir},
 		{"template mounts are kept", own, "spec containers task volumeMounts data mountPath", "/data"},
 		{"template limits are kept", own, "spec containers task resources limits ephemeral-storage", "10Gi"},
 		{"sidecars are kept", own, "spec containers logs image", "logs:1"},
 		{"Kueue gets the gang size", own, "metadata annotations kueue.x-k8s.io/pod-group-total-count", "2"},
 		{"no Kueue annotation without a queue", plain, "metadata annotations kueue.x-k8s.io/pod-group-total-count", nil},
 	} {
-		got, _ := json.Marshal(at(test.pod, test.path))
+		got, _ := json.Marshal(lookup(test.pod, test.path))
 		want, _ := json.Marshal(test.want)
 		if string(got) != string(want) {
 			t.Errorf("%s: %s is %s, want %s", test.what, test.path, got, want)
@@ -106,7 +106,7 @@ spec:
 	}
 }
 
-func TestTemplatesThatAreNone(t *testing.T) {
+func TestInvalidTemplates(t *testing.T) {
 	for text, want := range map[string]string{
 		"kind: Deployment":             "invalid kind Deployment: expected Pod",
 		"spec: {containers: [task]}":   "each item of 'containers' must be a mapping",

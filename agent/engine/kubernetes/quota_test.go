@@ -23,8 +23,8 @@ func TestInitContainerSatisfiesQuotas(t *testing.T) {
 		{"other init containers stay", container + ", initContainers: [{name: fetch, image: git}]", "fetch image", `"git"`},
 		{"Weir's own image needs none", "initContainers: [{name: weir-program, imagePullPolicy: Never}]", "weir-program", "null"},
 	} {
-		pod := built(t, "spec: {"+test.spec+"}", worker)
-		if got, _ := json.Marshal(at(pod, "spec initContainers "+test.path)); string(got) != test.want {
+		pod := buildPod(t, "spec: {"+test.spec+"}", worker)
+		if got, _ := json.Marshal(lookup(pod, "spec initContainers "+test.path)); string(got) != test.want {
 			t.Errorf("%s: got %s, want %s", test.name, got, test.want)
 		}
 	}
@@ -39,8 +39,8 @@ func TestOnlyTemporaryQuotaErrorsAreRetried(t *testing.T) {
 		"status unknown for quota: q, resources: requests.cpu":                                              false,
 		"failed quota: q: must specify limits.cpu for: task":                                                true,
 	} {
-		err := &apiserver.Refusal{Code: http.StatusForbidden, Message: `pods "p" is forbidden: ` + message}
-		if got := final(err); got != want {
+		err := &apiserver.StatusError{Code: http.StatusForbidden, Message: `pods "p" is forbidden: ` + message}
+		if got := isPermanent(err); got != want {
 			t.Errorf("%s: isPermanent = %v, want %v", message, got, want)
 		}
 	}
@@ -50,14 +50,14 @@ func TestOnlyTemporaryQuotaErrorsAreRetried(t *testing.T) {
 func TestPodsCanBeEvicted(t *testing.T) {
 	const safeToEvict = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 	for template, want := range map[string]any{"": nil, "metadata: {annotations: {" + safeToEvict + ": 'true'}}": "true"} {
-		if got := at(built(t, template, worker), "metadata annotations "+safeToEvict); got != want {
+		if got := lookup(buildPod(t, template, worker), "metadata annotations "+safeToEvict); got != want {
 			t.Errorf("template %q: the annotation is %v, want %v", template, got, want)
 		}
 	}
 	var evicted pod
 	evicted.Status.Phase = "Running"
 	evicted.Status.Conditions = []condition{{Type: "DisruptionTarget", Status: "True", Reason: "EvictionByEvictionAPI"}}
-	if seen := evicted.vanished(); seen.State != engine.Gone || !seen.Exit.GetWithNode() || seen.Reason != "EvictionByEvictionAPI" {
+	if seen := evicted.deletedInfo(); seen.State != engine.Gone || !seen.Exit.GetWithNode() || seen.Reason != "EvictionByEvictionAPI" {
 		t.Errorf("an evicted pod is reported as %+v", seen)
 	}
 }

@@ -21,7 +21,7 @@ type template struct {
 	labels, annotations object
 	spec                object
 	container           object
-	others              []any  // sidecar containers
+	sidecars            []any  // sidecar containers
 	program             object // overrides for programContainer
 	init                []any  // all other init containers
 }
@@ -50,7 +50,7 @@ func parseTemplate(text []byte) (template, error) {
 	}
 	for i, c := range containers {
 		if i != chosen {
-			t.others = append(t.others, c)
+			t.sidecars = append(t.sidecars, c)
 		}
 	}
 	for _, c := range list(spec, "initContainers") {
@@ -78,7 +78,7 @@ func list(in object, name string) []any {
 }
 
 // merge merges two objects recursively. The values of upper take precedence.
-func over(upper, lower object) object {
+func merge(upper, lower object) object {
 	joined := make(object, len(upper)+len(lower))
 	for name, value := range lower {
 		joined[name] = value
@@ -87,7 +87,7 @@ func over(upper, lower object) object {
 		above, ok := value.(object)
 		below, ok2 := joined[name].(object)
 		if ok && ok2 {
-			value = over(above, below)
+			value = merge(above, below)
 		}
 		joined[name] = value
 	}
@@ -95,6 +95,6 @@ func over(upper, lower object) object {
 }
 
 // concat returns a new list with the elements of items and more.
-func with(items []any, more ...any) []any {
+func concat(items []any, more ...any) []any {
 	return append(append(make([]any, 0, len(items)+len(more)), items...), more...)
 }

@@ -35,8 +35,8 @@ func TestSbatchVariablesOnRealSlurm(t *testing.T) {
 	if !strings.Contains(log.String(), "SBATCH_ARRAY_INX") || strings.Contains(log.String(), "SBATCH_ACCOUNT") {
 		t.Errorf("the warning about ignored variables is %q", log.String())
 	}
-	if room, err := e.Room(t.Context()); err != nil || room.Labels["partition"] != "long" {
-		t.Errorf("the capacity is that of %v, %v", room.Labels, err)
+	if capacity, err := e.Capacity(t.Context()); err != nil || capacity.Labels["partition"] != "long" {
+		t.Errorf("the capacity is that of %v, %v", capacity.Labels, err)
 	}
 	if err := e.Submit(t.Context(), gangOf("R/train/1/worker/0/1")); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ var transient = []string{
 const policyViolation = "Job violates accounting/QOS policy"
 
 // isTransient reports whether a submission that failed with this result of explain should be retried.
-func passes(message string) bool {
+func isTransient(message string) bool {
 	lines := strings.Split(message, lineSeparator)
 	last := lines[len(lines)-1]
 	if !strings.Contains(last, policyViolation) {

@@ -16,7 +16,7 @@ type runFunc = func(ctx context.Context, input, name string, arguments ...string
 func engineWith(run runFunc) *Engine {
 	return &Engine{
 		cfg: Config{Node: "hpc", Program: "/opt/weir", Logger: slog.New(slog.DiscardHandler)},
-		run: run, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), news: make(chan struct{}),
+		run: run, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), refresh: make(chan struct{}),
 	}
 }
 
@@ -53,7 +53,7 @@ func TestOnlyJobCountLimitsAreRetried(t *testing.T) {
 }
 
 func TestJobThatCanNeverStartIsExplained(t *testing.T) {
-	if got := waiting(job{id: "7", reason: "QOSMaxWallDurationPerJobLimit"}); !strings.Contains(got, "cannot start") {
+	if got := waitReason(job{id: "7", reason: "QOSMaxWallDurationPerJobLimit"}); !strings.Contains(got, "cannot start") {
 		t.Errorf("got %q", got)
 	}
 }

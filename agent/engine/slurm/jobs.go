@@ -22,7 +22,7 @@ type job struct {
 }
 
 // hasEnded reports whether the job is in a terminal state.
-func (j job) ended() bool {
+func (j job) hasEnded() bool {
 	switch j.state {
 	case "PENDING", "RUNNING", "SUSPENDED", "COMPLETING", "CONFIGURING", "RESIZING", "SIGNALING", "STAGE_OUT", "STOPPED", "REQUEUED", "REQUEUE_HOLD", "REQUEUE_FED", "SPECIAL_EXIT", "RESV_DEL_HOLD":
 		return false
@@ -34,16 +34,16 @@ func (j job) ended() bool {
 const listFormat = "%i|%T|%r|%N|%k"
 
 // listJobs returns this node's jobs. Slurm lists finished jobs for a few minutes, usually five.
-func (e *Engine) jobs(ctx context.Context) ([]job, error) {
-	printed, err := e.run(ctx, "", "squeue", "--noheader", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--format="+listFormat)
+func (e *Engine) listJobs(ctx context.Context) ([]job, error) {
+	output, err := e.run(ctx, "", "squeue", "--noheader", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--format="+listFormat)
 	if err != nil {
 		return nil, err
 	}
-	return parseJobs(printed, e.cfg.Node), nil
+	return parseJobs(output, e.cfg.Node), nil
 }
 
-func parseJobs(printed, node string) (jobs []job) {
-	for line := range strings.Lines(printed) {
+func parseJobs(output, node string) (jobs []job) {
+	for line := range strings.Lines(output) {
 		fields := strings.SplitN(strings.TrimSpace(line), "|", 5)
 		if len(fields) != 5 {
 			continue
@@ -57,7 +57,7 @@ func parseJobs(printed, node string) (jobs []job) {
 
 // commentPrefix starts a job's comment, which lists its node and tasks: "weir NODE RUN/STEP/ATTEMPT ps.1:0-1
 // worker.1:0-3,5", where 1 is the incarnation.
-const commentMark = "weir"
+const commentPrefix = "weir"
 
 func comment(node string, taskIDs []string) string {
 	type group struct {
@@ -76,7 +76,7 @@ func comment(node string, taskIDs []string) string {
 		groups = append(groups, group{parts[3] + "." + parts[5], index})
 	}
 	slices.SortFunc(groups, func(a, b group) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.index, b.index)) })
-	words := []string{commentMark, node, gang}
+	words := []string{commentPrefix, node, gang}
 	for i := 0; i < len(groups); {
 		var ranges []string
 		name := groups[i].name
@@ -102,7 +102,7 @@ const maxTasks = 1 << 16
 
 func parseComment(text string) (node string, taskIDs []string) {
 	words := strings.Fields(text)
-	if len(words) < 4 || words[0] != commentMark {
+	if len(words) < 4 || words[0] != commentPrefix {
 		return "", nil
 	}
 	for _, word := range words[3:] {
@@ -132,55 +132,55 @@ func parseComment(text string) (node string, taskIDs []string) {
 // watchInterval is the time between polls of the job list; a controller may serve thousands of users. After a slow
 // poll, the delay is watchFactor times the poll's duration.
 const (
-	watchEvery = 2 * time.Second
-	watchShare = 20
+	watchInterval = 2 * time.Second
+	watchFactor   = 20
 	// maxIdleInterval bounds the polling interval, which doubles while no job is pending or running. A submission
 	// resets it.
-	maxIdlePause = 10 * time.Minute
+	maxIdleInterval = 10 * time.Minute
 )
 
 // Watch implements engine.Engine by polling squeue.
-func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
+func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) error {
 	details := make(map[string]*weirv1.Exit) // exits of finished jobs, by job id
-	pause := watchEvery
+	interval := watchInterval
 	for {
 		e.mu.Lock()
-		news := e.news
+		refresh := e.refresh
 		e.mu.Unlock()
 		began := time.Now()
-		jobs, err := e.jobs(ctx)
+		jobs, err := e.listJobs(ctx)
 		if err != nil {
 			return err
 		}
 		known := make(map[string]bool, len(jobs))
-		var all []engine.Seen
+		var all []engine.TaskInfo
 		for _, j := range jobs {
 			known[j.id] = true
-			if j.ended() && details[j.id] == nil {
+			if j.hasEnded() && details[j.id] == nil {
 				details[j.id] = e.exitOf(ctx, j)
 				if e.cfg.Store != nil {
-					if err := engine.Delete(ctx, e.cfg.Store, letterBox(e.cfg.Node, j.id)); err != nil {
+					if err := engine.DeleteMessages(ctx, e.cfg.Store, mailboxName(e.cfg.Node, j.id)); err != nil {
 						e.cfg.Logger.Debug("cannot delete the messages of a finished job", "job", j.id, "error", err)
 					}
 				}
 			}
-			all = append(all, seenOf(j, details[j.id])...)
+			all = append(all, taskInfos(j, details[j.id])...)
 		}
 		maps.DeleteFunc(details, func(id string, _ *weirv1.Exit) bool { return !known[id] })
-		e.drop(known)
-		tell(all)
-		if slices.ContainsFunc(jobs, func(j job) bool { return !j.ended() }) {
-			pause = watchEvery
+		e.prune(known)
+		update(all)
+		if slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
+			interval = watchInterval
 		} else {
-			pause = min(2*pause, maxIdlePause)
+			interval = min(2*interval, maxIdleInterval)
 		}
-		timer := time.NewTimer(max(pause, watchShare*time.Since(began)))
+		timer := time.NewTimer(max(interval, watchFactor*time.Since(began)))
 		select {
 		case <-ctx.Done():
 			timer.Stop()
 			return ctx.Err()
-		case <-news:
-			pause = watchEvery
+		case <-refresh:
+			interval = watchInterval
 		case <-timer.C:
 		}
 		timer.Stop()
@@ -188,7 +188,7 @@ func (e *Engine) Watch(ctx context.Context, tell func([]engine.Seen)) error {
 }
 
 // prune drops the state of the jobs that Slurm no longer lists.
-func (e *Engine) drop(known map[string]bool) {
+func (e *Engine) prune(known map[string]bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	maps.DeleteFunc(e.removed, func(id string, _ map[string]bool) bool { return !known[id] })
@@ -196,17 +196,17 @@ func (e *Engine) drop(known map[string]bool) {
 }
 
 // taskInfos returns the state of each task of a job, which is the state of the job.
-func seenOf(j job, exit *weirv1.Exit) []engine.Seen {
-	seen := engine.Seen{Machine: j.machines}
+func taskInfos(j job, exit *weirv1.Exit) []engine.TaskInfo {
+	seen := engine.TaskInfo{Machine: j.machines}
 	switch {
-	case j.ended():
+	case j.hasEnded():
 		seen.State, seen.Exit, seen.Reason = engine.Gone, exit, exit.GetMessage()
 	case j.machines == "":
-		seen.State, seen.Reason = engine.Waiting, waiting(j)
+		seen.State, seen.Reason = engine.Waiting, waitReason(j)
 	default:
 		seen.State = engine.Running
 	}
-	all := make([]engine.Seen, len(j.tasks))
+	all := make([]engine.TaskInfo, len(j.tasks))
 	for i, id := range j.tasks {
 		all[i] = seen
 		all[i].TaskID = id

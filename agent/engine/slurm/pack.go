@@ -23,11 +23,11 @@ func (s size) plus(o size) size {
 	return size{s.millis + o.millis, s.mebibytes + o.mebibytes, s.gpus + o.gpus}
 }
 
-func (s size) most(o size) size {
+func (s size) max(o size) size {
 	return size{max(s.millis, o.millis), max(s.mebibytes, o.mebibytes), max(s.gpus, o.gpus)}
 }
 
-func (s size) holds(o size) bool {
+func (s size) fits(o size) bool {
 	return s.millis >= o.millis && s.mebibytes >= o.mebibytes && s.gpus >= o.gpus
 }
 
@@ -44,7 +44,7 @@ func (s size) cpus() uint64 { return max((s.millis+999)/1000, 1) }
 func pack(tasks []size, machine size) (units [][]int, each size) {
 	var largest size
 	for _, t := range tasks {
-		largest = largest.most(t)
+		largest = largest.max(t)
 	}
 	largest.millis = largest.cpus() * 1000
 	largest.mebibytes = max(largest.mebibytes, machine.mebibytes*largest.cpus()/machine.cpus())
@@ -57,7 +57,7 @@ func pack(tasks []size, machine size) (units [][]int, each size) {
 	})
 	var used []size
 	for _, i := range order {
-		unit := slices.IndexFunc(used, func(u size) bool { return largest.holds(u.plus(tasks[i])) })
+		unit := slices.IndexFunc(used, func(u size) bool { return largest.fits(u.plus(tasks[i])) })
 		if unit < 0 && largest.gpus > 0 && tasks[i].gpus == 0 {
 			unit = 0
 			for other := range used {
@@ -74,7 +74,7 @@ func pack(tasks []size, machine size) (units [][]int, each size) {
 		units[unit] = append(units[unit], i)
 	}
 	for _, u := range used {
-		each = each.most(u)
+		each = each.max(u)
 	}
 	for _, unit := range units {
 		slices.Sort(unit)

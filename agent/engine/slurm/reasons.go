@@ -36,7 +36,7 @@ var waitReasons = map[string]string{
 }
 
 // waitReason explains why a job is pending.
-func waiting(j job) string {
+func waitReason(j job) string {
 	reason, _, _ := strings.Cut(j.reason, ",")
 	text := "pending as Slurm job " + j.id
 	if reason == "" || reason == "None" {
@@ -98,11 +98,11 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 
 // exitCode returns the exit code of a finished job, or 0 if it is unknown.
 func (e *Engine) exitCode(ctx context.Context, id string) int32 {
-	printed, err := e.run(ctx, "", "scontrol", "--oneliner", "show", "job", id)
+	output, err := e.run(ctx, "", "scontrol", "--oneliner", "show", "job", id)
 	if err != nil {
 		return 0
 	}
-	for field := range strings.FieldsSeq(printed) {
+	for field := range strings.FieldsSeq(output) {
 		if value, ok := strings.CutPrefix(field, "ExitCode="); ok {
 			code, _, _ := strings.Cut(value, ":")
 			number, _ := strconv.ParseInt(code, 10, 32) // 0 if it is invalid

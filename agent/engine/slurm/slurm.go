@@ -57,7 +57,7 @@ type Engine struct {
 	// keys caches the message keys of running jobs, by job id.
 	keys map[string][]byte
 	// refresh is closed and replaced to make Watch poll immediately.
-	news chan struct{}
+	refresh chan struct{}
 }
 
 // New returns an engine. It fails if Slurm's commands are not on the PATH.
@@ -84,37 +84,37 @@ func New(cfg Config) (*Engine, error) {
 	if names := ignoredVariables(os.Environ()); len(names) > 0 {
 		cfg.Logger.Warn("ignoring sbatch variables that conflict with the jobs of this agent", "variables", names)
 	}
-	return &Engine{cfg: cfg, run: call, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), news: make(chan struct{})}, nil
+	return &Engine{cfg: cfg, run: runCommand, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), refresh: make(chan struct{})}, nil
 }
 
 // Name returns "slurm".
 func (*Engine) Name() string { return "slurm" }
 
 // commandTimeout bounds a Slurm command. A busy controller responds slowly.
-const callWithin = time.Minute
+const commandTimeout = time.Minute
 
 // runCommand runs a Slurm command and returns its standard output. An error includes the command's message.
-func call(ctx context.Context, input, name string, arguments ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+func runCommand(ctx context.Context, input, name string, arguments ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	command := exec.CommandContext(ctx, name, arguments...)
 	command.Stdin = strings.NewReader(input)
 	command.Env = environment(os.Environ())
-	var said strings.Builder
-	command.Stderr = &said
-	printed, err := command.Output()
+	var stderr strings.Builder
+	command.Stderr = &stderr
+	output, err := command.Output()
 	if err == nil {
-		return string(printed), nil
+		return string(output), nil
 	}
 	if ctx.Err() == context.DeadlineExceeded {
 		return "", fmt.Errorf("%s is not responding", name)
 	}
-	return "", fmt.Errorf("%s: %s", name, explain(said.String(), err))
+	return "", fmt.Errorf("%s: %s", name, explain(stderr.String(), err))
 }
 
 // Remove stops tasks. A job is canceled once all of its tasks have been removed.
 func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
-	jobs, err := e.jobs(ctx)
+	jobs, err := e.listJobs(ctx)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 			whole = whole && removed[id]
 		}
 		e.removed[job.id] = removed
-		if whole && !job.ended() {
+		if whole && !job.hasEnded() {
 			cancelled = append(cancelled, job.id)
 		} else if !whole && job.state == "RUNNING" {
 			for _, id := range job.tasks {
@@ -148,22 +148,22 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	}
 	e.mu.Unlock()
 	for id, job := range stopped {
-		if letters := e.lettersOf(ctx, job); letters != nil {
-			err = errors.Join(err, letters.Stop(ctx, id))
+		if messages := e.messagesOf(ctx, job); messages != nil {
+			err = errors.Join(err, messages.Stop(ctx, id))
 		}
 	}
 	if len(cancelled) == 0 {
 		return err
 	}
-	defer e.look()
+	defer e.triggerPoll()
 	_, cancelErr := e.run(ctx, "", "scancel", cancelled...)
 	return errors.Join(err, cancelErr)
 }
 
 // triggerPoll makes Watch poll Slurm immediately.
-func (e *Engine) look() {
+func (e *Engine) triggerPoll() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	close(e.news)
-	e.news = make(chan struct{})
+	close(e.refresh)
+	e.refresh = make(chan struct{})
 }

@@ -39,7 +39,7 @@ func TestTasksShareUnits(t *testing.T) {
 	}
 }
 
-func TestEveryTaskHasOneUnitThatHoldsIt(t *testing.T) {
+func TestPackAssignsEachTaskToOneUnit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tasks := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) size {
 			return size{
@@ -54,7 +54,7 @@ func TestEveryTaskHasOneUnitThatHoldsIt(t *testing.T) {
 			for _, task := range unit {
 				sum = sum.plus(tasks[task])
 			}
-			if !each.holds(sum) {
+			if !each.fits(sum) {
 				t.Fatalf("unit %v needs %+v and has %+v", unit, sum, each)
 			}
 			seen = append(seen, unit...)
@@ -66,7 +66,7 @@ func TestEveryTaskHasOneUnitThatHoldsIt(t *testing.T) {
 	})
 }
 
-func TestCommentNamesTheTasksOfAJob(t *testing.T) {
+func TestCommentRoundTrip(t *testing.T) {
 	ids := []string{"R1/train/2/worker/0/1", "R1/train/2/worker/1/1", "R1/train/2/worker/2/3", "R1/train/2/ps/0/1", "R1/train/2/worker/7/1"}
 	text := comment("hpc", ids)
 	if text != "weir hpc R1/train/2 ps.1:0 worker.1:0-1,7 worker.3:2" {
@@ -94,8 +94,8 @@ func FuzzComment(f *testing.F) {
 	})
 }
 
-func TestWhatSlurmSaysOfJobs(t *testing.T) {
-	const printed = `11|PENDING|Priority||weir hpc R/a/1 command.1:0
+func TestJobStatesMapToTaskInfos(t *testing.T) {
+	const output = `11|PENDING|Priority||weir hpc R/a/1 command.1:0
 12|RUNNING|None|n[1-2]|weir hpc R/b/1 command.1:0
 13|PREEMPTED|None|n3|weir hpc R/c/1 command.1:0
 14|RUNNING|None|n4|weir other R/d/1 command.1:0
@@ -104,12 +104,12 @@ func TestWhatSlurmSaysOfJobs(t *testing.T) {
 `
 	var got []string
 	e := &Engine{cfg: Config{Node: "hpc"}}
-	for _, j := range parseJobs(printed, "hpc") {
+	for _, j := range parseJobs(output, "hpc") {
 		var exit *weirv1.Exit
-		if j.ended() {
+		if j.hasEnded() {
 			exit = e.exitOf(t.Context(), j)
 		}
-		for _, seen := range seenOf(j, exit) {
+		for _, seen := range taskInfos(j, exit) {
 			got = append(got, fmt.Sprintf("%s %d %s", seen.TaskID, seen.State, seen.Reason))
 		}
 	}
@@ -124,7 +124,7 @@ func TestWhatSlurmSaysOfJobs(t *testing.T) {
 	}
 }
 
-func TestRoomIsThatOfMachinesThatWork(t *testing.T) {
+func TestCapacityCountsUsableMachines(t *testing.T) {
 	machines := parseMachines(`n1|main*|4|4000|idle|(null)
 n1|long|4|4000|idle|(null)
 n2|main*|8|8000|allocated|gpu:a100:4(S:0-1),gpu:t4:1,license:7
@@ -142,41 +142,41 @@ n4|long|64|1|idle~|(null)
 		{"", &weirv1.Resources{CpuMillis: 6000}, 6000, 6000, 12000 - 2*runnerMebibytes, 8000 - runnerMebibytes},
 		{"long", &weirv1.Resources{MemoryBytes: 1 << 40}, 68000, 64000, 1 << 20, 1 << 20},
 	} {
-		room := roomOf(ofPartition(machines, test.partition), test.limit)
-		if room.Capacity.CpuMillis != test.cpu || room.Largest.CpuMillis != test.most ||
-			room.Capacity.MemoryBytes != test.mebibytes<<20 || room.Largest.MemoryBytes != test.mostMemory<<20 {
-			t.Errorf("partition %q with %v: %+v", test.partition, test.limit, room)
+		capacity := capacityOf(inPartition(machines, test.partition), test.limit)
+		if capacity.Total.CpuMillis != test.cpu || capacity.Largest.CpuMillis != test.most ||
+			capacity.Total.MemoryBytes != test.mebibytes<<20 || capacity.Largest.MemoryBytes != test.mostMemory<<20 {
+			t.Errorf("partition %q with %v: %+v", test.partition, test.limit, capacity)
 		}
-		if want := uint32(5); test.partition == "" && (room.Capacity.Gpus != want || room.Largest.Gpus != want) {
-			t.Errorf("it has %d GPUs, and %d in one machine", room.Capacity.Gpus, room.Largest.Gpus)
+		if want := uint32(5); test.partition == "" && (capacity.Total.Gpus != want || capacity.Largest.Gpus != want) {
+			t.Errorf("it has %d GPUs, and %d in one machine", capacity.Total.Gpus, capacity.Largest.Gpus)
 		}
 	}
 }
 
-func TestRefusalsAreToldFromTroubleThatPasses(t *testing.T) {
-	for said, refused := range map[string]bool{
+func TestPermanentAndTransientErrors(t *testing.T) {
+	for stderr, refused := range map[string]bool{
 		"sbatch: error: Batch job submission failed: Invalid account or account/partition combination specified":                            true,
 		"sbatch: error: invalid partition specified: nix\nsbatch: error: Batch job submission failed: Invalid partition name specified":     true,
 		"sbatch: unrecognized option '--acount=x'\nTry \"sbatch --help\" for more information":                                              true,
 		"sbatch: error: Batch job submission failed: Unable to contact slurm controller (connect failure)":                                  false,
 		"sbatch: error: Batch job submission failed: Job violates accounting/QOS policy (job submit limit, user's size and/or time limits)": false,
 	} {
-		reason := explain(said, errors.New("exit status 1"))
-		if strings.Contains(reason, "sbatch") || strings.Contains(reason, "\n") || passes(reason) == refused {
-			t.Errorf("explain(%q) = %q, isTransient = %v", said, reason, passes(reason))
+		reason := explain(stderr, errors.New("exit status 1"))
+		if strings.Contains(reason, "sbatch") || strings.Contains(reason, "\n") || isTransient(reason) == refused {
+			t.Errorf("explain(%q) = %q, isTransient = %v", stderr, reason, isTransient(reason))
 		}
 	}
 }
 
 // fakeSlurm simulates Slurm's commands.
-type controller struct {
+type fakeSlurm struct {
 	// jobs has the squeue line, without the id, and scripts has the batch script of each job id.
 	jobs    map[string]string
 	scripts map[string]string
 	calls   []string
 }
 
-func (c *controller) run(_ context.Context, input, name string, arguments ...string) (string, error) {
+func (c *fakeSlurm) run(_ context.Context, input, name string, arguments ...string) (string, error) {
 	switch {
 	case name == "squeue":
 		var lines []string
@@ -210,16 +210,16 @@ func gangOf(taskIDs ...string) (g engine.Gang) {
 	return g
 }
 
-func TestSuccessorsTakeThePlacesInTheirJob(t *testing.T) {
+func TestReplacementsReuseSlotsInTheirJob(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &controller{jobs: make(map[string]string), scripts: make(map[string]string)}
+	c := &fakeSlurm{jobs: make(map[string]string), scripts: make(map[string]string)}
 	open := func() *Engine { // a new engine, as after an agent restart
 		return &Engine{
 			cfg: Config{Node: "hpc", Program: "/opt/weir", Store: store, Logger: slog.New(slog.DiscardHandler)},
-			run: c.run, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), news: make(chan struct{}),
+			run: c.run, removed: make(map[string]map[string]bool), keys: make(map[string][]byte), refresh: make(chan struct{}),
 		}
 	}
 	submit := func(e *Engine, taskIDs ...string) {
@@ -239,12 +239,12 @@ func TestSuccessorsTakeThePlacesInTheirJob(t *testing.T) {
 	if len(c.jobs) != 1 || !strings.HasSuffix(c.jobs["1"], "weir hpc R/train/1 worker.1:0 worker.2:1") {
 		t.Errorf("after the loss of a worker the jobs are %v", c.jobs)
 	}
-	letters := e.lettersOf(t.Context(), job{id: "1"})
-	if _, order, err := letters.Box("R/train/1/worker/1/1").Look(t.Context()); err != nil || string(order) != `{"task":"R/train/1/worker/1/2"}` {
+	messages := e.messagesOf(t.Context(), job{id: "1"})
+	if _, order, err := messages.Inbox("R/train/1/worker/1/1").Poll(t.Context()); err != nil || string(order) != `{"task":"R/train/1/worker/1/2"}` {
 		t.Errorf("the lost worker's replacement = %s, %v", order, err)
 	}
 	// A released slot cannot be reused.
-	if _, err := letters.Box("R/train/1/worker/0/1").Close(t.Context()); err != nil {
+	if _, err := messages.Inbox("R/train/1/worker/0/1").Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	submit(e, "R/train/1/worker/0/2")
@@ -259,7 +259,7 @@ func TestSuccessorsTakeThePlacesInTheirJob(t *testing.T) {
 	if want := []string{"scancel 2"}; !slices.Equal(c.calls, want) { // job 1 still has another task
 		t.Errorf("calls %q, want %q", c.calls, want)
 	}
-	if stop, _, err := letters.Box("R/train/1/worker/1/2").Look(t.Context()); err != nil || !stop {
+	if stop, _, err := messages.Inbox("R/train/1/worker/1/2").Poll(t.Context()); err != nil || !stop {
 		t.Errorf("the removed task of a running job got no stop message: %v", err)
 	}
 }

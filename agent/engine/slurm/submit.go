@@ -12,7 +12,7 @@ import (
 
 // Submit submits one job for all tasks of a gang, unless they can replace tasks of a running job.
 func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
-	jobs, err := e.jobs(ctx)
+	jobs, err := e.listJobs(ctx)
 	if err != nil {
 		return err
 	}
@@ -25,12 +25,12 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 	// An earlier attempt may have succeeded although its response was lost.
 	tasks := slices.DeleteFunc(slices.Clone(gang.Tasks), func(task engine.Task) bool { return known[task.Spec.GetTaskId()] })
 	if len(tasks) > 0 && e.cfg.Store != nil {
-		if tasks, err = e.succeed(ctx, jobs, tasks); err != nil {
+		if tasks, err = e.replaceInJob(ctx, jobs, tasks); err != nil {
 			return err
 		}
 	}
 	if len(tasks) == 0 {
-		e.look() // Watch may be idle and not have seen the job.
+		e.triggerPoll() // Watch may be idle and not have seen the job.
 		return nil
 	}
 	ids, sizes := make([]string, len(tasks)), make([]size, len(tasks))
@@ -50,21 +50,21 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 	if err != nil {
 		return err
 	}
-	printed, err := e.run(ctx, script, "sbatch", e.arguments(gang.Name, comment(e.cfg.Node, ids), len(units), each)...)
+	output, err := e.run(ctx, script, "sbatch", e.sbatchArguments(gang.Name, comment(e.cfg.Node, ids), len(units), each)...)
 	if err != nil {
-		if passes(err.Error()) {
+		if isTransient(err.Error()) {
 			return err
 		}
 		return fmt.Errorf("was %w by Slurm: %s", engine.ErrRefused, strings.TrimPrefix(err.Error(), "sbatch: "))
 	}
-	id, _, _ := strings.Cut(strings.TrimSpace(printed), ";") // a cluster name may follow
+	id, _, _ := strings.Cut(strings.TrimSpace(output), ";") // a cluster name may follow
 	e.cfg.Logger.Info("submitted to Slurm", "job", id, "name", gang.Name, "tasks", len(ids), "units", len(units))
-	e.look()
+	e.triggerPoll()
 	return nil
 }
 
 // sbatchArguments returns the arguments of sbatch for a job with the given units.
-func (e *Engine) arguments(name, comment string, units int, each size) []string {
+func (e *Engine) sbatchArguments(name, comment string, units int, each size) []string {
 	arguments := []string{
 		"--parsable", "--job-name=" + name, "--comment=" + comment,
 		fmt.Sprintf("--ntasks=%d", units), fmt.Sprintf("--cpus-per-task=%d", each.cpus()),
@@ -72,7 +72,7 @@ func (e *Engine) arguments(name, comment string, units int, each size) []string 
 		"--output=/dev/null", "--chdir=/", "--export=ALL",
 	}
 	if each.mebibytes > 0 {
-		arguments = append(arguments, fmt.Sprintf("--mem-per-cpu=%dM", perCPU(each)))
+		arguments = append(arguments, fmt.Sprintf("--mem-per-cpu=%dM", memoryPerCPU(each)))
 	}
 	if each.gpus > 0 {
 		arguments = append(arguments, fmt.Sprintf("--gpus-per-task=%d", each.gpus))
@@ -86,7 +86,7 @@ func (e *Engine) arguments(name, comment string, units int, each size) []string 
 }
 
 // memoryPerCPU returns a unit's memory per CPU in MiB. Slurm has no option for memory per task.
-func perCPU(each size) uint64 {
+func memoryPerCPU(each size) uint64 {
 	cpus := each.cpus()
 	return (each.mebibytes + runnerMebibytes + cpus - 1) / cpus
 }
@@ -105,7 +105,7 @@ func (e *Engine) script(orders [][][]byte, each size) (string, error) {
 	run, key := `exec "$0" task run --part "$SLURM_PROCID"`, ""
 	if e.cfg.Store != nil {
 		run += ` --letters "$WEIR_LETTERS"`
-		key = "export WEIR_LETTERS=" + letterBox(e.cfg.Node, "") + `"$SLURM_JOB_ID" ` + keyMark + hex.EncodeToString(engine.NewLetterKey()) + "\n"
+		key = "export WEIR_LETTERS=" + mailboxName(e.cfg.Node, "") + `"$SLURM_JOB_ID" ` + keyPrefix + hex.EncodeToString(engine.NewMessageKey()) + "\n"
 	}
 	const end = "ORDERS"
 	return fmt.Sprintf(`#!/bin/sh

@@ -13,14 +13,14 @@ import (
 func TestPollingSlowsDownWithoutJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards c, polls and seen
-		c := &controller{jobs: make(map[string]string), scripts: make(map[string]string)}
+		c := &fakeSlurm{jobs: make(map[string]string), scripts: make(map[string]string)}
 		polls, seen := 0, 0
 		locked := func(f func()) { mu.Lock(); defer mu.Unlock(); f() }
 		e := engineWith(func(ctx context.Context, input, name string, arguments ...string) (out string, err error) {
 			locked(func() { out, err = c.run(ctx, input, name, arguments...) })
 			return out, err
 		})
-		go e.Watch(t.Context(), func(all []engine.Seen) { locked(func() { polls, seen = polls+1, len(all) }) })
+		go e.Watch(t.Context(), func(all []engine.TaskInfo) { locked(func() { polls, seen = polls+1, len(all) }) })
 		pollsDuring := func(d time.Duration) (n int) {
 			locked(func() { polls = 0 })
 			time.Sleep(d)

@@ -97,10 +97,10 @@ func DiskError(dir string, err error) error {
 
 // Executable returns a probe function that fails if a program is missing or not executable. description names the
 // program in the error.
-func Executable(what, program string) func(recovering bool) error {
+func Executable(description, program string) func(recovering bool) error {
 	return func(bool) error {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%s %s is missing or not executable", what, program)
+			return fmt.Errorf("%s %s is missing or not executable", description, program)
 		}
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // dirWithData returns a new directory with a file named data. Random bytes defeat file system compression.
-func filled(t *testing.T, mebibytes int) string {
+func dirWithData(t *testing.T, mebibytes int) string {
 	t.Helper()
 	dir, content := t.TempDir(), make([]byte, mebibytes<<20)
 	rand.Read(content)
@@ -22,10 +22,10 @@ func filled(t *testing.T, mebibytes int) string {
 }
 
 func TestUsageCountsOnlyAllocatedBytes(t *testing.T) {
-	dir := filled(t, 1)
+	dir := dirWithData(t, 1)
 	sparse := filepath.Join(dir, "sparse")
 	if err := errors.Join(
-		os.Link(filepath.Join(dir, "data"), filepath.Join(dir, "hard")), os.Symlink(filled(t, 2), filepath.Join(dir, "soft")),
+		os.Link(filepath.Join(dir, "data"), filepath.Join(dir, "hard")), os.Symlink(dirWithData(t, 2), filepath.Join(dir, "soft")),
 		os.WriteFile(sparse, nil, 0o600), os.Truncate(sparse, 1<<30),
 	); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestTaskOverItsLimitIsKilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker
 		killed := make(chan struct{})
-		finish := tracker.Track(Task{Dir: filled(t, 1), Tmp: filled(t, 1), Home: filled(t, 1), LimitBytes: 5 << 19, Kill: func() { close(killed) }})
+		finish := tracker.Track(Task{Dir: dirWithData(t, 1), Tmp: dirWithData(t, 1), Home: dirWithData(t, 1), LimitBytes: 5 << 19, Kill: func() { close(killed) }})
 		<-killed
 		if reason := finish(); !strings.Contains(reason, "of 2.5 MiB; raise resources.disk") {
 			t.Errorf("reason is %q", reason)
@@ -50,10 +50,10 @@ func TestTaskOverItsLimitIsKilled(t *testing.T) {
 func TestLimitIsCheckedAtExitAndIgnoresASharedHome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker
-		if tracker.Track(Task{Dir: filled(t, 2), LimitBytes: 1 << 20, Kill: func() {}})() == "" {
+		if tracker.Track(Task{Dir: dirWithData(t, 2), LimitBytes: 1 << 20, Kill: func() {}})() == "" {
 			t.Error("a task that exited before the first sample escaped its limit")
 		}
-		home := filled(t, 2)
+		home := dirWithData(t, 2)
 		finish := tracker.Track(Task{Home: home, LimitBytes: 1 << 20, Kill: func() {}})
 		tracker.Track(Task{Home: home})()
 		if reason := finish(); reason != "" {
@@ -64,8 +64,8 @@ func TestLimitIsCheckedAtExitAndIgnoresASharedHome(t *testing.T) {
 
 func TestEvictionTakesTheLargestTaskOnlyIfTasksFillTheDisk(t *testing.T) {
 	var tracker Tracker
-	small := tracker.Track(Task{Dir: filled(t, 1), Kill: func() { t.Error("the small task was killed") }})
-	large := tracker.Track(Task{Dir: filled(t, 3), Kill: func() {}})
+	small := tracker.Track(Task{Dir: dirWithData(t, 1), Kill: func() { t.Error("the small task was killed") }})
+	large := tracker.Track(Task{Dir: dirWithData(t, 3), Kill: func() {}})
 	if tracker.Evict(100 << 20) {
 		t.Error("a task was evicted although other files fill the disk")
 	}

@@ -29,7 +29,7 @@ type Client struct {
 }
 
 // StatusError is an error response of the API server.
-type Refusal struct {
+type StatusError struct {
 	// Code is the HTTP status code.
 	Code int `json:"code"`
 	// Reason is a machine-readable cause, such as "AlreadyExists".
@@ -37,19 +37,19 @@ type Refusal struct {
 	// Message is a human-readable description.
 	Message string `json:"message"`
 
-	after time.Duration // from the Retry-After header, or 0
+	retryAfter time.Duration // from the Retry-After header, or 0
 }
 
-func (r *Refusal) Error() string { return r.Message }
+func (r *StatusError) Error() string { return r.Message }
 
 // HasStatus reports whether err is an error response with one of the given HTTP status codes.
 func Refused(err error, codes ...int) bool {
-	var refusal *Refusal
-	if !errors.As(err, &refusal) {
+	var statusErr *StatusError
+	if !errors.As(err, &statusErr) {
 		return false
 	}
 	for _, code := range codes {
-		if refusal.Code == code {
+		if statusErr.Code == code {
 			return true
 		}
 	}
@@ -58,9 +58,9 @@ func Refused(err error, codes ...int) bool {
 
 // Content types of request bodies.
 const (
-	merge = "application/strategic-merge-patch+json"
-	apply = "application/apply-patch+yaml"
-	plain = "application/json"
+	contentMergePatch = "application/strategic-merge-patch+json"
+	contentApplyPatch = "application/apply-patch+yaml"
+	contentJSON       = "application/json"
 )
 
 // Get reads an object or a list, such as /api/v1/namespaces/default/pods.
@@ -70,23 +70,23 @@ func (c *Client) Get(ctx context.Context, path string, query url.Values, into an
 
 // Create creates an object in the collection at path. into may be nil.
 func (c *Client) Create(ctx context.Context, path string, object, into any) error {
-	return c.do(ctx, http.MethodPost, path, url.Values{"fieldValidation": {"Strict"}}, plain, object, into)
+	return c.do(ctx, http.MethodPost, path, url.Values{"fieldValidation": {"Strict"}}, contentJSON, object, into)
 }
 
 // Merge updates the given fields of an object with a strategic merge patch.
 func (c *Client) Merge(ctx context.Context, path string, fields, into any) error {
-	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, merge, fields, into)
+	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, contentMergePatch, fields, into)
 }
 
 // Apply creates or updates an object with a forced server-side apply. Unknown fields are rejected.
 func (c *Client) Apply(ctx context.Context, path, manager string, object, into any) error {
 	query := url.Values{"fieldManager": {manager}, "force": {"true"}, "fieldValidation": {"Strict"}}
-	return c.do(ctx, http.MethodPatch, path, query, apply, object, into)
+	return c.do(ctx, http.MethodPatch, path, query, contentApplyPatch, object, into)
 }
 
 // Delete deletes an object. options may be nil. A missing object is not an error.
 func (c *Client) Delete(ctx context.Context, path string, options any) error {
-	err := c.do(ctx, http.MethodDelete, path, nil, plain, options, nil)
+	err := c.do(ctx, http.MethodDelete, path, nil, contentJSON, options, nil)
 	if Refused(err, http.StatusNotFound) {
 		return nil
 	}
@@ -98,11 +98,11 @@ const (
 	requestTimeout = 30 * time.Second
 	// A throttled request is sent up to throttledAttempts times, throttledDelay apart unless the server sends
 	// Retry-After.
-	busyTries, busyPause = 5, time.Second
-	maxAnswerBytes       = 256 << 20
+	throttledAttempts, throttledDelay = 5, time.Second
+	maxResponseBytes                  = 256 << 20
 )
 
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, kind string, body, into any) error {
+func (c *Client) do(ctx context.Context, method, path string, query url.Values, contentType string, body, into any) error {
 	var encoded []byte
 	if body != nil {
 		var err error
@@ -110,29 +110,29 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values, 
 			return fmt.Errorf("%s %s: %w", method, path, err)
 		}
 	}
-	for try := 1; ; try++ {
-		err := c.once(ctx, method, path, query, kind, encoded, into)
-		var busy *Refusal
-		if !errors.As(err, &busy) || busy.Code != http.StatusTooManyRequests || try == busyTries {
+	for attempt := 1; ; attempt++ {
+		err := c.doOnce(ctx, method, path, query, contentType, encoded, into)
+		var busy *StatusError
+		if !errors.As(err, &busy) || busy.Code != http.StatusTooManyRequests || attempt == throttledAttempts {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(cmp.Or(busy.after, busyPause)):
+		case <-time.After(cmp.Or(busy.retryAfter, throttledDelay)):
 		}
 	}
 }
 
-func (c *Client) once(ctx context.Context, method, path string, query url.Values, kind string, body []byte, into any) error {
+func (c *Client) doOnce(ctx context.Context, method, path string, query url.Values, contentType string, body []byte, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	answer, err := c.send(ctx, method, path, query, kind, body)
+	response, err := c.send(ctx, method, path, query, contentType, body)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswerBytes))
+	defer response.Body.Close()
+	content, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}
@@ -147,7 +147,7 @@ func (c *Client) once(ctx context.Context, method, path string, query url.Values
 
 // send returns a successful response, whose body the caller closes. After a 401 it reloads the credentials and retries
 // once.
-func (c *Client) send(ctx context.Context, method, path string, query url.Values, kind string, body []byte) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, method, path string, query url.Values, contentType string, body []byte) (*http.Response, error) {
 	address := c.server + path
 	if len(query) > 0 {
 		address += "?" + query.Encode()
@@ -158,38 +158,38 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 			return nil, err
 		}
 		if body != nil {
-			request.Header.Set("Content-Type", kind)
+			request.Header.Set("Content-Type", contentType)
 		}
-		request.Header.Set("Accept", plain)
+		request.Header.Set("Accept", contentJSON)
 		request.Header.Set("User-Agent", "weir")
 		if err := c.user.authorize(ctx, request); err != nil {
 			return nil, err
 		}
-		answer, err := c.http.Do(request)
+		response, err := c.http.Do(request)
 		if err != nil {
 			return nil, fmt.Errorf("call the Kubernetes API server: %w", err)
 		}
-		if answer.StatusCode < http.StatusMultipleChoices {
-			return answer, nil
+		if response.StatusCode < http.StatusMultipleChoices {
+			return response, nil
 		}
-		refusal := read(answer)
-		answer.Body.Close()
-		if answer.StatusCode != http.StatusUnauthorized || renewed || !c.user.renew() {
-			return nil, refusal
+		statusErr := readError(response)
+		response.Body.Close()
+		if response.StatusCode != http.StatusUnauthorized || renewed || !c.user.invalidate() {
+			return nil, statusErr
 		}
 	}
 }
 
 // readError converts an error response to a StatusError.
-func read(answer *http.Response) *Refusal {
-	content, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<20)) // a partial body is good enough
-	refusal := new(Refusal)
-	if err := json.Unmarshal(content, refusal); err != nil || refusal.Message == "" {
-		refusal.Message = fmt.Sprintf("the Kubernetes API server returned %s: %s", answer.Status, bytes.TrimSpace(content))
+func readError(response *http.Response) *StatusError {
+	content, _ := io.ReadAll(io.LimitReader(response.Body, 1<<20)) // a partial body is good enough
+	statusErr := new(StatusError)
+	if err := json.Unmarshal(content, statusErr); err != nil || statusErr.Message == "" {
+		statusErr.Message = fmt.Sprintf("the Kubernetes API server returned %s: %s", response.Status, bytes.TrimSpace(content))
 	}
-	refusal.Code = answer.StatusCode
-	if seconds, err := strconv.Atoi(answer.Header.Get("Retry-After")); err == nil {
-		refusal.after = time.Duration(seconds) * time.Second
+	statusErr.Code = response.StatusCode
+	if seconds, err := strconv.Atoi(response.Header.Get("Retry-After")); err == nil {
+		statusErr.retryAfter = time.Duration(seconds) * time.Second
 	}
-	return refusal
+	return statusErr
 }

@@ -19,19 +19,19 @@ import (
 
 // userSettings is a user entry of a kubeconfig.
 type userSettings struct {
-	Certificate     string  `yaml:"client-certificate"`
-	CertificateText string  `yaml:"client-certificate-data"`
-	Key             string  `yaml:"client-key"`
-	KeyText         string  `yaml:"client-key-data"`
-	Token           string  `yaml:"token"`
-	TokenFile       string  `yaml:"tokenFile"`
-	Name            string  `yaml:"username"`
-	Password        string  `yaml:"password"`
-	Plugin          *plugin `yaml:"exec"`
+	Certificate     string      `yaml:"client-certificate"`
+	CertificateData string      `yaml:"client-certificate-data"`
+	Key             string      `yaml:"client-key"`
+	KeyData         string      `yaml:"client-key-data"`
+	Token           string      `yaml:"token"`
+	TokenFile       string      `yaml:"tokenFile"`
+	Name            string      `yaml:"username"`
+	Password        string      `yaml:"password"`
+	Plugin          *execPlugin `yaml:"exec"`
 }
 
 // execPlugin is a credential plugin, such as those of cloud providers.
-type plugin struct {
+type execPlugin struct {
 	Version   string   `yaml:"apiVersion"`
 	Command   string   `yaml:"command"`
 	Arguments []string `yaml:"args"`
@@ -44,7 +44,7 @@ type plugin struct {
 
 // inlineOrFile returns the base64-decoded inline data if there is any, or else the contents of the file at path, if
 // set.
-func either(encoded, path string) ([]byte, error) {
+func inlineOrFile(encoded, path string) ([]byte, error) {
 	if encoded != "" {
 		return base64.StdEncoding.DecodeString(encoded)
 	}
@@ -68,7 +68,7 @@ type credentials struct {
 }
 
 func (s userSettings) credentials() (*credentials, error) {
-	if s.Plugin == nil && (s.Certificate+s.CertificateText == "") != (s.Key+s.KeyText == "") {
+	if s.Plugin == nil && (s.Certificate+s.CertificateData == "") != (s.Key+s.KeyData == "") {
 		return nil, errors.New("the kubeconfig's user needs both client-certificate and client-key")
 	}
 	return &credentials{settings: s}, nil
@@ -96,7 +96,7 @@ func (c *credentials) certificate(request *tls.CertificateRequestInfo) (*tls.Cer
 }
 
 // invalidate clears the cache, and reports whether reloading may yield new credentials.
-func (c *credentials) renew() bool {
+func (c *credentials) invalidate() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.until = time.Time{}
@@ -113,7 +113,7 @@ func (c *credentials) current(ctx context.Context) (token string, pair *tls.Cert
 	var certificate, key []byte
 	until := time.Now().Add(rereadAfter)
 	if s.Plugin != nil {
-		token, certificate, key, until, err = s.Plugin.ask(ctx)
+		token, certificate, key, until, err = s.Plugin.run(ctx)
 	} else {
 		token = s.Token
 		if s.TokenFile != "" {
@@ -122,10 +122,10 @@ func (c *credentials) current(ctx context.Context) (token string, pair *tls.Cert
 			token = strings.TrimSpace(string(content))
 		}
 		if err == nil {
-			certificate, err = either(s.CertificateText, s.Certificate)
+			certificate, err = inlineOrFile(s.CertificateData, s.Certificate)
 		}
 		if err == nil {
-			key, err = either(s.KeyText, s.Key)
+			key, err = inlineOrFile(s.KeyData, s.Key)
 		}
 	}
 	if err == nil && len(certificate) > 0 {
@@ -141,29 +141,29 @@ func (c *credentials) current(ctx context.Context) (token string, pair *tls.Cert
 }
 
 // run executes the plugin. Credentials without an expiration time are valid for a year.
-func (p *plugin) ask(ctx context.Context) (token string, certificate, key []byte, until time.Time, err error) {
+func (p *execPlugin) run(ctx context.Context) (token string, certificate, key []byte, until time.Time, err error) {
 	fail := func(err error) (string, []byte, []byte, time.Time, error) {
 		return "", nil, nil, time.Time{}, fmt.Errorf("%s: %w", p.Command, err)
 	}
-	question, err := json.Marshal(map[string]any{"apiVersion": p.Version, "kind": "ExecCredential", "spec": map[string]any{"interactive": false}})
+	request, err := json.Marshal(map[string]any{"apiVersion": p.Version, "kind": "ExecCredential", "spec": map[string]any{"interactive": false}})
 	if err != nil {
 		return fail(err)
 	}
 	command := exec.CommandContext(ctx, p.Command, p.Arguments...)
-	command.Env = append(os.Environ(), "KUBERNETES_EXEC_INFO="+string(question))
+	command.Env = append(os.Environ(), "KUBERNETES_EXEC_INFO="+string(request))
 	for _, v := range p.Variables {
 		command.Env = append(command.Env, v.Name+"="+v.Value)
 	}
-	var said bytes.Buffer
-	command.Stderr = &said
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
 	output, err := command.Output()
 	if errors.Is(err, exec.ErrNotFound) && p.Hint != "" {
 		return fail(fmt.Errorf("%w: %s", err, strings.TrimSpace(p.Hint)))
 	}
 	if err != nil {
-		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(said.Bytes())))
+		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.Bytes())))
 	}
-	var answer struct {
+	var response struct {
 		Status struct {
 			Token       string    `json:"token"`
 			Certificate string    `json:"clientCertificateData"`
@@ -171,10 +171,10 @@ func (p *plugin) ask(ctx context.Context) (token string, certificate, key []byte
 			Expires     time.Time `json:"expirationTimestamp"`
 		} `json:"status"`
 	}
-	if err := json.Unmarshal(output, &answer); err != nil {
+	if err := json.Unmarshal(output, &response); err != nil {
 		return fail(fmt.Errorf("invalid output: %w", err))
 	}
-	status := answer.Status
+	status := response.Status
 	if status.Token == "" && status.Certificate == "" {
 		return fail(errors.New("no credentials returned"))
 	}

@@ -19,12 +19,12 @@ import (
 )
 
 // serviceAccountDir is where Kubernetes mounts a pod's service account credentials.
-const podFolder = "/var/run/secrets/kubernetes.io/serviceaccount"
+const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 // kubeconfig is kubectl's configuration file.
 type kubeconfig struct {
 	Current  string                   `yaml:"current-context"`
-	Contexts []named[contextOf]       `yaml:"contexts"`
+	Contexts []named[contextSettings] `yaml:"contexts"`
 	Clusters []named[clusterSettings] `yaml:"clusters"`
 	Users    []named[userSettings]    `yaml:"users"`
 }
@@ -36,7 +36,7 @@ type named[T any] struct {
 	User    T      `yaml:"user"`
 }
 
-type contextOf struct {
+type contextSettings struct {
 	Cluster   string `yaml:"cluster"`
 	User      string `yaml:"user"`
 	Namespace string `yaml:"namespace"`
@@ -45,9 +45,9 @@ type contextOf struct {
 type clusterSettings struct {
 	Server        string `yaml:"server"`
 	Authority     string `yaml:"certificate-authority"`
-	AuthorityText string `yaml:"certificate-authority-data"`
+	AuthorityData string `yaml:"certificate-authority-data"`
 	ServerName    string `yaml:"tls-server-name"`
-	Unchecked     bool   `yaml:"insecure-skip-tls-verify"`
+	Insecure      bool   `yaml:"insecure-skip-tls-verify"`
 	Proxy         string `yaml:"proxy-url"`
 }
 
@@ -57,7 +57,7 @@ type clusterSettings struct {
 func Open(path, context string) (*Client, error) {
 	paths := filepath.SplitList(cmp.Or(path, os.Getenv("KUBECONFIG")))
 	if len(paths) == 0 {
-		if _, err := os.Stat(podFolder + "/token"); err == nil && context == "" {
+		if _, err := os.Stat(serviceAccountDir + "/token"); err == nil && context == "" {
 			return inPod()
 		}
 		home, err := os.UserHomeDir()
@@ -91,15 +91,15 @@ func (k *kubeconfig) add(path string) error {
 	if err := yaml.Unmarshal(content, &more); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	folder := filepath.Dir(path)
+	dir := filepath.Dir(path)
 	for i := range more.Clusters {
-		absolute(folder, &more.Clusters[i].Cluster.Authority)
+		resolvePaths(dir, &more.Clusters[i].Cluster.Authority)
 	}
 	for i := range more.Users {
 		user := &more.Users[i].User
-		absolute(folder, &user.Certificate, &user.Key, &user.TokenFile)
+		resolvePaths(dir, &user.Certificate, &user.Key, &user.TokenFile)
 		if user.Plugin != nil && strings.Contains(user.Plugin.Command, "/") {
-			absolute(folder, &user.Plugin.Command)
+			resolvePaths(dir, &user.Plugin.Command)
 		}
 	}
 	k.Current = cmp.Or(k.Current, more.Current)
@@ -110,10 +110,10 @@ func (k *kubeconfig) add(path string) error {
 }
 
 // resolvePaths resolves relative paths against dir, the directory of the kubeconfig.
-func absolute(folder string, paths ...*string) {
+func resolvePaths(dir string, paths ...*string) {
 	for _, path := range paths {
 		if *path != "" && !filepath.IsAbs(*path) {
-			*path = filepath.Join(folder, *path)
+			*path = filepath.Join(dir, *path)
 		}
 	}
 }
@@ -150,12 +150,12 @@ func inPod() (*Client, error) {
 	if host == "" || port == "" {
 		return nil, errors.New("load the Kubernetes configuration: this pod has a service account, but KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")
 	}
-	namespace, err := os.ReadFile(podFolder + "/namespace")
+	namespace, err := os.ReadFile(serviceAccountDir + "/namespace")
 	if err != nil {
 		return nil, fmt.Errorf("find the namespace of this pod: %w", err)
 	}
-	return newClient(clusterSettings{Server: "https://" + net.JoinHostPort(host, port), Authority: podFolder + "/ca.crt"},
-		userSettings{TokenFile: podFolder + "/token"}, strings.TrimSpace(string(namespace)))
+	return newClient(clusterSettings{Server: "https://" + net.JoinHostPort(host, port), Authority: serviceAccountDir + "/ca.crt"},
+		userSettings{TokenFile: serviceAccountDir + "/token"}, strings.TrimSpace(string(namespace)))
 }
 
 func newClient(cluster clusterSettings, settings userSettings, namespace string) (*Client, error) {
@@ -167,21 +167,21 @@ func newClient(cluster clusterSettings, settings userSettings, namespace string)
 	if err != nil {
 		return nil, err
 	}
-	secured := &tls.Config{
-		MinVersion: tls.VersionTLS12, ServerName: cluster.ServerName, InsecureSkipVerify: cluster.Unchecked, GetClientCertificate: user.certificate,
+	tlsConfig := &tls.Config{
+		MinVersion: tls.VersionTLS12, ServerName: cluster.ServerName, InsecureSkipVerify: cluster.Insecure, GetClientCertificate: user.certificate,
 	}
-	authority, err := either(cluster.AuthorityText, cluster.Authority)
+	authority, err := inlineOrFile(cluster.AuthorityData, cluster.Authority)
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster's certificate authority: %w", err)
 	}
 	if len(authority) > 0 {
-		secured.RootCAs = x509.NewCertPool()
-		if !secured.RootCAs.AppendCertsFromPEM(authority) {
+		tlsConfig.RootCAs = x509.NewCertPool()
+		if !tlsConfig.RootCAs.AppendCertsFromPEM(authority) {
 			return nil, errors.New("the kubeconfig's certificate authority contains no certificate")
 		}
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: secured, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 		DialContext: (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 15 * time.Second}).DialContext, IdleConnTimeout: 90 * time.Second,
 		// A watch can be idle for long, so only pings detect a dead connection.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second},

@@ -23,12 +23,12 @@ type pod struct {
 		NodeName string `json:"nodeName"`
 	} `json:"spec"`
 	Status struct {
-		Phase      string            `json:"phase"`
-		Reason     string            `json:"reason"`
-		Message    string            `json:"message"`
-		Conditions []condition       `json:"conditions"`
-		Before     []containerStatus `json:"initContainerStatuses"`
-		Containers []containerStatus `json:"containerStatuses"`
+		Phase          string            `json:"phase"`
+		Reason         string            `json:"reason"`
+		Message        string            `json:"message"`
+		Conditions     []condition       `json:"conditions"`
+		InitContainers []containerStatus `json:"initContainerStatuses"`
+		Containers     []containerStatus `json:"containerStatuses"`
 	} `json:"status"`
 }
 
@@ -57,10 +57,10 @@ type containerStatus struct {
 func (p pod) task() string { return p.Metadata.Annotations[taskAnnotation] }
 
 // isScheduled reports whether the pod is bound to a node.
-func (p pod) placed() bool { return p.Spec.NodeName != "" }
+func (p pod) isScheduled() bool { return p.Spec.NodeName != "" }
 
 // hasEnded reports whether the task has exited. Other containers of the pod may still run.
-func (p pod) ended() bool {
+func (p pod) hasEnded() bool {
 	return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" ||
 		slices.ContainsFunc(p.Status.Containers, func(c containerStatus) bool { return c.Name == taskContainer && c.State.Terminated != nil })
 }
@@ -75,7 +75,7 @@ func (p pod) condition(kind, status string) *condition {
 }
 
 // joinReason combines a Kubernetes reason and message, either of which may be empty.
-func words(reason, message string) string {
+func joinReason(reason, message string) string {
 	message = strings.TrimSpace(message)
 	if reason == "" || message == "" || strings.Contains(message, reason) {
 		return cmp.Or(message, reason)
@@ -84,66 +84,66 @@ func words(reason, message string) string {
 }
 
 // startingReasons are the waiting reasons of a container that is starting normally.
-var usual = []string{"ContainerCreating", "PodInitializing"}
+var startingReasons = []string{"ContainerCreating", "PodInitializing"}
 
 // waitReason returns why a pod is not running yet, or "" if it is starting normally.
-func (p pod) waits() string {
+func (p pod) waitReason() string {
 	if c := p.condition("PodScheduled", "False"); c != nil {
-		return words(c.Reason, c.Message)
+		return joinReason(c.Reason, c.Message)
 	}
-	for _, c := range slices.Concat(p.Status.Before, p.Status.Containers) {
-		if waiting := c.State.Waiting; waiting != nil && !slices.Contains(usual, waiting.Reason) {
-			return words(waiting.Reason, waiting.Message)
+	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.Containers) {
+		if waiting := c.State.Waiting; waiting != nil && !slices.Contains(startingReasons, waiting.Reason) {
+			return joinReason(waiting.Reason, waiting.Message)
 		}
 	}
 	return ""
 }
 
 // disruptionReason returns why a pod is being evicted, preempted or deleted, or "" if it is not.
-func (p pod) taken() string {
+func (p pod) disruptionReason() string {
 	if c := p.condition("DisruptionTarget", "True"); c != nil {
-		return words(c.Reason, c.Message)
+		return joinReason(c.Reason, c.Message)
 	}
 	if p.Status.Phase == "Failed" && p.Status.Reason != "" { // Evicted, NodeShutdown, OutOfcpu, …
-		return words(p.Status.Reason, p.Status.Message)
+		return joinReason(p.Status.Reason, p.Status.Message)
 	}
 	if p.Metadata.DeletedAt != nil {
-		return deleted
+		return deletedReason
 	}
 	return ""
 }
 
 // deletedReason is the reason for a pod that was deleted without a disruption condition.
-const deleted = "its pod was deleted"
+const deletedReason = "its pod was deleted"
 
 // taskInfo returns the state of the pod's task.
-func (p pod) seen() engine.Seen {
-	s := engine.Seen{TaskID: p.task(), State: engine.Waiting, Machine: p.Spec.NodeName}
+func (p pod) taskInfo() engine.TaskInfo {
+	s := engine.TaskInfo{TaskID: p.task(), State: engine.Waiting, Machine: p.Spec.NodeName}
 	switch {
-	case p.ended():
+	case p.hasEnded():
 		s.State, s.Exit = engine.Gone, p.exit()
 		s.Reason = s.Exit.GetMessage()
 	case p.Status.Phase == "Running":
 		s.State = engine.Running
 	default:
-		s.Reason = p.waits()
+		s.Reason = p.waitReason()
 	}
 	return s
 }
 
 // exit returns the exit of a pod that has ended.
 func (p pod) exit() *weirv1.Exit {
-	if reason := p.taken(); reason != "" {
+	if reason := p.disruptionReason(); reason != "" {
 		return &weirv1.Exit{WithNode: true, Message: reason}
 	}
-	for _, c := range slices.Concat(p.Status.Containers, p.Status.Before) {
+	for _, c := range slices.Concat(p.Status.Containers, p.Status.InitContainers) {
 		ended := c.State.Terminated
 		if ended == nil || ended.ExitCode == 0 && ended.Reason != outOfMemory {
 			continue
 		}
 		exit := &weirv1.Exit{Code: ended.ExitCode, Message: lastLine(ended.Message)}
 		if ended.Reason != plainError {
-			exit.Message = words(ended.Reason, exit.Message)
+			exit.Message = joinReason(ended.Reason, exit.Message)
 		}
 		if ended.Reason == outOfMemory {
 			exit.OutOfMemory, exit.Message = true, "it exceeded its memory limit; raise resources.memory"
@@ -163,12 +163,12 @@ func lastLine(text string) string {
 }
 
 // deletedInfo returns the state of a task whose pod no longer exists.
-func (p pod) vanished() engine.Seen {
-	s := p.seen()
+func (p pod) deletedInfo() engine.TaskInfo {
+	s := p.taskInfo()
 	if s.State == engine.Gone {
 		return s
 	}
-	s.State, s.Reason = engine.Gone, cmp.Or(p.taken(), deleted)
+	s.State, s.Reason = engine.Gone, cmp.Or(p.disruptionReason(), deletedReason)
 	s.Exit = &weirv1.Exit{WithNode: true, Message: s.Reason}
 	return s
 }

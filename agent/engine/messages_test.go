@@ -9,45 +9,45 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-func TestPlaceGoesToOneSuccessor(t *testing.T) {
+func TestSlotGoesToAtMostOneReplacement(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
 	}
-	letters, err := engine.OpenLetters(store, "hpc-7", engine.NewLetterKey())
+	messages, err := engine.OpenLetters(store, "hpc-7", engine.NewMessageKey())
 	if err != nil {
 		t.Fatal(err)
 	}
 	const id = "R/train/1/worker/0/1"
-	box := letters.Box(id)
-	look := func(wantStop bool, want string) {
+	inbox := messages.Inbox(id)
+	poll := func(wantStop bool, want string) {
 		t.Helper()
-		if stop, successor, err := box.Look(t.Context()); err != nil || stop != wantStop || string(successor) != want {
-			t.Errorf("Poll = %v, %q, %v; want %v, %q", stop, successor, err, wantStop, want)
+		if stop, replacement, err := inbox.Poll(t.Context()); err != nil || stop != wantStop || string(replacement) != want {
+			t.Errorf("Poll = %v, %q, %v; want %v, %q", stop, replacement, err, wantStop, want)
 		}
 	}
-	look(false, "")
+	poll(false, "")
 	for range 2 { // Stop is idempotent
-		if err := letters.Stop(t.Context(), id); err != nil {
+		if err := messages.Stop(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look(true, "")
-	look(false, "")
+	poll(true, "")
+	poll(false, "")
 	for range 2 {
-		if ok, err := letters.Succeed(t.Context(), id, []byte("secret order")); err != nil || !ok {
+		if ok, err := messages.Replace(t.Context(), id, []byte("secret order")); err != nil || !ok {
 			t.Fatalf("Replace failed: %v", err)
 		}
 	}
-	if successor, err := box.Close(t.Context()); err != nil || string(successor) != "secret order" {
-		t.Errorf("Close after Replace = %q, %v; want the replacement", successor, err)
+	if replacement, err := inbox.Close(t.Context()); err != nil || string(replacement) != "secret order" {
+		t.Errorf("Close after Replace = %q, %v; want the replacement", replacement, err)
 	}
 
 	const other = "R/train/1/worker/1/1"
-	if successor, err := letters.Box(other).Close(t.Context()); err != nil || successor != nil {
-		t.Errorf("Close without a replacement = %q, %v", successor, err)
+	if replacement, err := messages.Inbox(other).Close(t.Context()); err != nil || replacement != nil {
+		t.Errorf("Close without a replacement = %q, %v", replacement, err)
 	}
-	if ok, err := letters.Succeed(t.Context(), other, []byte("late")); err != nil || ok {
+	if ok, err := messages.Replace(t.Context(), other, []byte("late")); err != nil || ok {
 		t.Errorf("Replace of a released slot succeeded or failed with %v", err)
 	}
 
@@ -61,7 +61,7 @@ func TestPlaceGoesToOneSuccessor(t *testing.T) {
 			t.Errorf("%s is not encrypted: %q, %v", object.Key, content, err)
 		}
 	}
-	if err := engine.Delete(t.Context(), store, "hpc-7"); err != nil {
+	if err := engine.DeleteMessages(t.Context(), store, "hpc-7"); err != nil {
 		t.Error(err)
 	}
 	if stored, err = store.List(t.Context(), ""); err != nil || len(stored) > 0 {
@@ -69,7 +69,7 @@ func TestPlaceGoesToOneSuccessor(t *testing.T) {
 	}
 }
 
-func TestOrdersOfAGangArePacked(t *testing.T) {
+func TestPackRoundTrip(t *testing.T) {
 	long := `{"spec":"` + strings.Repeat("x", 5000) + `"}`
 	text, err := engine.Pack([][][]byte{{[]byte(long), []byte(`{"a":1}`)}, {[]byte(`{"b":2}`)}})
 	if err != nil {

@@ -22,7 +22,7 @@ func podOf(t *testing.T, text string) (p pod) {
 	return p
 }
 
-func TestWhatPodsSay(t *testing.T) {
+func TestPodStatus(t *testing.T) {
 	for name, test := range map[string]struct {
 		pod    string
 		state  engine.State
@@ -59,7 +59,7 @@ func TestWhatPodsSay(t *testing.T) {
 		},
 		"deleted": {
 			"{metadata: {deletionTimestamp: '2026-01-01T00:00:00Z'}, status: {phase: Failed, containerStatuses: [{name: task, state: {terminated: {exitCode: 143, reason: Error}}}]}}",
-			engine.Gone, deleted, &weirv1.Exit{WithNode: true, Message: deleted},
+			engine.Gone, deletedReason, &weirv1.Exit{WithNode: true, Message: deletedReason},
 		},
 		"preempted": {
 			"status: {phase: Failed, conditions: [{type: DisruptionTarget, status: 'True', reason: PreemptionByScheduler, message: 'preempted'}]}",
@@ -67,13 +67,13 @@ func TestWhatPodsSay(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := podOf(t, test.pod).seen()
+			seen := podOf(t, test.pod).taskInfo()
 			if seen.State != test.state || seen.Reason != test.reason || !proto.Equal(seen.Exit, test.exit) {
 				t.Errorf("got %+v", seen)
 			}
 		})
 	}
-	if gone := podOf(t, "status: {phase: Running}").vanished(); gone.State != engine.Gone || !gone.Exit.GetWithNode() {
+	if gone := podOf(t, "status: {phase: Running}").deletedInfo(); gone.State != engine.Gone || !gone.Exit.GetWithNode() {
 		t.Errorf("a deleted pod is reported as %+v", gone)
 	}
 }

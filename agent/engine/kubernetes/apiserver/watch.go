@@ -19,36 +19,36 @@ const (
 	// pageSize is the number of objects per list request.
 	pageSize = 500
 	// watchTimeout is how long the server keeps one watch open. The next watch resumes where it ended.
-	watchTime = 5 * time.Minute
+	watchTimeout = 5 * time.Minute
 	// debounceDelay coalesces changes, so that a thousand changed pods do not cause a thousand updates.
-	gatherTime = 50 * time.Millisecond
+	debounceDelay = 50 * time.Millisecond
 	// The retry backoff doubles after each failure.
-	firstPause, maxPause = 100 * time.Millisecond, 10 * time.Second
+	minBackoff, maxBackoff = 100 * time.Millisecond, 10 * time.Second
 )
 
 // ListAndWatch keeps a list of objects current until ctx is canceled, and reconnects after errors. It calls update with
 // the objects by uid, after the first list and after changes. update must not modify the map.
-func Follow[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, tell func(map[string]T)) {
-	f := &follower[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
-	var following sync.WaitGroup
-	defer following.Wait()
-	following.Go(func() { f.run(ctx, logger) })
+func Follow[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, update func(map[string]T)) {
+	f := &watcher[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { f.run(ctx, logger) })
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-f.changed:
 		}
-		tell(f.snapshot())
+		update(f.snapshot())
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(gatherTime):
+		case <-time.After(debounceDelay):
 		}
 	}
 }
 
-type follower[T any] struct {
+type watcher[T any] struct {
 	client  *Client
 	path    string
 	query   url.Values
@@ -58,16 +58,16 @@ type follower[T any] struct {
 	objects map[string]T
 }
 
-func (f *follower[T]) snapshot() map[string]T {
+func (f *watcher[T]) snapshot() map[string]T {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.objects)
 }
 
 // change modifies the objects under the lock and signals the change.
-func (f *follower[T]) change(by func()) {
+func (f *watcher[T]) change(modify func()) {
 	f.mu.Lock()
-	by()
+	modify()
 	f.mu.Unlock()
 	select {
 	case f.changed <- struct{}{}:
@@ -76,8 +76,8 @@ func (f *follower[T]) change(by func()) {
 }
 
 // run lists and watches in a loop until ctx is canceled.
-func (f *follower[T]) run(ctx context.Context, logger *slog.Logger) {
-	pause, said := firstPause, false
+func (f *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
+	backoff, stderr := minBackoff, false
 	version := ""
 	for ctx.Err() == nil {
 		var err error
@@ -88,17 +88,17 @@ func (f *follower[T]) run(ctx context.Context, logger *slog.Logger) {
 			version, err = f.watch(ctx, version)
 		}
 		if err == nil {
-			pause, said = firstPause, false
-		} else if ctx.Err() == nil && !said {
-			said = true
+			backoff, stderr = minBackoff, false
+		} else if ctx.Err() == nil && !stderr {
+			stderr = true
 			logger.Warn("cannot list or watch Kubernetes objects", "path", f.path, "error", err)
 		}
 		select { // wait after a success too: a starting server may close each watch immediately
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 		if err != nil {
-			pause = min(2*pause, maxPause)
+			backoff = min(2*backoff, maxBackoff)
 		}
 	}
 }
@@ -113,7 +113,7 @@ type metadata struct {
 }
 
 // list reads all objects, and returns the resource version from which to watch.
-func (f *follower[T]) list(ctx context.Context) (version string, err error) {
+func (f *watcher[T]) list(ctx context.Context) (version string, err error) {
 	objects := make(map[string]T)
 	query := maps.Clone(f.query)
 	if query == nil {
@@ -129,11 +129,11 @@ func (f *follower[T]) list(ctx context.Context) (version string, err error) {
 			return "", err
 		}
 		for _, item := range page.Items {
-			about, object, err := decode[T](item)
+			meta, object, err := decode[T](item)
 			if err != nil {
 				return "", err
 			}
-			objects[about.Metadata.UID] = object
+			objects[meta.Metadata.UID] = object
 		}
 		if page.Metadata.Continue == "" {
 			f.change(func() { f.objects = objects })
@@ -143,20 +143,20 @@ func (f *follower[T]) list(ctx context.Context) (version string, err error) {
 	}
 }
 
-func decode[T any](encoded json.RawMessage) (about metadata, object T, err error) {
-	if err = json.Unmarshal(encoded, &about); err == nil {
+func decode[T any](encoded json.RawMessage) (meta metadata, object T, err error) {
+	if err = json.Unmarshal(encoded, &meta); err == nil {
 		err = json.Unmarshal(encoded, &object)
 	}
 	if err != nil {
 		err = fmt.Errorf("decode a Kubernetes object: %w", err)
 	}
-	return about, object, err
+	return meta, object, err
 }
 
 // watch applies events until the server closes the watch. It returns the resource version from which to resume, or ""
 // if the objects must be listed again.
-func (f *follower[T]) watch(ctx context.Context, version string) (next string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, watchTime+requestTimeout)
+func (f *watcher[T]) watch(ctx context.Context, version string) (next string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout+requestTimeout)
 	defer cancel()
 	query := maps.Clone(f.query)
 	if query == nil {
@@ -165,16 +165,16 @@ func (f *follower[T]) watch(ctx context.Context, version string) (next string, e
 	query.Set("watch", "true")
 	query.Set("allowWatchBookmarks", "true")
 	query.Set("resourceVersion", version)
-	query.Set("timeoutSeconds", strconv.Itoa(int(watchTime/time.Second)))
-	answer, err := f.client.send(ctx, http.MethodGet, f.path, query, "", nil)
+	query.Set("timeoutSeconds", strconv.Itoa(int(watchTimeout/time.Second)))
+	response, err := f.client.send(ctx, http.MethodGet, f.path, query, "", nil)
 	if Refused(err, http.StatusGone) {
 		return "", nil
 	}
 	if err != nil {
 		return version, err
 	}
-	defer answer.Body.Close()
-	events := json.NewDecoder(answer.Body)
+	defer response.Body.Close()
+	events := json.NewDecoder(response.Body)
 	for {
 		var event struct {
 			Type   string          `json:"type"`
@@ -186,22 +186,22 @@ func (f *follower[T]) watch(ctx context.Context, version string) (next string, e
 			return version, fmt.Errorf("watch %s: %w", f.path, err)
 		}
 		if event.Type == "ERROR" {
-			refusal := new(Refusal)
-			if err := json.Unmarshal(event.Object, refusal); err != nil || refusal.Code != http.StatusGone {
+			statusErr := new(StatusError)
+			if err := json.Unmarshal(event.Object, statusErr); err != nil || statusErr.Code != http.StatusGone {
 				return "", fmt.Errorf("watch %s: %s", f.path, event.Object)
 			}
 			return "", nil
 		}
-		about, object, err := decode[T](event.Object)
+		meta, object, err := decode[T](event.Object)
 		if err != nil {
 			return version, err
 		}
-		version = about.Metadata.Version
+		version = meta.Metadata.Version
 		switch event.Type {
 		case "ADDED", "MODIFIED":
-			f.change(func() { f.objects[about.Metadata.UID] = object })
+			f.change(func() { f.objects[meta.Metadata.UID] = object })
 		case "DELETED":
-			f.change(func() { delete(f.objects, about.Metadata.UID) })
+			f.change(func() { delete(f.objects, meta.Metadata.UID) })
 		}
 	}
 }

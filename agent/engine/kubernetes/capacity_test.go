@@ -7,7 +7,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-func TestRoomOfMachines(t *testing.T) {
+func TestCapacityOfNodes(t *testing.T) {
 	text, err := yaml.YAMLToJSON([]byte(`
 - metadata: {labels: {zone: a, gpu: h100}}
   spec: {taints: [{key: gpu, value: "yes", effect: NoSchedule}]}
@@ -41,12 +41,12 @@ func TestRoomOfMachines(t *testing.T) {
 		if err := yaml.Unmarshal([]byte(test.spec), &spec); err != nil {
 			t.Fatal(err)
 		}
-		room, devices := roomOf(machines, spec)
-		if gpus := room.Capacity.Gpus; gpus != 0 && (gpus != 8 || room.Largest.Devices["fpga"] != 1 || devices.name("fpga") != "xilinx.com/fpga") {
-			t.Errorf("%s: wrong devices in %v", name, room.Capacity)
+		capacity, devices := capacityOf(machines, spec)
+		if gpus := capacity.Total.Gpus; gpus != 0 && (gpus != 8 || capacity.Largest.Devices["fpga"] != 1 || devices.name("fpga") != "xilinx.com/fpga") {
+			t.Errorf("%s: wrong devices in %v", name, capacity.Total)
 		}
-		if room.Capacity.CpuMillis != test.millis || len(room.Labels) != test.labels {
-			t.Errorf("%s: %+v", name, room)
+		if capacity.Total.CpuMillis != test.millis || len(capacity.Labels) != test.labels {
+			t.Errorf("%s: %+v", name, capacity)
 		}
 	}
 }

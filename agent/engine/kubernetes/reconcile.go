@@ -15,22 +15,22 @@ import (
 )
 
 // createPods creates all pods of a gang, or none.
-func (e *Engine) create(ctx context.Context, g *gang) error {
+func (e *Engine) createPods(ctx context.Context, g *gang) error {
 	for i := range g.members {
 		m := &g.members[i]
-		var made pod
-		err := e.client.Create(ctx, e.path("pods"), m.manifest, &made)
+		var created pod
+		err := e.client.Create(ctx, e.path("pods"), m.manifest, &created)
 		if apiserver.Refused(err, http.StatusConflict) { // an earlier request succeeded, but its response was lost
-			err = e.client.Get(ctx, e.path("pods/"+m.name), nil, &made)
+			err = e.client.Get(ctx, e.path("pods/"+m.name), nil, &created)
 		}
 		if err == nil {
-			m.uid = made.Metadata.UID
+			m.uid = created.Metadata.UID
 			continue
 		}
-		cleaning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
-		e.delete(cleaning, g)
-		if final(err) {
+		e.deletePods(cleanupCtx, g)
+		if isPermanent(err) {
 			return fmt.Errorf("the Kubernetes API server %w the pod: %w", engine.ErrRefused, err)
 		}
 		return err
@@ -39,14 +39,14 @@ func (e *Engine) create(ctx context.Context, g *gang) error {
 }
 
 // isPermanent reports whether the API server would reject the pod again. An exhausted quota may be freed later.
-func final(err error) bool {
+func isPermanent(err error) bool {
 	return apiserver.Refused(err, http.StatusBadRequest, http.StatusUnprocessableEntity) ||
 		apiserver.Refused(err, http.StatusForbidden) && !waitsForQuota(err.Error())
 }
 
 // startPods creates the Secrets with the orders, which lets the pods start. Each Secret is owned by its pod, and so is
 // deleted with it.
-func (e *Engine) begin(ctx context.Context, g *gang) error {
+func (e *Engine) startPods(ctx context.Context, g *gang) error {
 	for _, m := range g.members {
 		err := e.client.Create(ctx, e.path("secrets"), object{
 			"apiVersion": "v1", "kind": "Secret", "immutable": true, "data": object{orderFile: base64.StdEncoding.EncodeToString(m.order)},
@@ -63,19 +63,19 @@ func (e *Engine) begin(ctx context.Context, g *gang) error {
 }
 
 // deletePods deletes the pods of a gang that has not started.
-func (e *Engine) delete(ctx context.Context, g *gang) {
+func (e *Engine) deletePods(ctx context.Context, g *gang) {
 	for _, m := range g.members {
 		if m.uid == "" {
 			continue
 		}
-		if err := e.end(ctx, m.name, m.uid, object{"gracePeriodSeconds": 1}); err != nil && ctx.Err() == nil {
+		if err := e.deletePod(ctx, m.name, m.uid, object{"gracePeriodSeconds": 1}); err != nil && ctx.Err() == nil {
 			e.cfg.Logger.Warn("cannot delete pod", "pod", m.name, "error", err)
 		}
 	}
 }
 
 // reconcileGangs performs the next action for each waiting gang.
-func (e *Engine) review(ctx context.Context) {
+func (e *Engine) reconcileGangs(ctx context.Context) {
 	e.mu.Lock()
 	for id, g := range e.gangs {
 		g.members = slices.DeleteFunc(g.members, func(m member) bool { return slices.Contains(e.dropped, m.taskID) })
@@ -85,26 +85,26 @@ func (e *Engine) review(ctx context.Context) {
 	}
 	e.dropped = nil
 	gangs := maps.Clone(e.gangs)
-	steps := make(map[string]step, len(gangs))
+	actions := make(map[string]action, len(gangs))
 	for id, g := range gangs {
-		steps[id] = g.next(e.pods, time.Now())
+		actions[id] = g.nextAction(e.pods, time.Now())
 	}
 	e.mu.Unlock()
 	for id, g := range gangs {
 		var err error
-		switch steps[id] {
-		case begin:
-			if err = e.begin(ctx, g); err == nil {
+		switch actions[id] {
+		case actionStart:
+			if err = e.startPods(ctx, g); err == nil {
 				e.mu.Lock()
 				delete(e.gangs, id)
 				e.mu.Unlock()
 			}
-		case giveBack:
+		case actionRelease:
 			e.cfg.Logger.Info("releasing the pods of a partially scheduled gang", "gang", g.members[0].name, "reason", g.reason)
-			e.delete(ctx, g)
-			g.retry(time.Now(), rand.Float64())
-		case again:
-			if err = e.create(ctx, g); err == nil {
+			e.deletePods(ctx, g)
+			g.backOff(time.Now(), rand.Float64())
+		case actionRecreate:
+			if err = e.createPods(ctx, g); err == nil {
 				g.retryAt = time.Time{}
 			}
 		}
@@ -116,7 +116,7 @@ func (e *Engine) review(ctx context.Context) {
 
 // deleteOrphans deletes the pending pods whose Secret an earlier agent never created. The leader then replaces their
 // tasks.
-func (e *Engine) dropOrphans(ctx context.Context) {
+func (e *Engine) deleteOrphans(ctx context.Context) {
 	e.mu.Lock()
 	var waiting []pod
 	for _, p := range e.pods {

@@ -37,70 +37,70 @@ type taint struct {
 }
 
 // Capacity returns the resources of the nodes that can run pods with the template.
-func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
+func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	var machines struct{ Items []machine }
 	err := e.client.Get(ctx, "/api/v1/nodes", nil, &machines)
 	limited := e.cfg.Limit.GetCpuMillis() > 0 && e.cfg.Limit.GetMemoryBytes() > 0
 	if err != nil && limited && apiserver.Refused(err, http.StatusForbidden) {
-		return engine.Room{Capacity: e.cfg.Limit}, nil
+		return engine.Capacity{Total: e.cfg.Limit}, nil
 	}
 	if err != nil {
-		return engine.Room{}, err
+		return engine.Capacity{}, err
 	}
-	room, devices := roomOf(machines.Items, e.template.spec)
+	capacity, devices := capacityOf(machines.Items, e.template.spec)
 	e.mu.Lock()
 	e.devices = devices
 	e.mu.Unlock()
 	if limited { // the cluster may autoscale
-		room.Capacity, room.Largest = e.cfg.Limit, nil
+		capacity.Total, capacity.Largest = e.cfg.Limit, nil
 	}
-	if room.Capacity.GetCpuMillis() == 0 {
-		return engine.Room{}, errors.New("no Kubernetes node accepts pods with this template; if the cluster autoscales, set its capacity with --engine-limit")
+	if capacity.Total.GetCpuMillis() == 0 {
+		return engine.Capacity{}, errors.New("no Kubernetes node accepts pods with this template; if the cluster autoscales, set its capacity with --engine-limit")
 	}
-	return room, nil
+	return capacity, nil
 }
 
 // capacityOf sums the resources of the nodes that accept pods with this spec. It keeps only the labels that all of them
 // share.
-func roomOf(machines []machine, spec object) (engine.Room, kinds) {
-	room := engine.Room{Capacity: new(weirv1.Resources), Largest: new(weirv1.Resources)}
-	devices := make(kinds)
+func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames) {
+	capacity := engine.Capacity{Total: new(weirv1.Resources), Largest: new(weirv1.Resources)}
+	devices := make(deviceNames)
 	for _, m := range machines {
-		if !m.takes(spec) {
+		if !m.accepts(spec) {
 			continue
 		}
-		has := m.resources(devices)
-		for into, join := range map[*weirv1.Resources]func(a, b uint64) uint64{room.Capacity: sum, room.Largest: most} {
-			into.CpuMillis = uint32(join(uint64(into.CpuMillis), uint64(has.CpuMillis)))
-			into.MemoryBytes = join(into.MemoryBytes, has.MemoryBytes)
-			into.Gpus = uint32(join(uint64(into.Gpus), uint64(has.Gpus)))
-			for kind, n := range has.Devices {
+		allocatable := m.resources(devices)
+		for into, join := range map[*weirv1.Resources]func(a, b uint64) uint64{capacity.Total: sum, capacity.Largest: larger} {
+			into.CpuMillis = uint32(join(uint64(into.CpuMillis), uint64(allocatable.CpuMillis)))
+			into.MemoryBytes = join(into.MemoryBytes, allocatable.MemoryBytes)
+			into.Gpus = uint32(join(uint64(into.Gpus), uint64(allocatable.Gpus)))
+			for kind, n := range allocatable.Devices {
 				if into.Devices == nil {
 					into.Devices = make(map[string]uint32)
 				}
 				into.Devices[kind] = uint32(join(uint64(into.Devices[kind]), uint64(n)))
 			}
 		}
-		if room.Labels == nil {
-			room.Labels = maps.Clone(m.Metadata.Labels)
+		if capacity.Labels == nil {
+			capacity.Labels = maps.Clone(m.Metadata.Labels)
 		}
-		maps.DeleteFunc(room.Labels, func(name, value string) bool { return m.Metadata.Labels[name] != value })
+		maps.DeleteFunc(capacity.Labels, func(name, value string) bool { return m.Metadata.Labels[name] != value })
 	}
-	return room, devices
+	return capacity, devices
 }
 
-func sum(a, b uint64) uint64  { return a + b }
-func most(a, b uint64) uint64 { return max(a, b) }
+func sum(a, b uint64) uint64    { return a + b }
+func larger(a, b uint64) uint64 { return max(a, b) }
 
 // deviceNames maps a device kind to its Kubernetes resource name, such as "gpu" to "nvidia.com/gpu". The kind is the
 // part after the slash.
-type kinds map[string]string
+type deviceNames map[string]string
 
 // gpu is the device kind that resources.gpus requests.
 const gpu = "gpu"
 
 // name returns the Kubernetes resource name of a device kind.
-func (k kinds) name(kind string) string {
+func (k deviceNames) name(kind string) string {
 	if name, ok := k[kind]; ok {
 		return name
 	}
@@ -111,9 +111,9 @@ func (k kinds) name(kind string) string {
 }
 
 // resources returns what a node can allocate to tasks, and adds its device names to devices.
-func (m machine) resources(devices kinds) *weirv1.Resources {
+func (m machine) resources(devices deviceNames) *weirv1.Resources {
 	cpu, memory := quantity(m.Status.Allocatable["cpu"]), quantity(m.Status.Allocatable["memory"])
-	has := &weirv1.Resources{CpuMillis: uint32(cpu * 1000), MemoryBytes: uint64(max(memory-ownMemory, 0))}
+	allocatable := &weirv1.Resources{CpuMillis: uint32(cpu * 1000), MemoryBytes: uint64(max(memory-runnerMemory, 0))}
 	for _, name := range slices.Sorted(maps.Keys(m.Status.Allocatable)) {
 		n := uint32(quantity(m.Status.Allocatable[name]))
 		_, kind, ok := strings.Cut(name, "/")
@@ -122,15 +122,15 @@ func (m machine) resources(devices kinds) *weirv1.Resources {
 		}
 		devices[kind] = name
 		if kind == gpu {
-			has.Gpus += n
+			allocatable.Gpus += n
 			continue
 		}
-		if has.Devices == nil {
-			has.Devices = make(map[string]uint32)
+		if allocatable.Devices == nil {
+			allocatable.Devices = make(map[string]uint32)
 		}
-		has.Devices[kind] = n
+		allocatable.Devices[kind] = n
 	}
-	return has
+	return allocatable
 }
 
 // units are the suffixes of Kubernetes quantities.

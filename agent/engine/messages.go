@@ -20,7 +20,7 @@ import (
 //
 // Each object is created only if it does not exist, which settles the race between the agent, which stops or replaces a
 // task, and the slot's runner, which releases the slot.
-type Letters struct {
+type Messages struct {
 	store  blob.Store
 	prefix string
 	gcm    cipher.AEAD
@@ -28,25 +28,25 @@ type Letters struct {
 
 // The first byte of a message is its type. In a messageReplace, the replacement's order follows.
 const (
-	letterStop   = 's'
-	letterOrder  = 'o'
-	letterClosed = 'c'
+	messageStop    = 's'
+	messageReplace = 'o'
+	messageClosed  = 'c'
 )
 
 const (
-	maxLetterBytes = 16 << 20
-	maxLetters     = 100
+	maxMessageBytes = 16 << 20
+	maxMessages     = 100
 )
 
 // NewMessageKey returns a random AES-256 key for a job.
-func NewLetterKey() []byte {
+func NewMessageKey() []byte {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
 	return key
 }
 
 // OpenMessages returns the messages of a job, whose name must be valid in a blob key.
-func OpenLetters(store blob.Store, job string, key []byte) (*Letters, error) {
+func OpenLetters(store blob.Store, job string, key []byte) (*Messages, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, fmt.Errorf("engine: invalid encryption key for the job's messages: %w", err)
@@ -55,102 +55,102 @@ func OpenLetters(store blob.Store, job string, key []byte) (*Letters, error) {
 	if err != nil {
 		return nil, fmt.Errorf("engine: %w", err)
 	}
-	return &Letters{store, "letters/" + job + "/", gcm}, nil
+	return &Messages{store, "letters/" + job + "/", gcm}, nil
 }
 
-func (l *Letters) key(taskID string, number int) string {
+func (l *Messages) key(taskID string, number int) string {
 	return fmt.Sprintf("%s%s/%d", l.prefix, taskID, number)
 }
 
 // write appends a message for a task. It returns false if the task's slot has been released.
-func (l *Letters) write(ctx context.Context, taskID string, letter []byte) (bool, error) {
-	for number := 1; number <= maxLetters; number++ {
+func (l *Messages) write(ctx context.Context, taskID string, message []byte) (bool, error) {
+	for number := 1; number <= maxMessages; number++ {
 		key := l.key(taskID, number)
-		created, err := l.store.Create(ctx, key, l.gcm.Seal(nil, nil, letter, []byte(key)))
+		created, err := l.store.Create(ctx, key, l.gcm.Seal(nil, nil, message, []byte(key)))
 		if created || err != nil {
 			return created, err
 		}
 		before, err := l.read(ctx, taskID, number)
-		if err != nil || before[0] == letterClosed {
+		if err != nil || before[0] == messageClosed {
 			return false, err
 		}
-		if bytes.Equal(before, letter) {
+		if bytes.Equal(before, message) {
 			return true, nil // an earlier attempt succeeded, but its response was lost
 		}
 	}
-	return false, fmt.Errorf("engine: task %s reached the limit of %d messages", taskID, maxLetters)
+	return false, fmt.Errorf("engine: task %s reached the limit of %d messages", taskID, maxMessages)
 }
 
-func (l *Letters) read(ctx context.Context, taskID string, number int) ([]byte, error) {
+func (l *Messages) read(ctx context.Context, taskID string, number int) ([]byte, error) {
 	key := l.key(taskID, number)
-	sealed, err := l.store.Get(ctx, key, maxLetterBytes)
+	sealed, err := l.store.Get(ctx, key, maxMessageBytes)
 	if err != nil {
 		return nil, err
 	}
-	letter, err := l.gcm.Open(nil, nil, sealed, []byte(key))
-	if err == nil && len(letter) == 0 {
+	message, err := l.gcm.Open(nil, nil, sealed, []byte(key))
+	if err == nil && len(message) == 0 {
 		err = errors.New("the message is empty")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("engine: read a message for task %s: %w", taskID, err)
 	}
-	return letter, nil
+	return message, nil
 }
 
 // Stop requests that a task stop. Its slot is kept for a while.
-func (l *Letters) Stop(ctx context.Context, taskID string) error {
-	_, err := l.write(ctx, taskID, []byte{letterStop})
+func (l *Messages) Stop(ctx context.Context, taskID string) error {
+	_, err := l.write(ctx, taskID, []byte{messageStop})
 	return err
 }
 
 // Replace assigns a task's slot to the task with the given order. It returns false if the slot has been released.
-func (l *Letters) Succeed(ctx context.Context, taskID string, order []byte) (bool, error) {
-	return l.write(ctx, taskID, append([]byte{letterOrder}, order...))
+func (l *Messages) Replace(ctx context.Context, taskID string, order []byte) (bool, error) {
+	return l.write(ctx, taskID, append([]byte{messageReplace}, order...))
 }
 
 // Inbox reads the messages for one task. It is not safe for concurrent use.
-type Box struct {
-	letters *Letters
-	taskID  string
-	next    int
+type Inbox struct {
+	messages *Messages
+	taskID   string
+	next     int
 }
 
 // Inbox returns the inbox of a task.
-func (l *Letters) Box(taskID string) *Box { return &Box{l, taskID, 1} }
+func (l *Messages) Inbox(taskID string) *Inbox { return &Inbox{l, taskID, 1} }
 
 // Poll reads the next message, if any. It returns whether the task must stop, and the order of its replacement if there
 // is one.
-func (b *Box) Look(ctx context.Context) (stop bool, successor []byte, err error) {
-	letter, err := b.letters.read(ctx, b.taskID, b.next)
+func (b *Inbox) Poll(ctx context.Context) (stop bool, replacement []byte, err error) {
+	message, err := b.messages.read(ctx, b.taskID, b.next)
 	switch {
 	case errors.Is(err, blob.ErrNotFound):
 		return false, nil, nil
 	case err != nil:
 		return false, nil, err
-	case letter[0] == letterOrder:
-		return true, letter[1:], nil
+	case message[0] == messageReplace:
+		return true, message[1:], nil
 	}
 	b.next++
 	return true, nil, nil
 }
 
 // Close releases the slot. If a replacement has been assigned to it first, Close returns that task's order instead.
-func (b *Box) Close(ctx context.Context) (successor []byte, err error) {
+func (b *Inbox) Close(ctx context.Context) (replacement []byte, err error) {
 	for {
-		created, err := b.letters.store.Create(ctx, b.letters.key(b.taskID, b.next), b.letters.gcm.Seal(nil, nil, []byte{letterClosed}, []byte(b.letters.key(b.taskID, b.next))))
+		created, err := b.messages.store.Create(ctx, b.messages.key(b.taskID, b.next), b.messages.gcm.Seal(nil, nil, []byte{messageClosed}, []byte(b.messages.key(b.taskID, b.next))))
 		if created || err != nil {
 			return nil, err
 		}
-		if _, successor, err = b.Look(ctx); successor != nil || err != nil {
-			return successor, err
+		if _, replacement, err = b.Poll(ctx); replacement != nil || err != nil {
+			return replacement, err
 		}
 	}
 }
 
 // DeleteMessages deletes all messages of a finished job.
-func Delete(ctx context.Context, store blob.Store, job string) error {
-	left, err := store.List(ctx, "letters/"+job+"/")
-	for _, object := range left {
+func DeleteMessages(ctx context.Context, store blob.Store, job string) error {
+	objects, err := store.List(ctx, "letters/"+job+"/")
+	for _, object := range objects {
 		err = errors.Join(err, store.Delete(ctx, object.Key))
 	}
 	return err

@@ -18,13 +18,13 @@ import (
 
 // keyPrefix precedes the message key in a job's script. Slurm shows the script only to its owner, so the next agent can
 // recover the key from it.
-const keyMark = "WEIR_LETTERS_KEY="
+const keyPrefix = "WEIR_LETTERS_KEY="
 
 // mailboxName returns the name under which a job's messages are stored.
-func letterBox(node, job string) string { return node + "-" + job }
+func mailboxName(node, job string) string { return node + "-" + job }
 
 // messagesOf returns the message channel of a running job, or nil if it has none.
-func (e *Engine) lettersOf(ctx context.Context, j job) *engine.Letters {
+func (e *Engine) messagesOf(ctx context.Context, j job) *engine.Messages {
 	if e.cfg.Store == nil {
 		return nil
 	}
@@ -44,16 +44,16 @@ func (e *Engine) lettersOf(ctx context.Context, j job) *engine.Letters {
 		e.keys[j.id] = key
 		e.mu.Unlock()
 	}
-	letters, err := engine.OpenLetters(e.cfg.Store, letterBox(e.cfg.Node, j.id), key)
+	messages, err := engine.OpenLetters(e.cfg.Store, mailboxName(e.cfg.Node, j.id), key)
 	if err != nil {
 		return nil // the script has been modified
 	}
-	return letters
+	return messages
 }
 
 // keyOf extracts the message key from a job's script.
 func keyOf(script string) []byte {
-	_, rest, _ := strings.Cut(script, keyMark)
+	_, rest, _ := strings.Cut(script, keyPrefix)
 	word, _, _ := strings.Cut(rest, "\n")
 	key, err := hex.DecodeString(strings.TrimSpace(word))
 	if err != nil || len(key) == 0 {
@@ -74,15 +74,15 @@ func predecessor(taskID string) string {
 
 // replaceInJob assigns tasks to the slots of their predecessors, if one running job has all of those. It returns the
 // tasks that still need a job.
-func (e *Engine) succeed(ctx context.Context, jobs []job, tasks []engine.Task) (left []engine.Task, err error) {
-	before := make(map[string]engine.Task) // by the id of the predecessor
+func (e *Engine) replaceInJob(ctx context.Context, jobs []job, tasks []engine.Task) (remaining []engine.Task, err error) {
+	byPredecessor := make(map[string]engine.Task) // by the id of the predecessor
 	for _, task := range tasks {
-		before[predecessor(task.Spec.GetTaskId())] = task
+		byPredecessor[predecessor(task.Spec.GetTaskId())] = task
 	}
 	at := slices.IndexFunc(jobs, func(j job) bool {
 		found := 0
 		for _, id := range j.tasks {
-			if _, ok := before[id]; ok {
+			if _, ok := byPredecessor[id]; ok {
 				found++
 			}
 		}
@@ -92,32 +92,32 @@ func (e *Engine) succeed(ctx context.Context, jobs []job, tasks []engine.Task) (
 		return tasks, nil
 	}
 	j := jobs[at]
-	letters := e.lettersOf(ctx, j)
-	if letters == nil {
+	messages := e.messagesOf(ctx, j)
+	if messages == nil {
 		return tasks, nil
 	}
 	// The comment must list the new tasks before any of them starts.
-	if err := e.rename(ctx, &j, before); err != nil {
+	if err := e.updateComment(ctx, &j, byPredecessor); err != nil {
 		return nil, err
 	}
-	back := make(map[string]engine.Task)
-	for id, task := range before {
-		ok, writeErr := letters.Succeed(ctx, id, task.Order)
+	reverted := make(map[string]engine.Task)
+	for id, task := range byPredecessor {
+		ok, writeErr := messages.Replace(ctx, id, task.Order)
 		if !ok {
-			left, err = append(left, task), errors.Join(err, writeErr)
-			back[task.Spec.GetTaskId()] = engine.Task{Spec: &weirv1.TaskSpec{TaskId: id}}
+			remaining, err = append(remaining, task), errors.Join(err, writeErr)
+			reverted[task.Spec.GetTaskId()] = engine.Task{Spec: &weirv1.TaskSpec{TaskId: id}}
 		}
 	}
-	if len(back) > 0 {
-		err = errors.Join(err, e.rename(ctx, &j, back))
+	if len(reverted) > 0 {
+		err = errors.Join(err, e.updateComment(ctx, &j, reverted))
 	}
-	e.cfg.Logger.Info("replacement tasks reuse the existing Slurm job", "job", j.id, "tasks", len(tasks)-len(left))
-	e.look()
-	return left, err
+	e.cfg.Logger.Info("replacement tasks reuse the existing Slurm job", "job", j.id, "tasks", len(tasks)-len(remaining))
+	e.triggerPoll()
+	return remaining, err
 }
 
 // updateComment replaces task ids in a job's comment. others maps each old id to its replacement.
-func (e *Engine) rename(ctx context.Context, j *job, others map[string]engine.Task) error {
+func (e *Engine) updateComment(ctx context.Context, j *job, others map[string]engine.Task) error {
 	tasks := slices.Clone(j.tasks)
 	for i, id := range tasks {
 		if other, ok := others[id]; ok {

@@ -14,7 +14,7 @@ import (
 )
 
 // newTestClient returns a client of an in-process server.
-func opened(t *testing.T, handler http.Handler, user string) *Client {
+func newTestClient(t *testing.T, handler http.Handler, user string) *Client {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -34,12 +34,12 @@ type thing struct {
 	Metadata struct{ Name string }
 }
 
-func TestFollowGoesOnAfterBreaks(t *testing.T) {
+func TestListAndWatchResumes(t *testing.T) {
 	item := func(uid, version string) string {
 		return fmt.Sprintf(`{"metadata": {"uid": %q, "name": "n%s", "resourceVersion": %q}}`, uid, uid, version)
 	}
 	var lists, watches atomic.Int32
-	client := opened(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	client := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("watch") == "" {
 			switch lists.Add(1) {
 			case 1: // two pages
@@ -78,7 +78,7 @@ func TestFollowGoesOnAfterBreaks(t *testing.T) {
 	})
 }
 
-func TestCredentialsAreReadAgain(t *testing.T) {
+func TestCredentialsAreReloaded(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	write := func(content string) {
 		if err := os.WriteFile(token, []byte(content+"\n"), 0o600); err != nil {
@@ -86,7 +86,7 @@ func TestCredentialsAreReadAgain(t *testing.T) {
 		}
 	}
 	valid := "first"
-	client := opened(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	client := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer "+valid {
 			w.WriteHeader(http.StatusUnauthorized)
 			fmt.Fprint(w, `{"kind": "Status", "message": "Unauthorized", "reason": "Unauthorized", "code": 401}`)
@@ -108,13 +108,13 @@ func TestCredentialsAreReadAgain(t *testing.T) {
 	}
 }
 
-func TestPluginsGiveCredentials(t *testing.T) {
+func TestExecPluginProvidesToken(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "plugin")
-	answer := `{"status": {"token": "from-'$KIND'"}}`
-	if err := os.WriteFile(program, []byte("#!/bin/sh\ncase $KUBERNETES_EXEC_INFO in *ExecCredential*) echo '"+answer+"';; esac\n"), 0o700); err != nil {
+	response := `{"status": {"token": "from-'$KIND'"}}`
+	if err := os.WriteFile(program, []byte("#!/bin/sh\ncase $KUBERNETES_EXEC_INFO in *ExecCredential*) echo '"+response+"';; esac\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	client := opened(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	client := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(r.Header.Get("Authorization"))
 	}), "{exec: {apiVersion: client.authentication.k8s.io/v1, command: "+program+", env: [{name: KIND, value: cloud}]}}")
 	var got string

@@ -22,13 +22,13 @@ type machine struct {
 }
 
 // sinfoFormat selects the name, partition, CPUs, memory, state and generic resources.
-const roomFormat = "%N|%P|%c|%m|%T|%G"
+const sinfoFormat = "%N|%P|%c|%m|%T|%G"
 
 // unknownMemory is the memory that Slurm reports for a node on which it is not configured.
 const unknownMemory = 1
 
-func parseMachines(printed string) (machines []machine) {
-	for line := range strings.Lines(printed) {
+func parseMachines(output string) (machines []machine) {
+	for line := range strings.Lines(output) {
 		fields := strings.Split(strings.TrimSpace(line), "|")
 		if len(fields) != 6 {
 			continue
@@ -60,7 +60,7 @@ func gpusOf(devices string) (count uint32) {
 }
 
 // isUsable reports whether a machine accepts jobs, whether or not it is busy.
-func (m machine) works() bool {
+func (m machine) isUsable() bool {
 	switch m.state {
 	case "down", "drained", "draining", "drng", "drain", "fail", "failing", "error", "unknown", "inval", "future", "maint":
 		return false
@@ -70,7 +70,7 @@ func (m machine) works() bool {
 
 // inPartition returns the machines in a comma-separated list of partitions, or in the default partition if the list is
 // empty.
-func ofPartition(machines []machine, partition string) (found []machine) {
+func inPartition(machines []machine, partition string) (found []machine) {
 	wanted := strings.Split(partition, ",")
 	known := make(map[string]bool)
 	for _, m := range machines {
@@ -93,45 +93,45 @@ const runnerMebibytes = 128
 const unlimited = 1 << 50
 
 // Capacity returns the resources of the partition's usable machines, busy or not, within Config.Limit.
-func (e *Engine) Room(ctx context.Context) (engine.Room, error) {
-	printed, err := e.run(ctx, "", "sinfo", "--noheader", "--Node", "--format="+roomFormat)
+func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
+	output, err := e.run(ctx, "", "sinfo", "--noheader", "--Node", "--format="+sinfoFormat)
 	if err != nil {
-		return engine.Room{}, err
+		return engine.Capacity{}, err
 	}
-	machines := ofPartition(parseMachines(printed), e.cfg.Partition)
+	machines := inPartition(parseMachines(output), e.cfg.Partition)
 	if len(machines) == 0 && e.cfg.Partition != "" {
-		return engine.Room{}, fmt.Errorf("slurm: partition %s not found", e.cfg.Partition)
+		return engine.Capacity{}, fmt.Errorf("slurm: partition %s not found", e.cfg.Partition)
 	} else if len(machines) == 0 {
-		return engine.Room{}, errors.New("slurm: no default partition; set --partition")
+		return engine.Capacity{}, errors.New("slurm: no default partition; set --partition")
 	}
-	room := roomOf(machines, e.cfg.Limit)
+	capacity := capacityOf(machines, e.cfg.Limit)
 	if !strings.Contains(e.cfg.Partition, ",") {
-		room.Labels = map[string]string{"partition": machines[0].partition}
+		capacity.Labels = map[string]string{"partition": machines[0].partition}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.machine = sizeOf(room.Largest)
-	return room, nil
+	e.machine = sizeOf(capacity.Largest)
+	return capacity, nil
 }
 
-func roomOf(machines []machine, limit *weirv1.Resources) engine.Room {
-	room := engine.Room{Capacity: &weirv1.Resources{}, Largest: &weirv1.Resources{}}
+func capacityOf(machines []machine, limit *weirv1.Resources) engine.Capacity {
+	capacity := engine.Capacity{Total: &weirv1.Resources{}, Largest: &weirv1.Resources{}}
 	for _, m := range machines {
-		if !m.works() {
+		if !m.isUsable() {
 			continue
 		}
 		bytes := uint64(unlimited)
 		if m.mebibytes > 0 {
 			bytes = (m.mebibytes - min(runnerMebibytes, m.mebibytes)) << 20
 		}
-		room.Capacity.CpuMillis += m.cpus * 1000
-		room.Capacity.MemoryBytes += bytes
-		room.Capacity.Gpus += m.gpus
-		room.Largest.Gpus = max(room.Largest.Gpus, m.gpus)
-		room.Largest.CpuMillis = max(room.Largest.CpuMillis, m.cpus*1000)
-		room.Largest.MemoryBytes = max(room.Largest.MemoryBytes, bytes)
+		capacity.Total.CpuMillis += m.cpus * 1000
+		capacity.Total.MemoryBytes += bytes
+		capacity.Total.Gpus += m.gpus
+		capacity.Largest.Gpus = max(capacity.Largest.Gpus, m.gpus)
+		capacity.Largest.CpuMillis = max(capacity.Largest.CpuMillis, m.cpus*1000)
+		capacity.Largest.MemoryBytes = max(capacity.Largest.MemoryBytes, bytes)
 	}
-	for _, r := range []*weirv1.Resources{room.Capacity, room.Largest} {
+	for _, r := range []*weirv1.Resources{capacity.Total, capacity.Largest} {
 		if most := limit.GetCpuMillis(); most > 0 {
 			r.CpuMillis = min(r.CpuMillis, most)
 		}
@@ -139,5 +139,5 @@ func roomOf(machines []machine, limit *weirv1.Resources) engine.Room {
 			r.MemoryBytes = min(r.MemoryBytes, most)
 		}
 	}
-	return room
+	return capacity
 }
