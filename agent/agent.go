@@ -27,10 +27,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/internal/device"
+	"github.com/weir-ml/weir/agent/internal/dispatch"
+	"github.com/weir-ml/weir/agent/internal/gateway"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -50,7 +56,7 @@ type Config struct {
 	// Keys holds the certificate authority by which the agent's tasks authenticate the coordinators.
 	Keys *pki.Keyring
 	// Devices are each allocated to one task at a time. Default: none, and tasks see all devices of the machine.
-	Devices []Device
+	Devices []device.Device
 	// DeviceWarnings are the warnings from FindGPUs, which 'weir doctor' shows.
 	DeviceWarnings []string
 	// Labels are matched against a step's "where" selector; see NodeLabels.
@@ -141,16 +147,16 @@ type Coordinators interface {
 
 // Agent runs the tasks of one node.
 type Agent struct {
-	runner       // Run sets its files, forkServer and serving
+	runner       // Run sets its workdirs, forkServer and serving
 	coordinators Coordinators
 	connected    atomic.Bool // a leader has responded on the current stream
 
-	dispatcher *Dispatcher // nil if tasks run on this machine
+	dispatcher *dispatch.Dispatcher // nil if tasks run on this machine
 
 	// Run sets these if Config.Serving is set.
-	detacher Detacher
-	gateway  *Supervisor
-	routes   *Routes
+	detacher process.Detacher
+	gateway  *gateway.Supervisor
+	routes   *gateway.Routes
 
 	supervisors sync.WaitGroup
 	// drained is closed at shutdown, once all tasks have exited and only their exits remain to be reported.
@@ -186,12 +192,12 @@ type Agent struct {
 }
 
 // New returns an agent that writes its tasks' output to store. Nothing is started before Run.
-func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launcher) (*Agent, error) {
+func New(cfg Config, coordinators Coordinators, store blob.Store, launcher process.Launcher) (*Agent, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	if cfg.Engine == nil {
-		SetCapacity(cfg.Resources, cfg.Devices)
+		device.SetCapacity(cfg.Resources, cfg.Devices)
 	}
 	cfg.TaskLogLevel, cfg.TaskLogFormat = cmp.Or(cfg.TaskLogLevel, "info"), cmp.Or(cfg.TaskLogFormat, "text")
 	logger := cfg.Logger
@@ -199,7 +205,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 		logger = slog.New(slog.DiscardHandler)
 	}
 	taskPorts := cfg.ServePorts
-	if _, ok := launcher.(Detacher); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
+	if _, ok := launcher.(process.Detacher); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
 		taskPorts.First++ // the first port is the gateway's
 	}
 	ports, err := newPortTable(taskPorts, cfg.Cache, canListen(cfg.Host))
@@ -208,7 +214,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher Launc
 	}
 	a := &Agent{
 		runner: runner{
-			devices: NewAllocator(cfg.Devices),
+			devices: device.NewAllocator(cfg.Devices),
 			cfg:     cfg, addresses: func() []string { return coordinators.Addresses() }, authority: cfg.Keys.Authority,
 			store: store, launcher: launcher, logger: logger, ports: ports, telemetry: telemetry.NewTasks(),
 		},
@@ -254,9 +260,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer remove()
 	a.cfg.Directory = directory
 	a.cfg.Faults.At(fault.AgentStarted, fault.Whenever)
-	a.copies = &Cache{
-		Dir: filepath.Join(cmp.Or(a.cfg.Cache, directory), "files"), MaxBytes: int64(a.cfg.CacheBytes), Objects: cas.In(a.store),
-	}
+	a.openWorkdirs(cmp.Or(a.cfg.Cache, directory))
 
 	if err := a.awaitDisk(ctx, func() (err error) {
 		a.users, err = openUserPool(a.cfg.UserIDs, directory)
@@ -305,8 +309,8 @@ func openDirectory(path string) (directory string, remove func(), err error) {
 	if path, err = filepath.Abs(path); err != nil { // commands have other working directories
 		return "", nil, err
 	}
-	KillStrays(path)
-	return path, func() {}, Clear(path)
+	process.KillStrays(path)
+	return path, func() {}, workdir.Clear(path)
 }
 
 // stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others, and prevents new
@@ -315,9 +319,9 @@ func (a *Agent) stopTasks() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closing = true
-	Notify(a.reportPending)
+	wait.Notify(a.reportPending)
 	for _, id := range a.survivors() {
-		a.tasks[id].cancel(ErrDetach)
+		a.tasks[id].cancel(process.ErrDetach)
 	}
 	for _, t := range a.tasks {
 		t.cancel(errAgentStopped)
@@ -358,7 +362,7 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 		if a.desired[id] {
 			continue
 		}
-		t.cancel(ErrUnwanted)
+		t.cancel(taskspec.ErrUnwanted)
 		if t.confirmed {
 			delete(a.tasks, id)
 			a.jobs.Forget(id)
@@ -377,7 +381,7 @@ func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
 	t.status = status
 	t.ended = status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 	a.unreported[status.GetTaskId()] = true
-	Notify(a.reportPending)
+	wait.Notify(a.reportPending)
 }
 
 // hello returns the first report of a new stream. It registers the node and includes all state that the leader may have
@@ -401,7 +405,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	}}
 	hello.Fault, a.healthUnreported = a.nodeFault(), false
 	if a.gateway != nil {
-		hello.Gateway = a.gateway.address
+		hello.Gateway = a.gateway.Address()
 	}
 	if a.dispatcher != nil {
 		a.addEngineInfo(hello)

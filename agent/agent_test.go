@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -17,6 +18,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
@@ -51,6 +53,11 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	// The tests mostly wait for timers and child processes, so run more at a time than there are CPUs. The command line
+	// is parsed later and overrides this.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
 	goleak.VerifyTestMain(m)
 }
 
@@ -63,10 +70,10 @@ func sleepUntilTerminated() {
 // startAgent runs an agent with real processes. stop shuts it down and waits; the test's cleanup does so too.
 func startAgent(t *testing.T, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
-	return startAgentWith(t, Processes{}, change)
+	return startAgentWith(t, process.Local{}, change)
 }
 
-func startAgentWith(t *testing.T, launcher Launcher, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
+func startAgentWith(t *testing.T, launcher process.Launcher, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
 	cfg := Config{
 		Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30},
@@ -100,6 +107,7 @@ func commandTask(id string, arguments ...string) *weirv1.TaskSpec {
 }
 
 func TestCommandProducesOutputsAndLog(t *testing.T) {
+	t.Parallel()
 	l, store, _ := startAgent(t, nil)
 	s, hello := l.accept(t)
 	if hello.GetNode().GetName() != "n1" || hello.GetNode().GetCapacity().GetCpuMillis() != 2000 || len(hello.GetTasks()) != 0 {
@@ -131,6 +139,7 @@ func TestCommandProducesOutputsAndLog(t *testing.T) {
 }
 
 func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
+	t.Parallel()
 	l, store, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/train/1/worker/0/1"
@@ -153,6 +162,7 @@ func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
 }
 
 func TestExitDetailsAreReported(t *testing.T) {
+	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -233,6 +243,7 @@ func awaitClosed(t *testing.T, event <-chan struct{}, what string) {
 }
 
 func TestChildProcessesAreKilledWithTheirTask(t *testing.T) {
+	t.Parallel()
 	l, _, stop := startAgent(t, nil)
 	s, _ := l.accept(t)
 	// This child would outlive its parent.
@@ -267,6 +278,7 @@ func TestChildProcessesAreKilledWithTheirTask(t *testing.T) {
 
 // A leader that received the exit first would place the task on this node again.
 func TestShutdownIsReportedBeforeExits(t *testing.T) {
+	t.Parallel()
 	l, _, stop := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/show/1/command/0/1"
@@ -286,6 +298,7 @@ func TestShutdownIsReportedBeforeExits(t *testing.T) {
 }
 
 func TestTasksKeepRunningWithoutLeader(t *testing.T) {
+	t.Parallel()
 	l, _, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	ps := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}

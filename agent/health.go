@@ -12,7 +12,10 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
+	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/scratch"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
 )
@@ -29,7 +32,7 @@ const (
 // probes returns the health probes of this node, the most severe first.
 func (a *Agent) probes() []nodehealth.Probe {
 	probes := []nodehealth.Probe{{Name: diskProbe, Run: nodehealth.Writable(a.cfg.Directory)}}
-	processes, real := a.launcher.(Processes)
+	processes, real := a.launcher.(process.Local)
 	if !real {
 		return probes
 	}
@@ -63,10 +66,8 @@ func (a *Agent) awaitDisk(ctx context.Context, prepare func() error) error {
 		problem := nodehealth.DiskError(cmp.Or(a.cfg.Directory, os.TempDir()), err)
 		a.health.SetProbes(nodehealth.Probe{Name: diskProbe, Run: func(bool) error { return problem }})
 		a.health.Check()
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, probeInterval) {
 			return err
-		case <-time.After(probeInterval):
 		}
 	}
 }
@@ -138,7 +139,7 @@ func (a *Agent) reportHealth() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.healthUnreported = true
-	Notify(a.reportPending)
+	wait.Notify(a.reportPending)
 }
 
 // nodeFault returns the current fault for the leader, or nil.
@@ -187,7 +188,7 @@ func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weir
 
 // attributeFailure probes the node after a task has failed. Weir's own processes can be repeated safely, so a broken
 // disk excuses their failure. A command may have had side effects: it keeps its failure, and its retry goes elsewhere.
-func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *Dir, status *weirv1.TaskStatus) {
+func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus) {
 	exit := status.GetExit()
 	if status.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetWithNode() || exit.GetOutOfMemory() || r.health.Check() == nil {
 		return
@@ -203,7 +204,7 @@ func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *Dir, status *weirv1.
 
 // scratchOf returns the scratch space of a task. One with a disk limit gets a $TMPDIR that counts toward the limit. The
 // caller removes Tmp.
-func (r *runner) scratchOf(launch *Launch, w *Dir) (task scratch.Task, err error) {
+func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch.Task, err error) {
 	spec := launch.Spec
 	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}
 	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
@@ -227,7 +228,7 @@ func (r *runner) scratchOf(launch *Launch, w *Dir) (task scratch.Task, err error
 
 // trackScratch watches the disk usage of a started task. finish is called after the exit. If the task has exceeded its
 // limit or was evicted, finish makes the exit a permanent failure, which keeps a retry from filling the next disk.
-func (r *runner) trackScratch(task scratch.Task, proc Process) (finish func(*weirv1.Exit)) {
+func (r *runner) trackScratch(task scratch.Task, proc process.Process) (finish func(*weirv1.Exit)) {
 	task.Kill = func() { proc.Signal(syscall.SIGKILL) }
 	stop := r.scratch.Track(task)
 	return func(exit *weirv1.Exit) {
@@ -235,26 +236,4 @@ func (r *runner) trackScratch(task scratch.Task, proc Process) (finish func(*wei
 			exit.Code, exit.Signal, exit.Message, exit.Permanent = cmp.Or(exit.GetCode(), 1), "", reason, true
 		}
 	}
-}
-
-// Clear deletes the contents of a directory but keeps the directory, which may be a mount point or a symbolic link. It
-// keeps lost+found, which belongs to the file system.
-func Clear(path string) error {
-	entries, err := os.ReadDir(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return os.MkdirAll(path, 0o700)
-	}
-	for _, entry := range entries {
-		if child := filepath.Join(path, entry.Name()); entry.Name() != "lost+found" && os.RemoveAll(child) != nil {
-			MakeDeletable(child)
-			err = errors.Join(err, os.RemoveAll(child))
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if err := os.Chmod(path, 0o700); !errors.Is(err, os.ErrPermission) { // A volume may belong to another user.
-		return err
-	}
-	return nil
 }

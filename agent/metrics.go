@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
@@ -19,7 +20,7 @@ func (a *Agent) Gather() ([]*dto.MetricFamily, error) { return a.telemetry.Gathe
 
 // collectTelemetry gives a Weir process a file for its Prometheus metrics. The returned function adds the file's final
 // values to the node's totals.
-func (r *runner) collectTelemetry(launch *Launch) (end func()) {
+func (r *runner) collectTelemetry(launch *process.Launch) (end func()) {
 	if launch.Spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		return func() {}
 	}

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
 
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/host/portrange"
 )
 
@@ -77,11 +78,7 @@ func (p *portTable) save() error {
 	if err := os.MkdirAll(p.dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(p.dir, portsFile)
-	if err := os.WriteFile(path+".new", content, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.Replace(filepath.Join(p.dir, portsFile), content)
 }
 
 // servePort returns the port for a serving process.
@@ -91,7 +88,7 @@ func (p *portTable) save() error {
 // before that replica. So where a gateway is the address for clients, new ports come from the top of the range.
 func (r *runner) servePort(spec *weirv1.TaskSpec) (int, error) {
 	hasGateway := r.ports.portRange != r.cfg.ServePorts
-	return r.ports.acquire(Slot(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
+	return r.ports.acquire(taskspec.Slot(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
 }
 
 // acquire returns a free port for a slot. In order of preference, that is its legacy port, its previous port, the first
@@ -144,26 +141,4 @@ func canListen(host string) func(port int) bool {
 		listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 		return err == nil && listener.Close() == nil
 	}
-}
-
-// freePort returns a free port below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
-// connection while the gateway restarts.
-func freePort(free func(port int) bool) (int, error) {
-	const first, last, attempts = 20000, 32000, 1000
-	for range attempts {
-		if port := first + rand.IntN(last-first); free(port) {
-			return port, nil
-		}
-	}
-	return 0, fmt.Errorf("agent: no free port between %d and %d", first, last)
-}
-
-// freePort returns a currently free port on which a task can listen. The port is not reserved, so the task should bind
-// it soon.
-func (r *runner) taskPort() (int, error) {
-	listener, err := r.cfg.TaskPorts.Listen(r.cfg.Host, portrange.ListenTCP)
-	if err != nil {
-		return 0, fmt.Errorf("find a port for a task: %w", err)
-	}
-	return listener.Addr().(*net.TCPAddr).Port, listener.Close()
 }

@@ -1,21 +1,21 @@
 package agent
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/agent/internal/job"
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -23,61 +23,73 @@ import (
 
 // prepare returns the launch of a task, and creates its work directory if it needs one. The caller removes w even after
 // an error. For a Slurm job, the launch has only the spec; see prepareJob.
-func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (Launch, error) {
+func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (process.Launch, error) {
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
 		environment := r.platformEnvironment(spec, 0)
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
 			if w.Path, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
-				return Launch{}, fmt.Errorf("create the directory for the model's code: %w", err)
+				return process.Launch{}, fmt.Errorf("create the directory for the model's code: %w", err)
 			}
 			environment = append(environment, "WEIR_FOLDER="+w.Path)
 		}
 		environment, err := r.withUser(environment, w)
 		if err != nil {
-			return Launch{}, err
+			return process.Launch{}, err
 		}
 		box, err := r.workerSandbox(spec)
 		if err != nil {
-			return Launch{}, err
+			return process.Launch{}, err
 		}
-		return Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), ForkServer: r.forkServer}, nil
+		return process.Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), ForkServer: r.forkServer}, nil
 	case weirv1.Role_ROLE_PS:
-		return Launch{Spec: spec, Arguments: []string{"ps"}, Environment: r.platformEnvironment(spec, 0)}, nil
+		return process.Launch{Spec: spec, Arguments: []string{"ps"}, Environment: r.platformEnvironment(spec, 0)}, nil
 	case weirv1.Role_ROLE_SERVE:
 		port, err := r.servePort(spec)
 		if err != nil {
 			r.logger.Warn("cannot save the deployment's port; it may change when the agent restarts", "task", spec.GetTaskId(), "port", port, "error", err)
 		}
-		return Launch{Spec: spec, Arguments: []string{"serve"}, Environment: r.platformEnvironment(spec, port)}, nil
+		return process.Launch{Spec: spec, Arguments: []string{"serve"}, Environment: r.platformEnvironment(spec, port)}, nil
 	case weirv1.Role_ROLE_COMMAND:
-		spec, err := r.Prepare(ctx, spec, w)
+		spec, err := r.workdirs.Prepare(ctx, spec, w)
 		if err != nil {
-			return Launch{}, err
+			return process.Launch{}, err
 		}
-		if len(spec.GetCommand()) == 0 && spec.GetJob() == nil {
-			return Launch{}, errors.New("the command is empty")
+		if spec.GetJob() != nil {
+			return process.Launch{Spec: spec}, nil // As in Slurm, a job gets no sandbox.
+		}
+		if len(spec.GetCommand()) == 0 {
+			return process.Launch{}, errors.New("the command is empty")
 		}
 		python, err := r.python.ensure(r.cfg.Directory)
 		if err != nil {
-			return Launch{}, err
-		}
-		if spec.GetJob() != nil {
-			return r.prepareJob(ctx, spec, w, python) // As in Slurm, a job keeps the host's namespaces.
+			return process.Launch{}, err
 		}
 		if err := r.confine(spec, w); err != nil {
-			return Launch{}, err
+			return process.Launch{}, err
 		}
-		environment := WithPythonPath(r.commandEnvironment(spec, w), python)
-		return Launch{Spec: spec, Arguments: withInterpreter(spec.GetCommand(), r.cfg.Environment), Environment: environment, User: w.User}, nil
+		environment := taskenv.WithPythonPath(r.commandEnvironment(spec, w), python)
+		return process.Launch{Spec: spec, Arguments: withInterpreter(spec.GetCommand(), r.cfg.Environment), Environment: environment, User: w.User}, nil
 	}
-	return Launch{}, fmt.Errorf("this agent does not support the role %v", spec.GetRole())
+	return process.Launch{}, fmt.Errorf("this agent does not support the role %v", spec.GetRole())
+}
+
+// prepareJob prepares a Slurm job whose work directory exists, and returns the launch of its main process.
+func (r *runner) prepareJob(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (*job.Job, process.Launch, error) {
+	python, err := r.python.ensure(r.cfg.Directory)
+	if err != nil {
+		return nil, process.Launch{}, err
+	}
+	return r.jobs.Prepare(ctx, spec, w, job.Host{
+		Node: r.rendezvous(), Launcher: r.launcher, Coordinators: r.addresses, Authority: r.authority,
+		Dir: r.cfg.Directory, PythonDir: python, PerRunUsers: r.users != nil, Environment: r.commandEnvironment,
+	})
 }
 
 // withUser adds the variables that make a worker start its programs as the run's user, with a world-readable copy of
 // the Python package.
-func (r *runner) withUser(environment []string, w *Dir) ([]string, error) {
+func (r *runner) withUser(environment []string, w *workdir.Dir) ([]string, error) {
 	if w.User == nil {
 		return environment, nil
 	}
@@ -86,19 +98,6 @@ func (r *runner) withUser(environment []string, w *Dir) ([]string, error) {
 		err = os.Chmod(w.Path, 0o711) // the programs traverse it to reach their code
 	}
 	return append(environment, uid.Variable+"="+w.User.String(), plugin.PackageVariable+"="+python), err
-}
-
-// defaultServingMillis is the CPU weight, in thousandths of a CPU, of a serving process that reserves no CPU. It equals
-// the default request of a task.
-const defaultServingMillis = 250
-
-// CPUShare returns a task's CPU weight in thousandths of a CPU. 0 means the kernel's default.
-func CPUShare(spec *weirv1.TaskSpec) uint32 {
-	millis := spec.GetResources().GetCpuMillis()
-	if millis == 0 && spec.GetRole() == weirv1.Role_ROLE_SERVE {
-		return defaultServingMillis
-	}
-	return millis
 }
 
 // nodeVariables are the WEIR_ variables that all of Weir's processes on a node inherit. They select the compute
@@ -115,7 +114,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		// Make the garbage collector work harder before the process reaches its memory limit.
 		environment = append(environment, "GOMEMLIMIT="+strconv.FormatUint(memory/10*9, 10))
 	}
-	if millis := int(CPUShare(spec)); millis > 0 {
+	if millis := int(taskspec.CPUShare(spec)); millis > 0 {
 		// Use at least two, so that network I/O proceeds during computation.
 		threads := max((millis+999)/1000, 2)
 		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
@@ -165,7 +164,7 @@ func (r *runner) gatewayEnvironment() []string {
 
 // commandEnvironment returns the environment of a user's command. It contains no coordinator address, token or blob
 // store credentials.
-func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *Dir) []string {
+func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []string {
 	environment := []string{"PYTHONUNBUFFERED=1"} // otherwise output is delayed, and lost if the command is killed
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
@@ -177,68 +176,8 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *Dir) []string {
 	for name, value := range spec.GetEnvironment() {
 		environment = append(environment, name+"="+value)
 	}
-	environment = WithThreads(environment, spec.GetResources().GetCpuMillis())
+	environment = taskenv.WithThreads(environment, spec.GetResources().GetCpuMillis())
 	run, rest, _ := strings.Cut(spec.GetTaskId(), "/")
 	step, _, _ := strings.Cut(rest, "/")
-	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.outputs.file)
-}
-
-// outputsFile is $WEIR_OUTPUTS, in which a command writes values for later steps. The zero value has no outputs.
-type outputsFile struct {
-	file string
-	// user is the user with whose permissions the file is read.
-	user *uid.User
-	// limit is the maximum size in bytes; 0 means maxOutputsBytes.
-	limit int
-}
-
-// maxOutputsBytes bounds a command's outputs in runs that may keep all of them in the replicated state.
-const maxOutputsBytes = 1 << 20
-
-// read returns the outputs by name, each as JSON. It returns none if the file does not exist.
-func (o outputsFile) read() (map[string]string, error) {
-	if o.file == "" {
-		return nil, nil
-	}
-	file, err := o.user.Open(o.file)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("read $WEIR_OUTPUTS: %w", err)
-	}
-	defer file.Close()
-	limit := cmp.Or(o.limit, maxOutputsBytes)
-	content, err := io.ReadAll(io.LimitReader(file, int64(limit)+1))
-	if err != nil {
-		return nil, fmt.Errorf("read $WEIR_OUTPUTS: %w", err)
-	}
-	if len(content) > limit {
-		return nil, fmt.Errorf("the command wrote more than %d bytes to $WEIR_OUTPUTS; write large data to files and output their paths", limit)
-	}
-	var raw map[string]json.RawMessage
-	if err := json.Unmarshal(quoteNonFinite(content), &raw); err != nil {
-		return nil, fmt.Errorf("did not write a JSON object to $WEIR_OUTPUTS: %w", err)
-	}
-	values := make(map[string]string, len(raw))
-	for name, value := range raw {
-		values[name] = string(value)
-	}
-	return values, nil
-}
-
-// nonFinite matches NaN and Infinity, which Python writes although JSON lacks them. It also matches string literals, so
-// that their contents are skipped.
-var nonFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?\b(?:NaN|Infinity)\b`)
-
-// quoteNonFinite turns non-finite numbers into the strings "NaN", "Infinity" and "-Infinity", as protobuf JSON does.
-func quoteNonFinite(content []byte) []byte {
-	if !bytes.Contains(content, []byte("NaN")) && !bytes.Contains(content, []byte("Infinity")) {
-		return content // the regular expression is slow on large values
-	}
-	return nonFinite.ReplaceAllFunc(content, func(found []byte) []byte {
-		if found[0] == '"' {
-			return found
-		}
-		return []byte(strconv.Quote(string(found)))
-	})
+	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.OutputsPath())
 }

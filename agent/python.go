@@ -6,44 +6,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	"github.com/weir-ml/weir/python"
 )
-
-// PythonPath is the variable with Python's module search path.
-const PythonPath = "PYTHONPATH"
 
 // pythonPackage is an on-disk copy of the embedded Python package. Commands import it without installing it, and it
 // always matches the agent's release.
 type pythonPackage struct {
-	Lazy
-}
-
-// Lazy is a directory of the agent that is filled on first use. A failure is not cached, because a full disk may have
-// been repaired by the next use.
-type Lazy struct {
-	mu     sync.Mutex // guards the fields, and is held while the directory is filled
-	Path   string
-	filled bool
-}
-
-// Ensure sets Path and calls fill, unless an earlier call has succeeded.
-func (l *Lazy) Ensure(dir string, fill func() error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.filled {
-		return nil
-	}
-	l.Path = dir
-	err := os.RemoveAll(dir) // a failed call may have left partial contents
-	if err == nil {
-		err = fill()
-	}
-	l.filled = err == nil
-	return err
+	workdir.Lazy
 }
 
 // ensure returns the package's directory, and creates it below the agent's task directory on first use.
@@ -68,19 +40,6 @@ func makeReadable(dir string) error {
 		}
 		return errors.Join(err, os.Chmod(path, mode))
 	})
-}
-
-// WithPythonPath appends dir to PYTHONPATH, after any directories that the command sets.
-func WithPythonPath(environment []string, dir string) []string {
-	i := slices.IndexFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, PythonPath+"=") })
-	if i < 0 {
-		return append(environment, PythonPath+"="+dir)
-	}
-	if environment[i] != PythonPath+"=" {
-		dir = environment[i][len(PythonPath)+1:] + string(os.PathListSeparator) + dir
-	}
-	environment[i] = PythonPath + "=" + dir
-	return environment
 }
 
 // withInterpreter makes a Python function step (python3 -m weir FILE:NAME) use the interpreter in the node's

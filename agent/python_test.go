@@ -3,21 +3,22 @@ package agent
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 )
 
 // Scripts import the package of the agent's release, and function steps use the node's Python interpreter.
 func TestCommandsHaveThePythonPackage(t *testing.T) {
-	a := newManager(t)
+	a := &runner{cfg: Config{Directory: t.TempDir()}, store: newMemStore(t)}
+	a.openWorkdirs(t.TempDir())
 	a.cfg.Environment = []string{"PATH=" + os.Getenv("PATH"), "WEIR_PYTHON=/opt/python"}
-	launch := func(environment map[string]string, command ...string) Launch {
+	launch := func(environment map[string]string, command ...string) process.Launch {
 		t.Helper()
-		w := new(Dir)
+		w := new(workdir.Dir)
 		t.Cleanup(w.Remove)
 		l, err := a.prepare(t.Context(), commandSpec(t, map[string]any{"command": command, "environment": environment}), w)
 		if err != nil {
@@ -45,31 +46,5 @@ func TestCommandsHaveThePythonPackage(t *testing.T) {
 	command.Env = l.Environment
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
-	}
-}
-
-// A pattern lets a command choose the format of a file output.
-func TestOutputPatternMustMatchOneFile(t *testing.T) {
-	a := newManager(t)
-	for name, test := range map[string]struct {
-		files []string
-		want  string
-	}{
-		"one":  {[]string{"table.parquet", "other.csv"}, `"$file":"table.parquet"`},
-		"none": {nil, "did not create table.* for the output table"},
-		"two":  {[]string{"table.csv", "table.parquet"}, "created both table.csv and table.parquet"},
-	} {
-		w := &Dir{Cwd: t.TempDir(), files: map[string]string{"table": "table.*"}}
-		for _, file := range test.files {
-			writeInput(t, filepath.Join(w.Cwd, file), "x")
-		}
-		values, err := a.Collect(t.Context(), new(weirv1.TaskSpec), w)
-		got := values["table"]
-		if err != nil {
-			got = err.Error()
-		}
-		if !strings.Contains(got, test.want) {
-			t.Errorf("%s: got %s", name, got)
-		}
 	}
 }

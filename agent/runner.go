@@ -7,15 +7,22 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"strings"
+	"path/filepath"
 	"sync"
-	"syscall"
-	"time"
 
+	"github.com/weir-ml/weir/agent/internal/device"
+	"github.com/weir-ml/weir/agent/internal/job"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/rendezvous"
 	"github.com/weir-ml/weir/agent/internal/scratch"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/tasklog"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/telemetry"
@@ -30,15 +37,14 @@ type runner struct {
 	// authority returns the pins by which tasks authenticate the coordinators (see pki.ParsePins), or "" without TLS.
 	authority  func() string
 	store      blob.Store
-	launcher   Launcher
+	launcher   process.Launcher
 	logger     *slog.Logger
 	ports      *portTable
-	devices    *Allocator // nil if the machine has none
+	devices    *device.Allocator // nil if the machine has none
 	telemetry  *telemetry.Tasks
-	copies     *Cache // creates the work directories of commands
+	workdirs   *workdir.Manager // creates the work directories of commands
 	python     pythonPackage
-	tools      slurmTools
-	jobs       jobs
+	jobs       job.Manager
 	users      *userPool      // nil if runs use the agent's user
 	forkServer *plugin.Parent // forks the workers' programs; may be nil
 	// serving is the state directory of detached processes, or nil if there are none.
@@ -52,14 +58,13 @@ type runner struct {
 func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*weirv1.TaskStatus), onCheckpoint func(*weirv1.Checkpoint)) {
 	id := spec.GetTaskId()
 	logger := r.logger.With("task", id)
-	shipper := resumeJournal(r.store, "logs/"+id, logger, 0, func(int, int64) { r.cfg.Faults.At(fault.LogStored, fault.Whenever) })
-	shipper.limit = newLogLimit(r.cfg.LogLimitBytes)
-	w := new(Dir)
-	taskSecrets, problem := SecretsOf(spec)
+	shipper := tasklog.Open(r.store, "logs/"+id, logger, r.cfg.LogLimitBytes, 0, func(int, int64) { r.cfg.Faults.At(fault.LogStored, fault.Whenever) })
+	w := new(workdir.Dir)
+	taskSecrets, problem := taskenv.SecretsOf(spec)
 	fail := func(err error) {
 		shipper.Close()
 		if cause := context.Cause(ctx); cause != nil {
-			onStatus(Skipped(spec, cause))
+			onStatus(taskspec.Skipped(spec, cause))
 			return
 		}
 		w.Remove() // Inputs that did not fit must not make the disk look full.
@@ -75,22 +80,26 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	}
 	var releaseUser func()
 	var err error
-	if w.User, releaseUser, err = r.users.acquire(RunID(id)); err != nil {
+	if w.User, releaseUser, err = r.users.acquire(taskspec.RunID(id)); err != nil {
 		fail(err)
 		return
 	}
 	defer releaseUser()
 	defer w.Remove()
 	launch, err := r.prepare(ctx, spec, w)
+	var batchJob *job.Job
+	if err == nil && spec.GetRole() == weirv1.Role_ROLE_COMMAND && spec.GetJob() != nil {
+		batchJob, launch, err = r.prepareJob(ctx, launch.Spec, w)
+	}
 	if err != nil {
 		fail(err)
 		return
 	}
 	r.cfg.Faults.At(fault.FolderMade, fault.Whenever)
 	launcher := r.launcher
-	if w.job != nil {
-		launcher, onStatus, taskSecrets = w.job, w.job.WrapStatus(onStatus), taskSecrets.With(spec, w.job.secrets)
-		defer w.job.Close()
+	if batchJob != nil {
+		launcher, onStatus, taskSecrets = batchJob, batchJob.WrapStatus(onStatus), taskSecrets.With(spec, batchJob.Secrets())
+		defer batchJob.Close()
 	}
 	disk, err := r.scratchOf(&launch, w)
 	if err != nil {
@@ -100,7 +109,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	defer os.RemoveAll(disk.Tmp) // the next agent removes any leftovers
 	taskSecrets.AddTo(&launch)
 	defer r.collectTelemetry(&launch)()
-	stdout, stderr := taskSecrets.newOutlet(shipper, "stdout"), taskSecrets.newOutlet(shipper, "stderr")
+	stdout, stderr := shipper.Stream("stdout", taskSecrets.Redactor), shipper.Stream("stderr", taskSecrets.Redactor)
 	launch.Stdout, launch.Stderr = stdout, stderr
 	uploader, err := r.openCheckpoints(ctx, &launch, w, onCheckpoint)
 	if err != nil {
@@ -117,7 +126,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	if warning := allocation.Warning(); warning != "" {
 		fmt.Fprint(stdout, warning) // The last line of stderr would be reported as the cause of a failure.
 	}
-	gangVariables, err := r.Join(ctx, spec, allocation.Shared, launch.Environment)
+	gangVariables, err := r.rendezvous().Join(ctx, spec, allocation.Shared, launch.Environment)
 	if err != nil {
 		fail(err)
 		return
@@ -128,7 +137,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		err = w.User.Own(w.Path)
 	}
-	var proc Process
+	var proc process.Process
 	var software *weirv1.Software
 	if err == nil {
 		var hit bool
@@ -146,7 +155,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	if err != nil {
 		flushMetrics()
 		shipper.Close()
-		onStatus(r.startFailure(spec, ExplainStartError(launch, err)))
+		onStatus(r.startFailure(spec, workdir.ExplainStartError(launch, err)))
 		return
 	}
 	logger.Info("task started", "pid", proc.PID())
@@ -159,7 +168,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	}
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
-	exit := Await(ctx, proc, Grace(spec))
+	exit := process.Await(ctx, proc, taskspec.Grace(spec))
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.Whenever)
 	flushMetrics()
@@ -170,7 +179,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
 	switch cause := context.Cause(ctx); {
-	case cause == ErrUnwanted:
+	case cause == taskspec.ErrUnwanted:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
 		exit.Message, exit.WithNode = cause.Error(), true
@@ -178,7 +187,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	case exit.GetCode() == 0 && exit.GetSignal() == "" && !isRankZero:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case exit.GetCode() == 0 && exit.GetSignal() == "":
-		if status.Outputs, err = r.Collect(ctx, launch.Spec, w); err != nil {
+		if status.Outputs, err = r.workdirs.Collect(ctx, launch.Spec, w); err != nil {
 			exit.Message, exit.Permanent = err.Error(), context.Cause(ctx) == nil
 			break
 		}
@@ -196,20 +205,6 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.
 var errNoSecret = errors.New("its secrets are missing")
 
-// RunID returns the id of the run to which a task belongs.
-func RunID(taskID string) string {
-	run, _, _ := strings.Cut(taskID, "/")
-	return run
-}
-
-// Skipped returns the final status of a task that was canceled before its process started.
-func Skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
-	return &weirv1.TaskStatus{
-		TaskId: spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_ENDED,
-		Exit: &weirv1.Exit{Message: "not started: " + cause.Error()},
-	}
-}
-
 // startFailure logs why a task could not be started, and returns its final status.
 func (r *runner) startFailure(spec *weirv1.TaskSpec, err error) *weirv1.TaskStatus {
 	r.logger.Warn("task not started", "task", spec.GetTaskId(), "error", err)
@@ -223,7 +218,7 @@ func (r *runner) startFailure(spec *weirv1.TaskSpec, err error) *weirv1.TaskStat
 		// A missing program or directory would be missing in the next attempt too.
 		Permanent: errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, errNoSecret),
 	}
-	if errors.As(err, new(InvalidCommandError)) {
+	if errors.As(err, new(workdir.InvalidCommandError)) {
 		exit.Permanent = true
 	} else {
 		r.attributeRejection(spec, err, exit)
@@ -237,28 +232,12 @@ func (r *runner) logExit(status *weirv1.TaskStatus) {
 		"signal", exit.GetSignal(), "out_of_memory", exit.GetOutOfMemory(), "message", exit.GetMessage())
 }
 
-// Await waits for a process and returns its exit. If ctx is canceled, it sends SIGTERM, and SIGKILL after the grace
-// period. If the cause is ErrDetach, a Detached process is left running instead, and Await returns nil.
-func Await(ctx context.Context, proc Process, gracePeriod time.Duration) *weirv1.Exit {
-	exited := make(chan *weirv1.Exit, 1)
-	go func() { exited <- proc.Wait() }() // exits before Await returns
-	select {
-	case exit := <-exited:
-		return exit
-	case <-ctx.Done():
-	}
-	if detached, ok := proc.(Detached); ok && context.Cause(ctx) == ErrDetach {
-		detached.Detach()
-		return <-exited
-	}
-	proc.Signal(syscall.SIGTERM)
-	grace := time.NewTimer(gracePeriod)
-	defer grace.Stop()
-	select {
-	case exit := <-exited:
-		return exit
-	case <-grace.C:
-	}
-	proc.Signal(syscall.SIGKILL)
-	return <-exited
+func (r *runner) rendezvous() rendezvous.Node {
+	return rendezvous.Node{Host: r.cfg.Host, Ports: r.cfg.TaskPorts, Store: r.store, Logger: r.logger}
+}
+
+// openWorkdirs sets r.workdirs. The cache of files from the blob store is below cacheDir.
+func (r *runner) openWorkdirs(cacheDir string) {
+	cache := &workdir.Cache{Dir: filepath.Join(cacheDir, "files"), MaxBytes: int64(r.cfg.CacheBytes), Objects: cas.In(r.store)}
+	r.workdirs = &workdir.Manager{Root: r.cfg.Directory, Store: r.store, Cache: cache, Private: r.cfg.private}
 }

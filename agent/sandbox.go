@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -117,7 +119,7 @@ func (r *runner) workerSandbox(spec *weirv1.TaskSpec) ([]string, error) {
 	if spec.GetFolder() == nil {
 		return r.users.sandboxPerProgram(), nil
 	}
-	box, err := r.users.sandboxOf(RunID(spec.GetTaskId()))
+	box, err := r.users.sandboxOf(taskspec.RunID(spec.GetTaskId()))
 	if box == nil {
 		return nil, err
 	}
@@ -126,13 +128,12 @@ func (r *runner) workerSandbox(spec *weirv1.TaskSpec) ([]string, error) {
 
 // confine moves the user of a command into the run's sandbox, where the command's inputs and the Python interpreter
 // stay visible. The paths in its arguments and environment are exposed when it starts.
-func (r *runner) confine(spec *weirv1.TaskSpec, w *Dir) error {
-	box, err := r.users.sandboxOf(RunID(spec.GetTaskId()))
+func (r *runner) confine(spec *weirv1.TaskSpec, w *workdir.Dir) error {
+	box, err := r.users.sandboxOf(taskspec.RunID(spec.GetTaskId()))
 	if box == nil {
 		return err
 	}
 	w.User = w.User.In(box)
-	w.outputs.user = w.User
 	paths := []string{w.Path}
 	if interpreter, err := exec.LookPath(plugin.Interpreter()); err == nil {
 		paths = append(paths, interpreter)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/security/enroll"
@@ -44,7 +45,7 @@ func writePublic(t *testing.T, root, name string) string {
 }
 
 // startSandboxed starts an agent below /tmp whose runs have their own user ids.
-func startSandboxed(t *testing.T, launcher Launcher, change func(*Config)) (*stream, *fakeStore) {
+func startSandboxed(t *testing.T, launcher process.Launcher, change func(*Config)) (*stream, *fakeStore) {
 	t.Helper()
 	dir := publicDir(t)
 	l, store, _ := startAgentWith(t, launcher, func(cfg *Config) {
@@ -71,7 +72,8 @@ func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.Tas
 }
 
 func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
-	s, store := startSandboxed(t, Processes{}, nil)
+	t.Parallel()
+	s, store := startSandboxed(t, process.Local{}, nil)
 	name := fmt.Sprint("weir-sandbox-test-", os.Getpid())
 	first := commandTask("a/first/1/command/0/1", "sh", "-c",
 		fmt.Sprintf("touch /tmp/%[1]s /var/tmp/%[1]s /dev/shm/%[1]s; echo ready; while sleep 1; do :; done", name))
@@ -94,7 +96,8 @@ func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 }
 
 func TestExitsAreReportedFromASandbox(t *testing.T) {
-	s, store := startSandboxed(t, Processes{}, nil)
+	t.Parallel()
+	s, store := startSandboxed(t, process.Local{}, nil)
 	for script, want := range map[string]*weirv1.Exit{"exit 7": {Code: 7}, "kill -USR1 $$": {Code: 138, Signal: "SIGUSR1"}} {
 		spec := commandTask(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
 		s.order(t, nil, spec)
@@ -102,7 +105,7 @@ func TestExitsAreReportedFromASandbox(t *testing.T) {
 			t.Errorf("%s ended with %v", script, got)
 		}
 	}
-	graceful := commandTask("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 1; do :; done")
+	graceful := commandTask("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 0.05; do :; done")
 	s.order(t, nil, graceful)
 	store.await(t, graceful.TaskId, "stdout: ready")
 	s.order(t, nil)
@@ -112,7 +115,8 @@ func TestExitsAreReportedFromASandbox(t *testing.T) {
 }
 
 func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
-	s, _ := startSandboxed(t, Processes{Groups: openGroups(t, false)}, nil)
+	t.Parallel()
+	s, _ := startSandboxed(t, process.Local{Groups: openGroups(t, false)}, nil)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
 	spec.Resources = &weirv1.Resources{MemoryBytes: 32 << 20}
 	s.order(t, nil, spec)
@@ -122,7 +126,8 @@ func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 }
 
 func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
-	s, _ := startSandboxed(t, Processes{}, nil)
+	t.Parallel()
+	s, _ := startSandboxed(t, process.Local{}, nil)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
 	spec.Resources = &weirv1.Resources{DiskBytes: 2 << 20}
 	s.order(t, nil, spec)
@@ -132,8 +137,9 @@ func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 }
 
 func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
+	t.Parallel()
 	file := writePublic(t, publicDir(t), "file")
-	s, _ := startSandboxed(t, Processes{}, nil)
+	s, _ := startSandboxed(t, process.Local{}, nil)
 	spec := commandTask("r/job/1/command/0/1")
 	spec.Resources, spec.Job = &weirv1.Resources{CpuMillis: 1000}, &weirv1.JobPlace{
 		Spec:   &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_BATCH, Script: fmt.Appendf(nil, "#!/bin/sh\ntest -e %s && test -e /proc/%d && exit 42", file, os.Getpid())},
@@ -146,6 +152,7 @@ func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
 }
 
 func TestFilesPassThroughThePrivateTmp(t *testing.T) {
+	t.Parallel()
 	inputs, tools := publicDir(t), publicDir(t)
 	l, _, _ := startWithUsers(t)
 	s, _ := l.accept(t)
@@ -175,16 +182,17 @@ func TestRunGetsANewSandboxWhenItsInitIsKilled(t *testing.T) {
 	if err := syscall.Kill(first.PID(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	AwaitChild(first.PID())
+	process.AwaitChild(first.PID())
 	if second, err := run.get(backing); err != nil || !second.Alive() {
 		t.Errorf("no new sandbox: %v", err)
 	}
 }
 
 func TestSandboxCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
 	file := writePublic(t, publicDir(t), "file")
 	for _, off := range []bool{false, true} {
-		s, _ := startSandboxed(t, Processes{}, func(cfg *Config) { cfg.NoSandbox = off })
+		s, _ := startSandboxed(t, process.Local{}, func(cfg *Config) { cfg.NoSandbox = off })
 		if visible := succeeds(t, s, "r", "cat "+file); visible != off {
 			t.Errorf("NoSandbox is %t, and the host's /tmp is visible: %t", off, visible)
 		}
@@ -210,6 +218,7 @@ func TestDoctorReportsMissingSandboxes(t *testing.T) {
 
 // Permissions protect this data, so the test runs without namespaces.
 func TestRunsCannotReadTheDataOfTheNode(t *testing.T) {
+	t.Parallel()
 	root := publicDir(t)
 	var scripts []string
 	for _, name := range []string{"cache/files/digest/pay.csv", "cache/" + portsFile, "store/logs/1", "serving/feedback/1"} {
@@ -217,7 +226,7 @@ func TestRunsCannotReadTheDataOfTheNode(t *testing.T) {
 		scripts = append(scripts, "cat "+writePublic(t, root, name), "ls "+filepath.Join(root, top))
 	}
 	slices.Sort(scripts)
-	s, _ := startSandboxed(t, Processes{}, func(cfg *Config) {
+	s, _ := startSandboxed(t, process.Local{}, func(cfg *Config) {
 		cfg.NoSandbox, cfg.Cache, cfg.Storage = true, root+"/cache", "file://"+root+"/store"
 		cfg.Serving, cfg.GatewayApart, cfg.EndsAll = root+"/serving", true, true
 	})

@@ -1,135 +1,184 @@
 package agent
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
+	"cmp"
+	"context"
 	"os"
-	"path/filepath"
-	"strings"
-	"time"
 
-	"golang.org/x/sys/unix"
-	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/tasklog"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// servingDir is the state directory of the processes that outlive the agent. One agent at a time locks it:
-//
-//	lock         locked by the running agent
-//	routes       the routing table, which the gateway watches
-//	gateway.*    the gateway's address, state and log
-//	tasks/TASK/  a serving process: record.json, output, upload position and metrics
-type servingDir struct {
-	path string
-	lock *os.File
+// isDetached reports whether a task outlives the agent. Serving processes do if there is a serving directory.
+func (r *runner) isDetached(spec *weirv1.TaskSpec) bool {
+	return r.serving != nil && spec.GetRole() == weirv1.Role_ROLE_SERVE
 }
 
-// servingLockTimeout is how long a new agent waits for its predecessor to exit.
-const servingLockTimeout = 10 * time.Second
-
-// openServingDir creates the directory and locks it until close is called.
-func openServingDir(path string) (*servingDir, error) {
-	path, err := filepath.Abs(path)
+// adoptServing adopts the serving processes that an earlier agent left running, and returns those of another release
+// (Q2).
+func (a *Agent) adoptServing() (outdated []*task) {
+	known, err := a.serving.records()
 	if err != nil {
-		return nil, err
+		a.logger.Warn("cannot reattach to a serving process; replacing it", "error", err)
 	}
-	if err := os.MkdirAll(filepath.Join(path, "tasks"), 0o700); err != nil {
-		return nil, err
-	}
-	file, err := os.OpenFile(filepath.Join(path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	const pause = 20 * time.Millisecond
-	for deadline := time.Now().Add(servingLockTimeout); ; time.Sleep(pause) {
-		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			return &servingDir{path: path, lock: file}, nil
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, r := range known {
+		id := r.spec.GetTaskId()
+		ctx, cancel := context.WithCancelCause(context.Background())
+		t := &task{spec: r.spec, cancel: cancel, done: make(chan struct{}), version: r.Version}
+		t.status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(r.Identity.PID)}
+		a.tasks[id] = t
+		if r.Version != a.cfg.Version {
+			outdated = append(outdated, t)
 		}
-		if err != unix.EINTR && (err != unix.EWOULDBLOCK || !time.Now().Before(deadline)) {
-			_ = file.Close() // only releases the lock
-			return nil, fmt.Errorf("another agent on this machine uses %s; give each agent a separate directory with --serving (%w)", path, err)
+		owned, err := a.serving.processDir(id).loadDevices()
+		if err != nil {
+			a.logger.Warn("cannot reserve a serving process's devices; other tasks may get them", "task", id, "error", err)
+		}
+		release := a.devices.Claim(id, owned)
+		a.supervisors.Go(func() {
+			defer close(t.done)
+			defer cancel(nil)
+			defer release()
+			a.logger.Info("reattached to task", "task", id, "pid", r.Identity.PID)
+			a.users.adoptServing(a.serving.processDir(id))
+			a.superviseServing(ctx, t, func(processDir) (process.Detached, error) {
+				return a.detacher.Adopt(process.Launch{Spec: r.spec}, r.Identity), nil
+			})
+		})
+	}
+	return outdated
+}
+
+// runServing starts a detached serving process and supervises it.
+func (a *Agent) runServing(ctx context.Context, t *task) {
+	allocation, release, err := a.devices.Acquire(ctx, t.spec)
+	if err != nil {
+		a.setStatus(t, taskspec.Skipped(t.spec, err))
+		return
+	}
+	defer release()
+	a.superviseServing(ctx, t, func(state processDir) (process.Detached, error) {
+		if err := a.requireHealthy(t.spec); err != nil {
+			return nil, err
+		}
+		launch, err := a.prepare(ctx, t.spec, nil)
+		if err != nil {
+			return nil, err
+		}
+		state.remove() // leftovers of a forgotten process
+		if err := os.MkdirAll(state.path, 0o700); err != nil {
+			return nil, err
+		}
+		if err := state.saveDevices(allocation.Devices); err != nil {
+			return nil, err
+		}
+		launch.Output = state.output()
+		environment, err := a.users.acquireServing(state)
+		if err != nil {
+			return nil, err
+		}
+		launch.Environment = append(append(allocation.Environment(launch.Environment, t.spec), "WEIR_METRICS="+state.metrics()), environment...)
+		started, err := a.detacher.Start(launch)
+		if err != nil {
+			return nil, err
+		}
+		proc := started.(process.Detached) // because the launch has an Output
+		if err := state.write(t.spec, proc.Identity(), a.cfg.Version); err != nil {
+			a.logger.Warn("cannot save the task's state; a restarted agent will not reattach to it", "task", t.spec.GetTaskId(), "error", err)
+		}
+		return proc, nil
+	})
+}
+
+// superviseServing supervises the process that open starts or adopts, until the process exits or the agent detaches
+// from it.
+func (a *Agent) superviseServing(ctx context.Context, t *task, open func(processDir) (process.Detached, error)) {
+	id := t.spec.GetTaskId()
+	logger := a.logger.With("task", id)
+	state := a.serving.processDir(id)
+	proc, err := open(state)
+	if err != nil {
+		a.users.releaseServing(state)
+		state.remove()
+		a.setStatus(t, a.startFailure(t.spec, err))
+		return
+	}
+	logger.Info("task is running", "pid", proc.PID())
+	a.setStatus(t, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(proc.PID())})
+	a.mu.Lock()
+	t.process = proc
+	a.applySize(t)
+	a.mu.Unlock()
+	a.telemetry.Begin(state.metrics(), roleName(t.spec.GetRole()))
+
+	stopTail := tasklog.Tail(a.store, "logs/"+id, state.output(), logger)
+	exit := process.Await(ctx, proc, taskspec.Grace(t.spec))
+	a.mu.Lock()
+	t.process = nil
+	a.mu.Unlock()
+	stopTail(exit != nil) // the log must be complete before the exit is reported
+	if exit == nil {
+		return // detached
+	}
+	a.telemetry.End(state.metrics())
+	a.users.releaseServing(state)
+	state.remove()
+	a.reportServingExit(ctx, t, proc.PID(), exit)
+}
+
+// resize records a serving process's new resources and applies them. The caller holds a.mu.
+func (a *Agent) resize(size *weirv1.TaskSize) {
+	if t := a.tasks[size.GetTaskId()]; t != nil && a.isDetached(t.spec) {
+		t.size = size.GetResources()
+		a.applySize(t)
+	}
+}
+
+// applySize applies a task's new resources, if any, to its running process, and saves them for the next agent. The
+// caller holds a.mu.
+func (a *Agent) applySize(t *task) {
+	if t.process == nil || t.size == nil || t.ended {
+		return
+	}
+	spec := proto.CloneOf(t.spec)
+	spec.Resources = t.size
+	err := t.process.Resize(spec)
+	if err == nil {
+		err = a.serving.processDir(spec.TaskId).write(spec, t.process.Identity(), cmp.Or(t.version, a.cfg.Version))
+	}
+	if err != nil {
+		a.logger.Warn("cannot resize a serving process", "task", spec.TaskId, "error", err)
+	}
+}
+
+// reportServingExit reports the exit of a serving process.
+func (a *Agent) reportServingExit(ctx context.Context, t *task, pid int, exit *weirv1.Exit) {
+	status := &weirv1.TaskStatus{TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(pid), Exit: exit}
+	switch cause := context.Cause(ctx); {
+	case cause == taskspec.ErrUnwanted:
+		status.State = weirv1.TaskState_TASK_STATE_ENDED
+	case cause != nil:
+		exit.Message, exit.WithNode = cause.Error(), true
+	}
+	a.logExit(status)
+	a.setStatus(t, status)
+}
+
+// survivors returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
+func (a *Agent) survivors() (ids []string) {
+	if a.cfg.EndsAll {
+		return nil
+	}
+	for id, t := range a.tasks {
+		if a.isDetached(t.spec) && t.status != nil && !t.ended {
+			ids = append(ids, id)
 		}
 	}
-}
-
-func (s *servingDir) close() {
-	if s != nil {
-		_ = s.lock.Close() // only releases the lock
-	}
-}
-
-// processDir is the state directory of one serving process.
-type processDir struct{ path string }
-
-func (s *servingDir) processDir(taskID string) processDir {
-	return processDir{filepath.Join(s.path, "tasks", strings.ReplaceAll(taskID, "/", ":"))}
-}
-
-func (r processDir) output() string  { return filepath.Join(r.path, "output") }
-func (r processDir) devices() string { return filepath.Join(r.path, "devices.json") }
-func (r processDir) metrics() string { return filepath.Join(r.path, "task.prom") }
-
-// processRecord is what the next agent needs to adopt a serving process.
-type processRecord struct {
-	Identity Identity `json:"trace"`
-	// Version is the Weir release that the process runs.
-	Version string `json:"version"`
-	// Spec is the weirv1.TaskSpec in protobuf JSON.
-	Spec json.RawMessage `json:"spec"`
-
-	spec *weirv1.TaskSpec
-}
-
-func (r processDir) write(spec *weirv1.TaskSpec, identity Identity, version string) error {
-	text, err := protojson.Marshal(spec)
-	if err != nil {
-		return err
-	}
-	content, err := json.Marshal(processRecord{Identity: identity, Version: version, Spec: text})
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(r.path, "record.json")
-	if err := os.WriteFile(path+".new", content, 0o600); err != nil { // no fsync: the process does not survive a reboot either
-		return err
-	}
-	return os.Rename(path+".new", path)
-}
-
-func (r processDir) read() (*processRecord, error) {
-	content, err := os.ReadFile(filepath.Join(r.path, "record.json"))
-	if err != nil {
-		return nil, err
-	}
-	known := &processRecord{spec: new(weirv1.TaskSpec)}
-	if err := json.Unmarshal(content, known); err != nil {
-		return nil, err
-	}
-	return known, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(known.Spec, known.spec)
-}
-
-// remove deletes the directory. The process must have exited.
-func (r processDir) remove() { _ = os.RemoveAll(r.path) } // leftovers are small
-
-// records returns the records of the processes that earlier agents left running. It deletes unreadable ones; the
-// coordinators stop such a process (Q3).
-func (s *servingDir) records() (known []*processRecord, err error) {
-	entries, err := os.ReadDir(filepath.Join(s.path, "tasks"))
-	for _, entry := range entries {
-		state := processDir{filepath.Join(s.path, "tasks", entry.Name())}
-		found, readErr := state.read()
-		if readErr != nil {
-			if !errors.Is(readErr, fs.ErrNotExist) {
-				err = errors.Join(err, readErr)
-			}
-			state.remove()
-			continue
-		}
-		known = append(known, found)
-	}
-	return known, err
+	return ids
 }

@@ -16,6 +16,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/host/software"
@@ -36,7 +39,7 @@ const (
 // checkSoftware returns the software with which a task is about to start, and whether the step has a cached result for
 // it. It returns nil if there is nothing to record. It runs a program that the user has chosen, so the work directory
 // must already belong to the user.
-func (r *runner) checkSoftware(ctx context.Context, launch Launch, w *Dir) (found *weirv1.Software, hit bool) {
+func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *workdir.Dir) (found *weirv1.Software, hit bool) {
 	check := launch.Spec.GetSoftwareCheck()
 	if check == nil {
 		return nil, false
@@ -62,7 +65,7 @@ func (r *runner) checkSoftware(ctx context.Context, launch Launch, w *Dir) (foun
 
 // inspect collects the record of a task. A cacheable command that mentions no interpreter may still start one, so the
 // python3 on its PATH counts.
-func (r *runner) inspect(ctx context.Context, launch Launch, w *Dir, cacheable bool) (record software.Record, err error) {
+func (r *runner) inspect(ctx context.Context, launch process.Launch, w *workdir.Dir, cacheable bool) (record software.Record, err error) {
 	if launch.Spec.GetRole() == weirv1.Role_ROLE_WORKER {
 		if launch, err = r.programOf(launch, w); err != nil {
 			return record, err
@@ -102,7 +105,7 @@ func (r *runner) inspect(ctx context.Context, launch Launch, w *Dir, cacheable b
 
 // programOf returns the launch of the user's program that a worker will start: the script of a replicate step, or the
 // model program of a train step.
-func (r *runner) programOf(worker Launch, w *Dir) (Launch, error) {
+func (r *runner) programOf(worker process.Launch, w *workdir.Dir) (process.Launch, error) {
 	var config struct {
 		Command     []string
 		Environment map[string]string
@@ -112,7 +115,7 @@ func (r *runner) programOf(worker Launch, w *Dir) (Launch, error) {
 	command := slices.Clone(config.Model.Command)
 	if len(command) == 0 {
 		if command = config.Command; len(command) == 0 || command[0] == "python3" {
-			command = []string{cmp.Or(Lookup(worker.Environment, "WEIR_PYTHON"), "python3"), "-m", "weir"}
+			command = []string{cmp.Or(taskenv.Lookup(worker.Environment, "WEIR_PYTHON"), "python3"), "-m", "weir"}
 		}
 	}
 	environment := w.User.Environment(plugin.Environment(worker.Environment, "", ""))
@@ -120,15 +123,15 @@ func (r *runner) programOf(worker Launch, w *Dir) (Launch, error) {
 		environment = append(environment, name+"="+value)
 	}
 	spec := &weirv1.TaskSpec{TaskId: worker.Spec.GetTaskId(), Role: weirv1.Role_ROLE_COMMAND, Resources: worker.Spec.GetResources(), Directory: "/"}
-	confined := &Dir{User: w.User, Path: w.Path}
+	confined := &workdir.Dir{User: w.User, Path: w.Path}
 	err := r.confine(spec, confined)
-	return Launch{Spec: spec, Arguments: command, Environment: environment, User: confined.User}, err
+	return process.Launch{Spec: spec, Arguments: command, Environment: environment, User: confined.User}, err
 }
 
 // listPackages runs an interpreter as the task would: with its user, sandbox, environment and limits.
-func (r *runner) listPackages(ctx context.Context, task Launch, interpreter string, cacheable bool) (software.Record, error) {
+func (r *runner) listPackages(ctx context.Context, task process.Launch, interpreter string, cacheable bool) (software.Record, error) {
 	stdout, stderr := &boundedText{limit: software.MaxBytes}, &boundedText{limit: 4 << 10}
-	proc, err := r.launcher.Start(Launch{
+	proc, err := r.launcher.Start(process.Launch{
 		Spec: task.Spec, Arguments: software.Command(interpreter, cacheable), Environment: task.Environment, User: task.User,
 		Stdout: stdout, Stderr: stderr,
 	})
@@ -137,7 +140,7 @@ func (r *runner) listPackages(ctx context.Context, task Launch, interpreter stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	exit := Await(ctx, proc, 0)
+	exit := process.Await(ctx, proc, 0)
 	record, err := software.Parse(stdout.String())
 	if err != nil {
 		text := strings.TrimSpace(stderr.String())
@@ -162,16 +165,6 @@ func (b *boundedText) Write(p []byte) (int, error) {
 
 func (b *boundedText) String() string { return strings.ToValidUTF8(string(b.text), "?") }
 
-// Lookup returns the value of a variable in environment, or "". The last definition wins.
-func Lookup(environment []string, name string) string {
-	for _, variable := range slices.Backward(environment) {
-		if value, ok := strings.CutPrefix(variable, name+"="); ok {
-			return value
-		}
-	}
-	return ""
-}
-
 // programView reads files with the permissions, work directory and PATH of a task.
 type programView struct {
 	user        *uid.User
@@ -193,7 +186,7 @@ func (v programView) find(name string) string {
 	paths := []string{name}
 	if !strings.Contains(name, "/") {
 		paths = nil
-		for _, directory := range filepath.SplitList(Lookup(v.environment, "PATH")) {
+		for _, directory := range filepath.SplitList(taskenv.Lookup(v.environment, "PATH")) {
 			paths = append(paths, filepath.Join(directory, name))
 		}
 	}

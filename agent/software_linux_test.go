@@ -6,12 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 // The user chooses the interpreter, so it must not run with more privileges than the task.
 func TestSoftwareIsInspectedAsTheUserOfTheRun(t *testing.T) {
-	s, _ := startSandboxed(t, Processes{}, nil)
+	s, _ := startSandboxed(t, process.Local{}, nil)
 	// This interpreter reports as its version whether it is root, and whether it sees the agent.
 	interpreter := writePublic(t, publicDir(t), "python3")
 	script := fmt.Sprintf(`#!/bin/sh

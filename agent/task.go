@@ -3,21 +3,14 @@ package agent
 import (
 	"context"
 	"errors"
-	"strings"
-	"time"
 
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/workflow"
 )
 
-// Grace returns the time between SIGTERM and SIGKILL for a task.
-func Grace(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
-
-// Causes with which the agent cancels a task.
-var (
-	ErrUnwanted     = errors.New("its step no longer needs it")
-	errAgentStopped = errors.New("the node's agent was stopped")
-)
+// errAgentStopped is the cause with which tasks are canceled at shutdown.
+var errAgentStopped = errors.New("the node's agent was stopped")
 
 // task is the agent's state for one process, from the leader's request to start it until the leader has recorded its
 // exit.
@@ -31,21 +24,12 @@ type task struct {
 	version string
 
 	// Guarded by Agent.mu.
-	process   Detached           // set while a detached process runs
+	process   process.Detached   // set while a detached process runs
 	size      *weirv1.Resources  // overrides the resources in spec
 	status    *weirv1.TaskStatus // nil until the process has started
 	saved     *weirv1.Checkpoint // a command's latest checkpoint
 	ended     bool
 	confirmed bool
-}
-
-// Slot returns a task id without its incarnation. A task shares its slot with the tasks that it replaces and that
-// replace it.
-func Slot(taskID string) string {
-	if i := strings.LastIndexByte(taskID, '/'); i > 0 {
-		return taskID[:i]
-	}
-	return taskID
 }
 
 // startTask starts a task asynchronously. The caller holds a.mu.
@@ -54,7 +38,7 @@ func (a *Agent) startTask(spec *weirv1.TaskSpec) {
 	t := &task{spec: spec, cancel: cancel, done: make(chan struct{})}
 	var predecessors []*task
 	for id, other := range a.tasks {
-		if spec.GetRole() == weirv1.Role_ROLE_SERVE && Slot(id) == Slot(spec.GetTaskId()) {
+		if spec.GetRole() == weirv1.Role_ROLE_SERVE && taskspec.Slot(id) == taskspec.Slot(spec.GetTaskId()) {
 			predecessors = append(predecessors, other)
 		}
 	}
@@ -71,7 +55,7 @@ func (a *Agent) startTask(spec *weirv1.TaskSpec) {
 			<-p.done
 		}
 		if cause := context.Cause(ctx); cause != nil {
-			a.setStatus(t, Skipped(t.spec, cause))
+			a.setStatus(t, taskspec.Skipped(t.spec, cause))
 			return
 		}
 		if a.isDetached(spec) {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -30,7 +31,7 @@ type stubbornProcess struct {
 	killed   chan struct{}
 }
 
-func (s *stubbornLauncher) Start(Launch) (Process, error) {
+func (s *stubbornLauncher) Start(process.Launch) (process.Process, error) {
 	return stubbornProcess{s, make(chan struct{})}, nil
 }
 
@@ -51,7 +52,7 @@ func (p stubbornProcess) Signal(signal syscall.Signal) {
 }
 
 // withVirtualTime runs an agent in a synctest bubble.
-func withVirtualTime(t *testing.T, launcher Launcher, test func(t *testing.T, l *fakeLeader)) {
+func withVirtualTime(t *testing.T, launcher process.Launcher, test func(t *testing.T, l *fakeLeader)) {
 	directory := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader()

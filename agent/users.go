@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-ml/weir/agent/internal/workdir"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/shell"
@@ -244,6 +245,6 @@ func (u *userPool) release(run string, t *userLease) {
 	t.sandbox.close()
 	t.user.End()
 	t.user.Sweep()
-	MakeDeletable(t.user.Home)
+	workdir.MakeDeletable(t.user.Home)
 	_ = errors.Join(os.RemoveAll(t.user.Home), t.lock.Close()) // leftovers are removed when the id is reused
 }

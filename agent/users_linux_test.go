@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -43,7 +44,7 @@ func startWithUsers(t *testing.T) (l *fakeLeader, dir string, stop func()) {
 		Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30},
 		Environment: []string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "STORE_KEY=of the agent"}, Directory: filepath.Join(dir, "tasks"),
 		UserIDs: testIDs,
-	}, l, store, Processes{})
+	}, l, store, process.Local{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,6 +117,7 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 
 // The steps of a run share a user, a home directory and temporary files, all of which are removed afterward.
 func TestRunGetsPrivateUserAndHome(t *testing.T) {
+	t.Parallel()
 	l, dir, stop := startWithUsers(t)
 	s, _ := l.accept(t)
 	waits := commandTask("run/one/1/command/0/1", "sh", "-c", `echo from one > "$HOME/shared"; touch /tmp/weir-left-$(id -u); while [ ! -e "$HOME/seen" ]; do sleep 0.05; done`)
@@ -148,6 +150,7 @@ func TestRunGetsPrivateUserAndHome(t *testing.T) {
 }
 
 func TestSecretsAreRedacted(t *testing.T) {
+	t.Parallel()
 	l := startWithStore(t)
 	s, _ := l.accept(t)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
+	"github.com/weir-ml/weir/agent/internal/wait"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
@@ -135,15 +136,8 @@ func (e *Engine) Submit(ctx context.Context, submitted engine.Gang) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.gangs[id] = g
-	e.wake()
+	wait.Notify(e.changed)
 	return nil
-}
-
-func (e *Engine) wake() {
-	select {
-	case e.changed <- struct{}{}:
-	default:
-	}
 }
 
 func (e *Engine) deletePod(ctx context.Context, name, uid string, options object) error {
@@ -170,7 +164,7 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 		delete(e.gone, id)
 	}
 	e.dropped = append(e.dropped, taskIDs...)
-	e.wake()
+	wait.Notify(e.changed)
 	e.mu.Unlock()
 	var err error
 	for _, p := range victims {
@@ -192,7 +186,7 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			e.setPods(pods)
-			e.wake()
+			wait.Notify(e.changed)
 		})
 	})
 	ticker := time.NewTicker(reconcileInterval)

@@ -16,6 +16,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/weir-ml/weir/agent/internal/wait"
 )
 
 // Client calls one API server as one user. Its methods are safe for concurrent use.
@@ -116,10 +118,8 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values, 
 		if !errors.As(err, &busy) || busy.Code != http.StatusTooManyRequests || attempt == throttledAttempts {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, cmp.Or(busy.retryAfter, throttledDelay)) {
 			return err
-		case <-time.After(cmp.Or(busy.retryAfter, throttledDelay)):
 		}
 	}
 }

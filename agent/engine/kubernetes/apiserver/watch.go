@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/weir-ml/weir/agent/internal/wait"
 )
 
 const (
@@ -40,10 +42,8 @@ func Follow[T any](ctx context.Context, c *Client, path string, query url.Values
 		case <-f.changed:
 		}
 		update(f.snapshot())
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, debounceDelay) {
 			return
-		case <-time.After(debounceDelay):
 		}
 	}
 }
@@ -69,10 +69,7 @@ func (f *watcher[T]) change(modify func()) {
 	f.mu.Lock()
 	modify()
 	f.mu.Unlock()
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	wait.Notify(f.changed)
 }
 
 // run lists and watches in a loop until ctx is canceled.
@@ -93,10 +90,7 @@ func (f *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
 			stderr = true
 			logger.Warn("cannot list or watch Kubernetes objects", "path", f.path, "error", err)
 		}
-		select { // wait after a success too: a starting server may close each watch immediately
-		case <-ctx.Done():
-		case <-time.After(backoff):
-		}
+		wait.Sleep(ctx, backoff) // wait after a success too: a starting server may close each watch immediately
 		if err != nil {
 			backoff = min(2*backoff, maxBackoff)
 		}

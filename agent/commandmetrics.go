@@ -1,0 +1,202 @@
+package agent
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/series"
+)
+
+const (
+	// metricsInterval is the minimum time between reads of a command's metrics. It grows to the command's running time
+	// divided by metricsDivisor.
+	metricsInterval = time.Second
+	metricsDivisor  = 50
+	// maxPoints bounds the points that are kept for a command, and maxMetricLine the length of a line.
+	maxPoints     = 1 << 20
+	maxMetricLine = 64 << 10
+	// maxWarnings is how many invalid lines are reported individually in the command's log.
+	maxWarnings = 5
+	// The final upload is bounded by finalUploadTimeout plus timePerPoint for each point, since a million points take a
+	// while.
+	finalUploadTimeout = 10 * time.Second
+	timePerPoint       = 100 * time.Microsecond
+)
+
+// collectMetrics gives a command a file for its training metrics, $WEIR_METRICS, and uploads them while it runs. The
+// returned function uploads the rest. Warnings go to the command's log.
+func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
+	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Only rank 0 reports for a gang.
+		return func() {}
+	}
+	dir, err := os.MkdirTemp(r.cfg.Directory, "points-")
+	if err != nil {
+		r.logger.Warn("$WEIR_METRICS is unavailable for this command", "task", launch.Spec.GetTaskId(), "error", err)
+		return func() {}
+	}
+	if err := launch.User.Own(dir); err != nil {
+		r.logger.Warn("command cannot write to $WEIR_METRICS", "task", launch.Spec.GetTaskId(), "error", err)
+	}
+	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
+	c.user = launch.User
+	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
+	ctx, cancel := context.WithCancel(context.Background())
+	var collecting sync.WaitGroup
+	collecting.Go(func() { c.run(ctx) })
+	return func() {
+		cancel()
+		collecting.Wait()
+		c.finish(context.Background())
+		_ = os.RemoveAll(dir) // best effort
+	}
+}
+
+// collector tails a command's metrics file. It is not safe for concurrent use.
+type collector struct {
+	store       blob.Store
+	runID, step string
+	path        string
+	user        *uid.User // the file is read with this user's permissions
+	log         io.Writer
+
+	lineage     uint32 // increases with each restart, whose points supersede earlier ones
+	started     bool   // a point has been read
+	after       uint64
+	offset      int64  // of the first unread line
+	last        uint64 // training step of the last point
+	numPoints   int
+	numWarnings int
+	pending     []series.Point
+}
+
+func newCollector(store blob.Store, taskID, path string, log io.Writer) *collector {
+	c := &collector{store: store, path: path, log: log}
+	parts := strings.Split(taskID, "/") // run, step, attempt, role, index, incarnation
+	var attempt, incarnation uint32
+	if len(parts) == 6 {
+		c.runID, c.step = parts[0], parts[1]
+		_, _ = fmt.Sscan(parts[2], &attempt) // the leader generates valid ids
+		_, _ = fmt.Sscan(parts[5], &incarnation)
+	}
+	const mostIncarnations = 1000
+	c.lineage = attempt*mostIncarnations + min(incarnation, mostIncarnations-1)
+	return c
+}
+
+// run periodically uploads new points until ctx is canceled.
+func (c *collector) run(ctx context.Context) {
+	for began := time.Now(); ; {
+		if !wait.Sleep(ctx, max(metricsInterval, time.Since(began)/metricsDivisor)) {
+			return
+		}
+		c.read(false)
+		_ = c.write(ctx) // retried in the next iteration
+	}
+}
+
+// finish reads and uploads the rest of the file, including an unterminated last line.
+func (c *collector) finish(ctx context.Context) {
+	c.read(true)
+	if !c.started {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, finalUploadTimeout+time.Duration(c.numPoints)*timePerPoint)
+	defer cancel()
+	if err := cmp.Or(c.write(ctx), series.Join(ctx, c.store, c.runID, c.step)); err != nil {
+		c.warnf("some metrics written to $WEIR_METRICS were not stored: %v", err)
+	}
+	if c.numWarnings > maxWarnings {
+		fmt.Fprintf(c.log, "weir: skipped %d lines of $WEIR_METRICS\n", c.numWarnings)
+	}
+}
+
+func (c *collector) warnf(format string, args ...any) {
+	if c.numWarnings++; c.numWarnings <= maxWarnings {
+		fmt.Fprintf(c.log, "weir: "+format+"\n", args...)
+	}
+}
+
+// read parses the lines that were appended. It leaves an unterminated last line for later, unless the command has
+// exited.
+func (c *collector) read(ended bool) {
+	file, err := c.user.Open(c.path)
+	if err != nil {
+		if !errors.Is(err, os.ErrNotExist) {
+			c.warnf("$WEIR_METRICS: %v", err)
+		}
+		return
+	}
+	defer file.Close()
+	buffer := make([]byte, 1<<20)
+	for {
+		n, err := file.ReadAt(buffer, c.offset)
+		chunk := buffer[:n]
+		whole := bytes.LastIndexByte(chunk, '\n') + 1
+		switch {
+		case ended && err != nil:
+			whole = n
+		case whole == 0 && n > maxMetricLine:
+			c.warnf("a line of $WEIR_METRICS is longer than %d bytes", maxMetricLine)
+			whole = n
+		}
+		for line := range bytes.Lines(chunk[:whole]) {
+			c.parseLine(bytes.TrimSpace(line))
+		}
+		if c.offset += int64(whole); err != nil || whole == 0 {
+			return
+		}
+	}
+}
+
+func (c *collector) parseLine(line []byte) {
+	if len(line) == 0 {
+		return
+	}
+	p, err := series.Parse(line)
+	if errors.Is(err, series.ErrNoStep) {
+		p.Step, err = c.last+1, nil
+	}
+	switch {
+	case err != nil:
+		c.warnf("$WEIR_METRICS: %v", err)
+		return
+	case len(p.Values) == 0:
+		return
+	case c.numPoints == maxPoints:
+		c.warnf("$WEIR_METRICS has more than %d lines; log less often, such as every tenth step", maxPoints)
+		return
+	}
+	if p.Time.IsZero() {
+		p.Time = time.Now()
+	}
+	if !c.started {
+		c.started, c.after = true, max(p.Step, 1)-1
+	}
+	c.last = p.Step
+	c.numPoints++
+	c.pending = append(c.pending, p)
+}
+
+func (c *collector) write(ctx context.Context) error {
+	slices.SortStableFunc(c.pending, func(a, b series.Point) int { return cmp.Compare(a.Step, b.Step) })
+	if err := series.Write(ctx, c.store, c.runID, c.step, series.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}); err != nil {
+		return err
+	}
+	c.pending = nil
+	return nil
+}

@@ -1,0 +1,63 @@
+package agent
+
+import (
+	"io/fs"
+
+	"github.com/weir-ml/weir/agent/internal/cgroup"
+	"github.com/weir-ml/weir/agent/internal/device"
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/tasklog"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// This file exposes the parts of the internal packages that are needed to configure an agent.
+
+type (
+	// Launcher starts the processes of tasks.
+	Launcher = process.Launcher
+	// Launch describes a process to start.
+	Launch = process.Launch
+	// Process is a started task.
+	Process = process.Process
+	// ProcessLauncher is the Launcher that starts real processes on this machine.
+	Processes = process.Local
+	// Cgroups creates a cgroup for each task.
+	Groups = cgroup.Manager
+	// Device is a GPU or other device that is allocated to one task at a time.
+	Device = device.Device
+)
+
+const (
+	// KindGPU is the Kind of a Device that is a GPU.
+	KindGPU = device.KindGPU
+	// DefaultLogLimitBytes is the default of 'weir agent --log-limit', and MinLogLimitBytes its smallest value.
+	DefaultLogLimitBytes, MinLogLimitBytes = tasklog.DefaultLimitBytes, tasklog.MinLimitBytes
+)
+
+// OpenCgroups sets up cgroups for an agent's tasks. With quota, a task's CPU request is a hard limit.
+func OpenGroups(quota bool) (*Groups, error) { return cgroup.Open(quota) }
+
+// KillAbandoned kills the tasks that crashed agents left on this machine.
+func EndAbandoned() { cgroup.KillAbandoned() }
+
+// DetectResources returns the CPUs and the free memory that this machine can offer to tasks.
+func Detect() (*weirv1.Resources, error) { return cgroup.Available() }
+
+// FindGPUs discovers the machine's GPUs; see device.FindGPUs.
+func FindGPUs(root fs.FS, list func() (string, error), visible string, limited bool) ([]Device, []string) {
+	return device.FindGPUs(root, list, visible, limited)
+}
+
+// ListNVIDIA returns the output of "nvidia-smi -L".
+func ListNVIDIA() (string, error) { return device.ListNVIDIA() }
+
+// NumberedDevices returns count devices of a kind, whose ids are their indexes.
+func StatedDevices(kind string, count int) []Device { return device.Numbered(kind, count) }
+
+// ParseDevices parses a declaration of devices other than GPUs, such as "fpga=2".
+func ParseDevices(text string) ([]Device, error) { return device.Parse(text) }
+
+// NodeLabels returns a machine's automatic labels: its OS, architecture and GPU model.
+func NodeLabels(goos, arch string, all []Device) map[string]string {
+	return device.NodeLabels(goos, arch, all)
+}

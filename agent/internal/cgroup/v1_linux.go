@@ -1,0 +1,179 @@
+package cgroup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/containerd/cgroups/v3/cgroup1"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+)
+
+// hierarchyV1 implements cgroup v1, which has one tree per controller. A cgroup has the same name in each.
+type hierarchyV1 struct {
+	// own is the agent's cgroup.
+	own  cgroup1.Cgroup
+	dirs controllerDirs
+}
+
+func openV1() (hierarchy, error) {
+	own, err := cgroup1.Load(cgroup1.NestedPath(""), cgroup1.WithHierarchy(cpuAndMemory))
+	if err != nil {
+		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
+	}
+	dirs, err := dirsOf(own, cgroup1.NestedPath(""))
+	if err != nil {
+		return nil, err
+	}
+	return hierarchyV1{own, dirs}, nil
+}
+
+// cpuAndMemory returns the cpu and memory controllers, in this order, if they are mounted. Cgroups are deleted in the
+// same order and discovered by their memory directory, so a crash between the two deletions leaks nothing.
+func cpuAndMemory() ([]cgroup1.Subsystem, error) {
+	mounted, err := cgroup1.Default()
+	var found []cgroup1.Subsystem
+	for _, name := range []cgroup1.Name{cgroup1.Cpu, cgroup1.Memory} {
+		if i := slices.IndexFunc(mounted, func(s cgroup1.Subsystem) bool { return s.Name() == name }); i >= 0 {
+			found = append(found, mounted[i])
+		}
+	}
+	return found, err
+}
+
+func (v hierarchyV1) baseDir() string { return v.dirs.memory() }
+
+// detached returns v itself, because systemd tracks a unit's processes in a separate tree.
+func (v hierarchyV1) detached() hierarchy { return v }
+
+func (v hierarchyV1) groupOf(pid int) (Group, string, error) {
+	path := cgroup1.PidPath(pid)
+	control, err := cgroup1.Load(path, cgroup1.WithHierarchy(cpuAndMemory))
+	if err != nil {
+		return nil, "", err
+	}
+	dirs, err := dirsOf(control, path)
+	return groupV1{control, dirs, v.dirs}, filepath.Base(dirs.memory()), err
+}
+
+func (v hierarchyV1) open(name string, b limits) (Group, error) {
+	control, err := v.own.New(name, resourcesV1(b))
+	if err != nil {
+		return nil, err
+	}
+	return groupV1{control, controllerDirs{filepath.Join(v.dirs[0], name), filepath.Join(v.dirs[1], name)}, v.dirs}, nil
+}
+
+func resourcesV1(b limits) *specs.LinuxResources {
+	resources := &specs.LinuxResources{CPU: &specs.LinuxCPU{}, Memory: &specs.LinuxMemory{}}
+	if b.cpuMillis > 0 {
+		shares := max(b.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
+		resources.CPU.Shares = &shares
+	}
+	if b.quota && b.cpuMillis > 0 {
+		quota, period := quotaMicros(b.cpuMillis), uint64(periodMicros)
+		resources.CPU.Quota, resources.CPU.Period = &quota, &period
+	}
+	if b.memoryBytes > 0 {
+		limit, swappiness := int64(min(b.memoryBytes, 1<<62)), uint64(0)
+		resources.Memory.Limit, resources.Memory.Swappiness = &limit, &swappiness
+	}
+	return resources
+}
+
+// periodMicros is the CFS period to which a CPU quota applies.
+const periodMicros = 100_000
+
+// quotaMicros returns the CPU time per period. The kernel's minimum is one millisecond.
+func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicros/1000, 1000)) }
+
+// groupV1 is a v1 cgroup. The operations that every task needs access the kernel's files directly, because the library
+// examines every file of a cgroup to find one, which takes longer than a short task.
+type groupV1 struct {
+	cgroup1.Cgroup
+	dirs, own controllerDirs
+}
+
+// controllerDirs are the cpu and memory directories of one cgroup.
+type controllerDirs [2]string
+
+func dirsOf(control cgroup1.Cgroup, path cgroup1.Path) (f controllerDirs, err error) {
+	if len(control.Subsystems()) != len(f) {
+		return f, errors.New("the 'memory' or 'cpu' cgroup controller is unavailable; both are required")
+	}
+	for i, resource := range control.Subsystems() {
+		below, err := path(resource.Name())
+		if err != nil {
+			return f, fmt.Errorf("find a cgroup: %w", err)
+		}
+		f[i] = resource.(interface{ Path(string) string }).Path(below) // every controller has a Path method
+	}
+	return f, nil
+}
+
+func (f controllerDirs) memory() string { return f[1] }
+
+// join moves the calling thread into the cgroup. It writes 0 instead of the thread id, for which the kernel would take
+// a global lock that costs several milliseconds.
+func (f controllerDirs) join() error {
+	for _, dir := range f {
+		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Start temporarily moves the calling thread into the cgroup, since a child inherits the cgroups of the thread that
+// forks it.
+func (g groupV1) Start(command *exec.Cmd) error {
+	// Memory is charged to the cgroup of a process's main thread, so the agent's memory does not move.
+	defer func() { _ = g.own.join() }() // a thread that cannot move back exits with the task
+	if err := g.dirs.join(); err != nil {
+		return fmt.Errorf("join the task's cgroup: %w", err)
+	}
+	return command.Start()
+}
+
+func (g groupV1) PIDs() (pids []int, err error) {
+	for _, dir := range g.dirs {
+		err = errors.Join(err, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || !entry.IsDir() {
+				return err
+			}
+			list, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
+			for number := range strings.FieldsSeq(string(list)) {
+				if pid, _ := strconv.Atoi(number); pid > 0 { // 0 is a process in another PID namespace
+					pids = append(pids, pid)
+				}
+			}
+			return err
+		}))
+	}
+	return pids, err
+}
+
+func (g groupV1) OutOfMemory() (killed, limited bool) {
+	counts := func(file, key string) bool {
+		content, _ := os.ReadFile(filepath.Join(g.dirs.memory(), file)) // a deleted cgroup counts as zero
+		_, count, found := strings.Cut(string(content), key)
+		return found && count != "" && count[0] != '0'
+	}
+	return counts("memory.oom_control", "\noom_kill "), counts("memory.failcnt", "")
+}
+
+func (g groupV1) Resize(b limits) error { return g.Update(resourcesV1(b)) }
+
+func (g groupV1) Remove() error {
+	if unix.Rmdir(g.dirs[0]) == nil && unix.Rmdir(g.dirs[1]) == nil {
+		return nil
+	}
+	return g.Delete() // it has children or is still busy
+}

@@ -1,0 +1,199 @@
+package cgroup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/containerd/cgroups/v3/cgroup2"
+	"golang.org/x/sys/unix"
+)
+
+// hierarchyV2 implements cgroup v2, which has one tree for all controllers.
+type hierarchyV2 struct {
+	mount string
+	// own is the path of the cgroup in which the agent was started.
+	own string
+}
+
+// agentGroup is the leaf cgroup into which the agent moves; see delegate.
+const agentGroup = "agent.weir"
+
+func openV2() (hierarchy, error) {
+	own, err := cgroup2.NestedGroupPath("")
+	if err != nil {
+		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
+	}
+	if path.Base(own) == agentGroup { // an earlier agent moved this process's parent
+		own = path.Dir(own)
+	}
+	v := hierarchyV2{groupMount, own}
+	return v, v.delegate()
+}
+
+const groupMount = "/" + groupRoot
+
+// delegate enables the cpu and memory controllers for the children of the agent's cgroup. A v2 cgroup cannot both
+// contain processes and have controllers enabled for its children, so its processes move to a leaf first, provided that
+// they all belong to Weir.
+func (v hierarchyV2) delegate() error {
+	err := v.enableControllers()
+	if errors.Is(err, unix.EBUSY) {
+		if err = v.moveProcesses(); err == nil {
+			err = v.enableControllers()
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("enable child cgroups in %s: %w", v.own, err)
+	}
+	return nil
+}
+
+func (v hierarchyV2) enableControllers() error {
+	below, err := cgroup2.Load(path.Join(v.own, agentGroup), cgroup2.WithMountpoint(v.mount)) // need not exist
+	if err != nil {
+		return err
+	}
+	return below.ToggleControllers([]string{"cpu", "memory"}, cgroup2.Enable)
+}
+
+func (v hierarchyV2) moveProcesses() error {
+	own, err := cgroup2.Load(v.own, cgroup2.WithMountpoint(v.mount))
+	if err != nil {
+		return err
+	}
+	processes, err := own.Procs(false)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(processes, func(pid uint64) bool { return !isWeir(pid) }); i >= 0 {
+		return fmt.Errorf("the cgroup also contains process %d; start the agent in a dedicated cgroup, such as a systemd unit with Delegate=yes", processes[i])
+	}
+	leaf, err := own.NewChild(agentGroup, nil)
+	if err != nil {
+		return err
+	}
+	for _, pid := range processes {
+		if err := leaf.AddProc(pid); err != nil && !errors.Is(err, unix.ESRCH) {
+			return err
+		}
+	}
+	return nil
+}
+
+// isWeir reports whether a process runs the same executable as this one.
+func isWeir(pid uint64) bool {
+	self, err := os.Stat("/proc/self/exe")
+	other, otherErr := os.Stat("/proc/" + strconv.FormatUint(pid, 10) + "/exe")
+	return err == nil && otherErr == nil && os.SameFile(self, other)
+}
+
+func (v hierarchyV2) baseDir() string { return filepath.Join(v.mount, v.own) }
+
+// detached returns the parent cgroup if the agent is a systemd service. Stopping a unit kills everything in its cgroup,
+// and the unit cannot restart while anything remains below it (Q1).
+func (v hierarchyV2) detached() hierarchy {
+	parent := path.Dir(v.own)
+	if path.Ext(v.own) != ".service" || unix.Access(filepath.Join(v.mount, parent), unix.W_OK) != nil {
+		return v
+	}
+	return hierarchyV2{v.mount, parent}
+}
+
+func (v hierarchyV2) groupOf(pid int) (Group, string, error) {
+	own, err := cgroup2.PidGroupPath(pid)
+	if err != nil {
+		return nil, "", err
+	}
+	control, err := cgroup2.Load(own, cgroup2.WithMountpoint(v.mount))
+	return groupV2{control, filepath.Join(v.mount, own)}, path.Base(own), err
+}
+
+func (v hierarchyV2) open(name string, b limits) (Group, error) {
+	control, err := cgroup2.NewManager(v.mount, path.Join(v.own, name), resourcesV2(b))
+	if err != nil {
+		return nil, err
+	}
+	g := groupV2{control, filepath.Join(v.baseDir(), name)}
+	if err := g.disableSwap(b); err != nil {
+		return nil, errors.Join(err, g.Remove())
+	}
+	return g, nil
+}
+
+func resourcesV2(b limits) *cgroup2.Resources {
+	resources := &cgroup2.Resources{CPU: &cgroup2.CPU{}, Memory: &cgroup2.Memory{}}
+	if b.cpuMillis > 0 {
+		weight := min(max(b.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
+		resources.CPU.Weight = &weight
+	}
+	if b.quota && b.cpuMillis > 0 {
+		quota, period := quotaMicros(b.cpuMillis), uint64(periodMicros)
+		resources.CPU.Max = cgroup2.NewCPUMax(&quota, &period)
+	}
+	if b.memoryBytes > 0 {
+		limit, whole := int64(min(b.memoryBytes, 1<<62)), true
+		resources.Memory.Max, resources.Memory.OOMGroup = &limit, &whole // the OOM killer kills all processes together
+	}
+	return resources
+}
+
+type groupV2 struct {
+	*cgroup2.Manager
+	dir string
+}
+
+// Start creates the process directly in the cgroup (CLONE_INTO_CGROUP, Linux 5.7).
+func (g groupV2) Start(command *exec.Cmd) error {
+	dir, err := os.Open(g.dir)
+	if err != nil {
+		return fmt.Errorf("open the task's cgroup: %w", err)
+	}
+	defer dir.Close()
+	command.SysProcAttr.UseCgroupFD, command.SysProcAttr.CgroupFD = true, int(dir.Fd())
+	return command.Start()
+}
+
+func (g groupV2) PIDs() ([]int, error) {
+	processes, err := g.Procs(true)
+	pids := make([]int, len(processes))
+	for i, pid := range processes {
+		pids[i] = int(pid)
+	}
+	return pids, err
+}
+
+func (g groupV2) OutOfMemory() (killed, limited bool) {
+	metrics, err := g.StatFiltered(cgroup2.StatMemoryEvents)
+	if err != nil {
+		return false, false
+	}
+	return metrics.GetMemoryEvents().GetOomKill() > 0, metrics.GetMemoryEvents().GetMax() > 0
+}
+
+func (g groupV2) Resize(b limits) error {
+	return errors.Join(g.Update(resourcesV2(b)), g.disableSwap(b))
+}
+
+// disableSwap keeps a group with a memory limit from swapping. A kernel without swap, or without swap accounting, has no
+// file for that.
+func (g groupV2) disableSwap(b limits) error {
+	if b.memoryBytes == 0 {
+		return nil
+	}
+	file, err := os.OpenFile(filepath.Join(g.dir, "memory.swap.max"), os.O_WRONLY|os.O_TRUNC, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	_, err = file.WriteString("0")
+	return errors.Join(err, file.Close())
+}
+
+func (g groupV2) Remove() error { return g.Delete() }

@@ -1,0 +1,129 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+)
+
+// This file determines the status of a task from two sources: what the task stored, and whether the engine still runs
+// it.
+
+// pollStatuses reads the latest status of every task that has stored a new one.
+func (d *Dispatcher) pollStatuses(ctx context.Context) {
+	began := time.Now()
+	objects, err := d.cfg.Store.List(ctx, d.cfg.StatusRoot)
+	if err != nil {
+		if ctx.Err() == nil {
+			d.cfg.Logger.Warn("cannot read task statuses; retrying", "error", err)
+		}
+		return
+	}
+	d.polledAt = began
+	newest := make(map[*task]string)
+	for _, object := range objects { // keys ascend, so the last one wins
+		id := taskOfKey(d.cfg.StatusRoot, object.Key)
+		if c := d.tasks[id]; c != nil && object.Key > c.statusKey {
+			newest[c] = object.Key
+		} else if c == nil && id != "" && d.cleanupAt[id].IsZero() && d.cfg.HasLeader() {
+			d.cleanupAt[id] = began.Add(RetryInterval) // a stray status, stored after the task was forgotten
+		}
+	}
+	for c, key := range newest {
+		content, err := d.cfg.Store.Get(ctx, key, maxStatusBytes)
+		if errors.Is(err, blob.ErrNotFound) {
+			continue // a newer status has replaced it
+		}
+		status := new(weirv1.TaskStatus)
+		if err == nil {
+			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(content, status)
+		}
+		if err != nil {
+			if ctx.Err() == nil {
+				d.cfg.Logger.Warn("cannot read a task status", "task", c.spec.GetTaskId(), "error", err)
+			}
+			continue
+		}
+		c.statusKey, c.status, c.readAt = key, status, time.Now()
+		if !isFinal(status) && !c.ended {
+			d.setWaitReason(c, "")
+			d.cfg.OnStatus(proto.CloneOf(status))
+		}
+	}
+}
+
+func isFinal(status *weirv1.TaskStatus) bool {
+	return status != nil && status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
+}
+
+// setWaitReason reports why a task has not started, if the reason has changed.
+func (d *Dispatcher) setWaitReason(c *task, reason string) {
+	if c.waitReason != reason {
+		c.waitReason = reason
+		d.cfg.OnWait(c.spec.GetTaskId(), reason)
+	}
+}
+
+// checkExit reports a task's exit once it is certain and its reason is available. If known is set, info is the engine's
+// view of the task at listedAt.
+func (d *Dispatcher) checkExit(c *task, info engine.TaskInfo, known bool, listedAt, now time.Time) {
+	missing := !known && listedAt.Sub(c.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
+	if known && info.State == engine.Running && c.placed.IsZero() {
+		c.placed = now
+	}
+	silent := c.status == nil && !c.placed.IsZero() && now.Sub(c.placed) > silentAfter
+	gone := missing || silent || known && info.State == engine.Gone
+	if known && info.State == engine.Waiting && c.status == nil {
+		d.setWaitReason(c, cmp.Or(info.Reason, "waits for "+d.cfg.Engine.Name()))
+	}
+	if gone && c.gone.IsZero() {
+		c.gone = now
+		d.nextPoll = time.Time{} // it may have stored a final status
+		wait.Notify(d.wakeup)
+	}
+	if !isFinal(c.status) && (!gone || !d.polledAt.After(c.gone)) {
+		return
+	}
+	status := c.status
+	if !isFinal(status) { // it stored no final status
+		status = &weirv1.TaskStatus{
+			TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Pid: status.GetPid(), Saved: status.GetSaved(),
+			Exit: &weirv1.Exit{Message: d.cfg.Engine.Name() + " no longer has a record of it", WithNode: true},
+		}
+		if silent {
+			status.Exit.Message = fmt.Sprintf("the task did not report its status within %v of being scheduled; check that %s can reach the blob store and the coordinators", silentAfter, cmp.Or(info.Machine, "its node"))
+		} else if info.Exit != nil {
+			status.Exit = proto.CloneOf(info.Exit)
+		}
+		if exit := status.Exit; exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {
+			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // the message follows the task's name
+		}
+	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
+		if !gone && now.Sub(c.readAt) < reasonTimeout {
+			return
+		}
+		if message := info.Exit.GetMessage(); message != "" {
+			status.Exit.Message = message
+		}
+	}
+	if context.Cause(c.ctx) == taskspec.ErrUnwanted {
+		status.State = weirv1.TaskState_TASK_STATE_ENDED
+	}
+	c.ended = true
+	d.setWaitReason(c, "")
+	exit := status.GetExit()
+	d.cfg.Logger.Info("task ended", "task", status.GetTaskId(), "state", status.GetState(), "code", exit.GetCode(), "signal", exit.GetSignal(),
+		"message", exit.GetMessage(), "machine", info.Machine)
+	d.cfg.OnStatus(status)
+}

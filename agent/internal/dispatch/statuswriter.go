@@ -1,0 +1,127 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/internal/wait"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+)
+
+// Tasks on an engine write each status to the blob store as a numbered object:
+//
+//	engine/NODE/TASK/00000001.json
+//
+// Only the latest counts, and the writer deletes its predecessor. The agent deletes the last one once the leader has
+// recorded the exit.
+
+// maxStatusBytes bounds a stored status. It exceeds the limit on a command's inline outputs.
+const maxStatusBytes = 4 << 20
+
+// StatusRoot returns the blob key prefix for the statuses of a node's tasks.
+func StatusRoot(node string) string { return "engine/" + safeName(node) + "/" }
+
+func statusPrefix(root, taskID string) string { return root + taskID + "/" }
+
+// taskOfKey returns the id of the task that stored the status at key, or "".
+func taskOfKey(root, key string) string {
+	id, ok := strings.CutPrefix(key, root)
+	if last := strings.LastIndexByte(id, '/'); ok && last > 0 {
+		return id[:last]
+	}
+	return ""
+}
+
+// safeName replaces all characters but letters and digits by dashes, for use in blob keys and job names.
+func safeName(name string) string {
+	return strings.Map(func(c rune) rune {
+		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' {
+			return c
+		}
+		return '-'
+	}, name)
+}
+
+// StatusWriter stores the statuses of one task in order. It is safe for concurrent use.
+type StatusWriter struct {
+	store  blob.Store
+	prefix string
+	logger *slog.Logger
+
+	mu     sync.Mutex // guards the fields below, and is held during an upload
+	number int
+	status *weirv1.TaskStatus
+	saved  *weirv1.Checkpoint
+}
+
+// NewStatusWriter returns a writer for a task's statuses below the key prefix root.
+func NewStatusWriter(store blob.Store, root, taskID string, logger *slog.Logger) *StatusWriter {
+	return &StatusWriter{store: store, prefix: statusPrefix(root, taskID), logger: logger}
+}
+
+// SetStatus stores a status. It blocks until that succeeds or retryTimeout has passed.
+func (r *StatusWriter) SetStatus(status *weirv1.TaskStatus) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status = proto.CloneOf(status)
+	r.put()
+}
+
+// SetCheckpoint adds a command's latest checkpoint to its stored status.
+func (r *StatusWriter) SetCheckpoint(c *weirv1.Checkpoint) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.saved = c
+	if r.status != nil {
+		r.put()
+	}
+}
+
+const (
+	// retryTimeout is how long a status is retried. After that, only the engine reports that the task is gone.
+	retryTimeout        = 5 * time.Minute
+	statusRetryInterval = time.Second
+)
+
+// put stores the current status and checkpoint. The caller holds r.mu.
+func (r *StatusWriter) put() {
+	r.status.Saved = r.saved
+	content, err := protojson.Marshal(r.status)
+	if err != nil {
+		panic(fmt.Sprintf("agent: marshal a status: %v", err)) // this process built it
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), retryTimeout)
+	defer cancel()
+	for warned := false; ; {
+		attempt, end := context.WithTimeout(ctx, attemptTimeout)
+		err := r.store.Put(attempt, r.key(r.number+1), content)
+		end()
+		if err == nil {
+			break
+		}
+		if !warned {
+			warned = true
+			r.logger.Warn("cannot store the task status; retrying", "error", err)
+		}
+		if !wait.Sleep(ctx, statusRetryInterval) {
+			return
+		}
+	}
+	r.number++
+	if r.number > 1 {
+		_ = r.store.Delete(ctx, r.key(r.number-1)) // a stale status is harmless
+	}
+}
+
+func (r *StatusWriter) key(number int) string { return fmt.Sprintf("%s%08d.json", r.prefix, number) }
+
+// attemptTimeout bounds one upload of a status.
+const attemptTimeout = 10 * time.Second

@@ -1,0 +1,147 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// This file has the dispatcher's calls to the engine. They can be slow, so they run asynchronously.
+
+// submit submits the gangs that are due. It passes the time of any later work to wakeAt.
+func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
+	gangs := make(map[string][]*task)
+	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
+		c := d.tasks[id]
+		switch {
+		case c.due.IsZero() || c.submitting || c.ended:
+		case c.ctx.Err() != nil:
+			c.ended = true
+			d.cfg.OnStatus(taskspec.Skipped(c.spec, context.Cause(c.ctx)))
+		case c.due.After(now):
+			wakeAt(c.due)
+		default:
+			gangs[taskspec.GangID(id)] = append(gangs[taskspec.GangID(id)], c)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(gangs)) {
+		tasks := gangs[name]
+		gang := engine.Gang{Name: jobName(tasks[0].spec)}
+		var err error
+		for _, c := range tasks {
+			c.submitting = true
+			order, orderErr := d.cfg.EncodeOrder(c.spec)
+			err = errors.Join(err, orderErr)
+			gang.Tasks = append(gang.Tasks, engine.Task{Spec: c.spec, Order: order})
+		}
+		d.calls.Go(func() {
+			if err == nil {
+				err = d.cfg.Engine.Submit(ctx, gang)
+			}
+			d.enqueue(func() { d.finishSubmit(ctx, tasks, err) })
+		})
+	}
+}
+
+// enqueue schedules a change of the task state on Run's goroutine.
+func (d *Dispatcher) enqueue(change func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.callbacks = append(d.callbacks, change)
+	wait.Notify(d.wakeup)
+}
+
+// finishSubmit records the result of a gang's submission.
+func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error) {
+	now := time.Now()
+	if err != nil && ctx.Err() == nil {
+		d.cfg.Logger.Warn("cannot submit tasks to the engine", "engine", d.cfg.Engine.Name(), "task", tasks[0].spec.GetTaskId(), "error", err)
+	}
+	backoff := RetryInterval // The same for all tasks, so that the gang is resubmitted as a whole.
+	for _, c := range tasks {
+		backoff = max(backoff, min(2*c.backoff, maxSubmitBackoff))
+	}
+	for _, c := range tasks {
+		c.submitting = false
+		switch {
+		case err == nil:
+			c.due, c.submitted = time.Time{}, now
+		case errors.Is(err, engine.ErrRefused):
+			c.ended = true
+			d.cfg.OnStatus(&weirv1.TaskStatus{
+				TaskId: c.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
+			})
+		default:
+			c.due, c.backoff = now.Add(backoff), backoff
+			d.setWaitReason(c, err.Error())
+		}
+	}
+}
+
+// stopCanceled requests that the engine stop the canceled tasks, and repeats the request after their grace period.
+func (d *Dispatcher) stopCanceled(ctx context.Context, now time.Time, wakeAt func(time.Time)) {
+	var ids []string
+	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
+		c := d.tasks[id]
+		if c.ctx.Err() == nil || c.ended || c.submitting || !c.due.IsZero() {
+			continue
+		}
+		if now.Before(c.removeAt) {
+			wakeAt(c.removeAt)
+			continue
+		}
+		c.removeAt = now.Add(taskspec.Grace(c.spec) + RetryInterval)
+		wakeAt(c.removeAt)
+		ids = append(ids, id)
+	}
+	if len(ids) == 0 {
+		return
+	}
+	d.calls.Go(func() {
+		if err := d.cfg.Engine.Remove(ctx, ids...); err != nil && ctx.Err() == nil {
+			d.cfg.Logger.Warn("cannot stop tasks on the engine; retrying", "engine", d.cfg.Engine.Name(), "tasks", len(ids), "error", err)
+		}
+	})
+}
+
+// cleanUp removes finished tasks from the engine and the blob store. The next agent discovers any leftovers.
+func (d *Dispatcher) cleanUp(ctx context.Context, ids []string) {
+	if err := d.cfg.Engine.Remove(ctx, ids...); err != nil && ctx.Err() == nil {
+		d.cfg.Logger.Warn("cannot remove finished tasks from the engine", "tasks", len(ids), "error", err)
+	}
+	for _, id := range ids {
+		objects, err := d.cfg.Store.List(ctx, statusPrefix(d.cfg.StatusRoot, id))
+		for _, object := range objects {
+			err = errors.Join(err, d.cfg.Store.Delete(ctx, object.Key))
+		}
+		if err != nil && ctx.Err() == nil {
+			d.cfg.Logger.Warn("cannot delete a task's final status from the blob store", "task", id, "error", err)
+		}
+	}
+}
+
+// maxJobName bounds the length of the names in an engine's job list.
+const maxJobName = 40
+
+// jobName returns a readable name for a gang, in lower-case letters, digits and dashes, such as digits-7-train.
+func jobName(spec *weirv1.TaskSpec) string {
+	parts := strings.Split(spec.GetTaskId(), "/")
+	words := []string{spec.GetWorkflow()}
+	if number := spec.GetRunNumber(); number > 0 {
+		words = append(words, fmt.Sprint(number))
+	}
+	if len(parts) > 1 {
+		words = append(words, parts[1])
+	}
+	name := strings.ToLower(safeName(strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), "-")))
+	return strings.Trim(name[:min(len(name), maxJobName)], "-")
+}

@@ -1,0 +1,338 @@
+// Package gateway is the agent's side of a node's gateway, the process that accepts prediction requests. It keeps that
+// process running and current, and gives it the routing table. The gateway itself is in package serve/gateway.
+//
+// Start with Supervisor and Routes.
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/wait"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/serve/discovery"
+)
+
+// Config specifies a node's gateway.
+type Config struct {
+	// Dir is the state directory that the agent shares with the gateway.
+	Dir string
+	// Host and Port are where the gateway listens. Port 0 selects the previous port, or else one that IsFree accepts.
+	Host   string
+	Port   int
+	IsFree func(port int) bool
+	// Version is the agent's release, to which a gateway of another release is upgraded.
+	Version string
+	// Launcher starts the gateway with Environment. It is nil if there is an external supervisor, such as systemd.
+	Launcher    process.Detacher
+	Environment []string
+	// Certificate, if not nil, returns the node's current certificate.
+	Certificate func() *tls.Certificate
+	Logger      *slog.Logger
+}
+
+// Supervisor keeps a node's gateway process running. It polls the gateway's load every second, and restarts the gateway
+// if it has exited. The gateway outlives the agent, and the next agent's Supervisor adopts it.
+type Supervisor struct {
+	cfg     Config
+	address string // host:port
+	client  *http.Client
+
+	// The fields below are used only by Open, Run, Detach and Stop, which do not run concurrently.
+	child           process.Detached // started by this or an earlier agent, or nil
+	exited          chan struct{}    // closed when child has exited or was detached
+	upgradedPID     int              // the last process that was signaled to upgrade
+	drainingPID     int              // a process that is draining because the address changed
+	backoff         time.Duration
+	nextStart       time.Time        // earliest time for the next start
+	lastCertificate *tls.Certificate // the certificate that was last written
+}
+
+const (
+	loadInterval = time.Second
+	// The restart backoff for a gateway that keeps exiting doubles between these bounds.
+	minRestartBackoff = 100 * time.Millisecond
+	maxRestartBackoff = 10 * time.Second
+	// stopGrace is how long a stopping gateway may take to finish its requests.
+	stopGrace = 2 * time.Second
+)
+
+// info returns what the most recent gateway published about itself, or the zero value.
+func (g *Supervisor) info() discovery.Place {
+	found, _ := discovery.Find(g.cfg.Dir) // a corrupt file counts as absent
+	return found
+}
+
+// Open adopts the gateway that an earlier agent started, if any, and chooses the node's serving address: the configured
+// port, or else the previous one. If the address has changed, the old gateway is drained.
+func Open(cfg Config) (*Supervisor, error) {
+	var found childRecord
+	g := &Supervisor{cfg: cfg, backoff: minRestartBackoff}
+	g.updateCertificate()
+	g.client = &http.Client{Timeout: loadInterval, Transport: &http.Transport{DialContext: g.dial}}
+	if cfg.Launcher == nil {
+		_ = os.Remove(filepath.Join(g.cfg.Dir, discovery.ProgramFile)) // the external supervisor chooses the binary
+	} else if content, err := os.ReadFile(g.childFile()); err == nil && json.Unmarshal(content, &found) == nil {
+		g.adopt(cfg.Launcher.Adopt(g.launch(), found.Identity))
+	}
+	port := cfg.Port
+	if port == 0 {
+		_, text, _ := net.SplitHostPort(g.info().Address) // "" if there was no gateway
+		if before, err := strconv.Atoi(text); err == nil && (g.isRunning() || cfg.IsFree(before)) {
+			port = before
+		} else if port, err = freePort(cfg.IsFree); err != nil {
+			return nil, err
+		}
+	}
+	g.address = net.JoinHostPort(cfg.Host, strconv.Itoa(port))
+	if g.isRunning() && found.Listen != "" && found.Listen != g.address {
+		g.cfg.Logger.Info("moving the gateway to a new address", "from", found.Listen, "to", g.address)
+		g.drainingPID = found.PID
+		g.child.Signal(syscall.SIGTERM) // it finishes its requests while the new gateway starts
+		g.Detach()
+		g.child = nil
+	}
+	return g, nil
+}
+
+// childRecord is the saved state from which the next agent adopts the gateway.
+type childRecord struct {
+	process.Identity
+	Listen string `json:"listen"`
+}
+
+// gatewaySpec sizes the gateway's cgroup, which gets the CPU weight of one thread.
+var gatewaySpec = &weirv1.TaskSpec{TaskId: "gateway", Role: weirv1.Role_ROLE_SERVE, Resources: &weirv1.Resources{CpuMillis: 1000}}
+
+// Address returns the host:port at which the node serves predictions.
+func (g *Supervisor) Address() string { return g.address }
+
+func (g *Supervisor) childFile() string { return filepath.Join(g.cfg.Dir, "gateway.child") }
+
+// adopt makes child the supervised process, and waits for it in the background.
+func (g *Supervisor) adopt(child process.Detached) {
+	g.child, g.exited = child, make(chan struct{})
+	go func(ended chan struct{}) { // returns when the gateway exits or is detached
+		child.Wait()
+		close(ended)
+	}(g.exited)
+}
+
+func (g *Supervisor) isRunning() bool {
+	if g.child == nil {
+		return false
+	}
+	select {
+	case <-g.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// dial connects to the gateway's Unix socket.
+func (g *Supervisor) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	address, release, err := discovery.Socket(g.cfg.Dir, discovery.SocketFile)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return new(net.Dialer).DialContext(ctx, "unix", address)
+}
+
+// Run supervises the gateway until ctx is canceled, and passes each load report to onLoad.
+func (g *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) {
+	log := g.launch().Output
+	ticker := time.NewTicker(loadInterval)
+	defer ticker.Stop()
+	defer g.client.CloseIdleConnections()
+	for {
+		g.updateCertificate()
+		load, err := g.fetchLoad(ctx)
+		if err == nil {
+			onLoad(load)
+		}
+		// A response does not prove that the gateway is alive: its serving child keeps running for a while after the
+		// process that owns the port has died.
+		if pid := g.info().PID; err == nil && pid != g.drainingPID && process.Identify(pid).Alive() {
+			g.backoff = minRestartBackoff
+			g.upgrade()
+		} else if ctx.Err() == nil && g.cfg.Launcher != nil && !g.isRunning() {
+			g.start()
+		}
+		if err := rotateLog(log); err != nil {
+			g.cfg.Logger.Warn("cannot truncate the gateway log", "log", log, "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		case <-g.exitChan():
+			wait.Sleep(ctx, time.Until(g.nextStart))
+		}
+	}
+}
+
+// updateCertificate writes the node's certificate for the gateway if it has changed.
+func (g *Supervisor) updateCertificate() {
+	if g.cfg.Certificate == nil {
+		return
+	}
+	newest := g.cfg.Certificate()
+	if newest == nil || newest == g.lastCertificate {
+		return
+	}
+	content, err := pki.Encode(newest)
+	if err == nil {
+		err = atomicfile.Replace(filepath.Join(g.cfg.Dir, discovery.CertificateFile), content)
+	}
+	if err != nil {
+		g.cfg.Logger.Warn("cannot update the gateway certificate; keeping the current one", "error", err)
+		return
+	}
+	g.lastCertificate = newest
+}
+
+// exitChan returns a channel that is closed when the gateway exits, or nil if it is not running.
+func (g *Supervisor) exitChan() <-chan struct{} {
+	if !g.isRunning() {
+		return nil
+	}
+	return g.exited
+}
+
+// fetchLoad returns the gateway's load since the previous call.
+func (g *Supervisor) fetchLoad(ctx context.Context) (*weirv1.ServingLoad, error) {
+	load := new(weirv1.ServingLoad)
+	return load, g.get(ctx, "/load", load)
+}
+
+// ReloadRoutes makes the gateway read the routing table, and returns the index of the table that it uses.
+func (g *Supervisor) ReloadRoutes(ctx context.Context) (uint64, error) {
+	applied := new(weirv1.RoutesApplied)
+	err := g.get(ctx, "/routes", applied)
+	return applied.Index, err
+}
+
+// get sends a request to the gateway's socket and decodes the response.
+func (g *Supervisor) get(ctx context.Context, path string, into proto.Message) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://gateway"+path, nil)
+	if err != nil {
+		return err
+	}
+	response, err := g.client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err != nil {
+		return err
+	}
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("the gateway returned %s", response.Status)
+	}
+	return proto.Unmarshal(content, into)
+}
+
+// upgrade makes a gateway of another release switch to the agent's binary. The gateway keeps its port and finishes its
+// requests (Q5).
+func (g *Supervisor) upgrade() {
+	found := g.info()
+	if !g.isRunning() || found.PID != g.child.PID() || found.PID == g.upgradedPID || found.Version == g.cfg.Version {
+		return
+	}
+	g.upgradedPID = found.PID
+	own, err := os.Executable()
+	if err == nil {
+		err = discovery.SetProgram(g.cfg.Dir, own)
+	}
+	if err != nil {
+		g.cfg.Logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
+	}
+	g.cfg.Logger.Info("upgrading the gateway to the new binary", "from", found.Version, "to", g.cfg.Version)
+	_ = syscall.Kill(found.PID, syscall.SIGHUP) // only the parent, not its process group; fails only if it has just exited
+}
+
+func (g *Supervisor) launch() process.Launch {
+	return process.Launch{
+		Spec: gatewaySpec, Environment: g.cfg.Environment, Output: filepath.Join(g.cfg.Dir, "gateway.log"),
+		Arguments:    []string{"gateway", "--dir", g.cfg.Dir, "--listen", g.address},
+		KeepChildren: true, // the serving child keeps responding until the next gateway is up
+	}
+}
+
+// start starts a gateway, unless the restart backoff has not elapsed.
+func (g *Supervisor) start() {
+	if time.Now().Before(g.nextStart) {
+		return
+	}
+	g.nextStart, g.backoff = time.Now().Add(g.backoff), min(2*g.backoff, maxRestartBackoff)
+	log := g.launch().Output
+	if g.child != nil && g.info().PID == g.child.PID() {
+		g.cfg.Logger.Warn("gateway exited; restarting it", "said", lastLine(log), "log", log)
+	} else if g.child != nil {
+		g.cfg.Logger.Error("gateway exits during startup; this node cannot serve predictions", "address", g.address, "said", lastLine(log), "log", log)
+	}
+	proc, err := g.cfg.Launcher.Start(g.launch())
+	if err != nil {
+		g.cfg.Logger.Warn("cannot start the gateway", "error", err)
+		return
+	}
+	g.adopt(proc.(process.Detached)) // because the launch has an Output
+	if content, err := json.Marshal(childRecord{Identity: g.child.Identity(), Listen: g.address}); err == nil {
+		_ = atomicfile.Replace(g.childFile(), content) // without the record, the next agent starts a second gateway, which finds the port in use and exits
+	}
+	g.cfg.Logger.Info("gateway started", "pid", g.child.PID(), "address", g.address, "log", log)
+}
+
+// Detach leaves the gateway running without supervision. Run must have returned.
+func (g *Supervisor) Detach() {
+	if g.isRunning() {
+		g.child.Detach()
+		<-g.exited
+	}
+}
+
+// Stop terminates the gateway, unless it is supervised externally. Run must have returned.
+func (g *Supervisor) Stop() {
+	if !g.isRunning() {
+		return
+	}
+	g.child.Signal(syscall.SIGTERM)
+	select {
+	case <-g.exited:
+	case <-time.After(stopGrace):
+		g.child.Signal(syscall.SIGKILL)
+		<-g.exited
+	}
+}
+
+// freePort returns a free port below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
+// connection while the gateway restarts.
+func freePort(free func(port int) bool) (int, error) {
+	const first, last, attempts = 20000, 32000, 1000
+	for range attempts {
+		if port := first + rand.IntN(last-first); free(port) {
+			return port, nil
+		}
+	}
+	return 0, fmt.Errorf("agent: no free port between %d and %d", first, last)
+}

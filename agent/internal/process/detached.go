@@ -1,0 +1,86 @@
+//go:build linux || darwin
+
+package process
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// startDetached starts a process that outlives the agent. It has its own session, writes to a file, and runs in a
+// cgroup that neither the next agent nor systemd kills (Q1).
+func (p Local) startDetached(proc *child, l Launch) error {
+	output, err := os.OpenFile(l.Output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return fmt.Errorf("open the output file: %w", err)
+	}
+	defer output.Close() // the child has its own descriptor
+	proc.command.Stdout, proc.command.Stderr = output, output
+	proc.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	proc.detached, proc.keepChildren = make(chan struct{}), l.KeepChildren
+	if proc.group, err = p.Groups.CreateDetached(l.Spec); err != nil {
+		return err
+	}
+	started := make(chan error, 1)
+	go proc.run(started)
+	return <-started
+}
+
+// Adopt implements Detacher.
+func (p Local) Adopt(l Launch, identity Identity) Detached {
+	found := &child{
+		identity: identity, done: make(chan struct{}), detached: make(chan struct{}), groups: p.Groups, keepChildren: l.KeepChildren,
+	}
+	found.memory.Store(l.Spec.GetResources().GetMemoryBytes())
+	if identity.Alive() {
+		found.group = p.Groups.FindDetached(identity.PID)
+	}
+	go func() {
+		defer close(found.done)
+		found.watch(func() bool { return identity.AwaitExit(found.detached) })
+	}()
+	return found
+}
+
+// Identity implements Detached.
+func (p *child) Identity() Identity { return p.identity }
+
+// Resize implements Detached.
+func (p *child) Resize(spec *weirv1.TaskSpec) error {
+	p.memory.Store(spec.GetResources().GetMemoryBytes())
+	if p.group == nil {
+		return nil
+	}
+	return p.groups.Resize(p.group, spec)
+}
+
+// Detach implements Detached.
+func (p *child) Detach() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	select {
+	case <-p.detached:
+	default:
+		close(p.detached)
+	}
+}
+
+// Alive reports whether the identified process is still running.
+func (t Identity) Alive() bool { return t.PID > 0 && t.StartTime != "" && Identify(t.PID) == t }
+
+// pollExit implements AwaitExit on systems that cannot wait for a process that is not a child.
+func (t Identity) pollExit(cancel <-chan struct{}) (ended bool) {
+	const pause = 100 * time.Millisecond
+	for t.Alive() {
+		select {
+		case <-cancel:
+			return false
+		case <-time.After(pause):
+		}
+	}
+	return true
+}

@@ -1,0 +1,70 @@
+package process
+
+import (
+	"bytes"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// forkedPrograms tracks the programs that the fork server started for a task. They are not descendants of the task's
+// process. It maps each PID to its CPU time, in clock ticks, at the last sample.
+type forkedPrograms map[int]uint64
+
+// ticksPerSecond is USER_HZ, which Linux fixes at 100.
+const ticksPerSecond = 100
+
+// sample records the CPU time of the children of parent that are in the process group, and returns their private memory
+// in bytes. Memory inherited from the fork server is not charged. parent is 0 if there is no fork server.
+func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
+	if parent == 0 {
+		return 0
+	}
+	var children []byte                                                 // the kernel lists children per thread
+	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(parent) + "/task") // empty after the process exits, here and below
+	for _, thread := range threads {
+		of, _ := os.ReadFile("/proc/" + strconv.Itoa(parent) + "/task/" + thread.Name() + "/children")
+		children = append(append(children, of...), ' ')
+	}
+	var common uint64
+	for _, field := range bytes.Fields(children) {
+		pid, err := strconv.Atoi(string(field))
+		if err != nil {
+			continue
+		}
+		if of, err := unix.Getpgid(pid); err != nil || of != group {
+			continue
+		}
+		if common == 0 {
+			if fields := statm(parent); fields != nil {
+				common = privateMemory(fields)
+			}
+		}
+		used := treeMemory(pid)
+		bytesUsed += used - min(common, used)
+		f[pid] = max(f[pid], cpuTicks(pid))
+	}
+	return bytesUsed
+}
+
+// cpuSeconds returns the total CPU time of all programs that were ever sampled.
+func (f forkedPrograms) cpuSeconds() float64 {
+	var sum uint64
+	for _, t := range f {
+		sum += t
+	}
+	return float64(sum) / ticksPerSecond
+}
+
+// cpuTicks returns the user and system CPU time of a process.
+func cpuTicks(pid int) uint64 {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // starts at field 3, the state
+	if len(fields) < 13 {
+		return 0
+	}
+	user, _ := strconv.ParseUint(string(fields[11]), 10, 64)
+	system, _ := strconv.ParseUint(string(fields[12]), 10, 64)
+	return user + system
+}

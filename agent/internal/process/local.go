@@ -1,0 +1,290 @@
+//go:build linux || darwin
+
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/agent/internal/cgroup"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/plugin"
+)
+
+// memoryUse is the result of monitoring a task's memory.
+type memoryUse struct {
+	peak, limit   uint64  // bytes
+	forkedSeconds float64 // CPU seconds used by programs from the fork server
+	exceeded      bool    // an OOM kill happened
+	certain       bool    // the killed process is known to belong to this task
+	machine       bool    // the whole machine ran out of memory
+}
+
+func (m memoryUse) String() string {
+	if m.machine {
+		return "the node ran out of memory"
+	}
+	return fmt.Sprintf("it exceeded its memory limit of %d MiB; raise resources.memory", m.limit>>20)
+}
+
+// Local launches tasks as processes on this machine. Each gets its own process group and, unless it is detached, a
+// lower priority than the coordinators. On Linux, only detached processes outlive the agent; see Detacher.
+type Local struct {
+	// Program is the Weir binary, which is run with the role as its first argument. Default: the current executable.
+	Program string
+	// Groups enforces the tasks' resource limits. If it is nil, CPU usage is unlimited, and a task is killed when
+	// polling shows that it far exceeds its memory request.
+	Groups *cgroup.Manager
+}
+
+const (
+	// taskNice makes tasks yield to coordinators, whose heartbeats must be timely to keep a stable leader.
+	taskNice = 5
+	// taskOpenFiles limits the open file descriptors of a task.
+	taskOpenFiles = 1 << 16
+	// OutputDelay is how long output is still read after an exit if another process keeps the pipe open.
+	OutputDelay = 2 * time.Second
+)
+
+// Start starts the process of a task.
+func (p Local) Start(l Launch) (Process, error) {
+	command, err := p.command(l)
+	if err != nil {
+		return nil, err
+	}
+	proc := &child{command: command, done: make(chan struct{}), groups: p.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
+	proc.sandbox = l.User.Sandbox()
+	proc.memory.Store(l.Spec.GetResources().GetMemoryBytes())
+	if l.Output != "" {
+		if err := p.startDetached(proc, l); err != nil {
+			return nil, err
+		}
+		return proc, nil
+	}
+	if l.Within != nil {
+		proc.group, proc.sharesGroup = groupOf(l.Within), true
+	} else if proc.group, err = p.Groups.Create(l.Spec); err != nil {
+		return nil, err
+	}
+	started := make(chan error, 1)
+	go proc.run(started)
+	if err := <-started; err != nil {
+		return nil, err
+	}
+	return proc, nil
+}
+
+// groupOf returns the cgroup of a process that Local started, or nil.
+func groupOf(p Process) cgroup.Group {
+	if own, ok := p.(*child); ok {
+		return own.group
+	}
+	return nil
+}
+
+func (p Local) command(l Launch) (*exec.Cmd, error) {
+	name, arguments := p.Program, l.Arguments
+	if l.Spec.GetRole() == weirv1.Role_ROLE_COMMAND {
+		name, arguments = l.Arguments[0], l.Arguments[1:]
+	} else if name == "" {
+		var err error
+		if name, err = os.Executable(); err != nil {
+			return nil, fmt.Errorf("find the Weir binary: %w", err)
+		}
+	}
+	command := exec.Command(l.User.LookPath(name), arguments...)
+	command.Args[0] = name
+	command.Dir = l.Spec.GetDirectory()
+	command.Env = l.Environment
+	command.Stdout, command.Stderr = l.Stdout, l.Stderr
+	command.WaitDelay = OutputDelay
+	command.SysProcAttr = l.User.Attributes(sysProcAttr())
+	if l.Stdin != nil {
+		command.Stdin = l.Stdin
+	}
+	if l.Terminal { // A new session implies a new process group.
+		command.SysProcAttr.Setpgid, command.SysProcAttr.Setsid, command.SysProcAttr.Setctty = false, true, true
+	}
+	return command, nil
+}
+
+// child is a supervised process and its process group.
+type child struct {
+	command    *exec.Cmd       // nil if it was adopted
+	group      cgroup.Group    // nil if it has no cgroup
+	groups     *cgroup.Manager // may be nil
+	memory     atomic.Uint64   // limit in bytes; 0 for none
+	forkServer *plugin.Parent  // see Launch
+	exit       *weirv1.Exit
+	done       chan struct{} // closed when exit is set or the process is detached
+	identity   Identity      // set only for a detached process
+	detached   chan struct{} // closed by Detach; nil if the process exits with the agent
+	// keepChildren is Launch.KeepChildren.
+	keepChildren  bool
+	sharesGroup   bool    // group belongs to another process
+	beforeCleanup func()  // see Launch
+	umask         *uint32 // see Launch
+
+	sandbox *sandbox.Sandbox // nil for the host's namespaces
+
+	mu     sync.Mutex // guards exited
+	exited bool       // the process group id may be reused from here on
+}
+
+func (p *child) PID() int {
+	if p.command == nil {
+		return p.identity.PID
+	}
+	return p.command.Process.Pid
+}
+
+func (p *child) Wait() *weirv1.Exit {
+	<-p.done
+	return p.exit
+}
+
+func (p *child) Signal(signal syscall.Signal) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.exited && (p.command != nil || p.identity.Alive()) {
+		_ = unix.Kill(-p.PID(), signal) // fails only if the whole group has exited
+	}
+}
+
+// run starts the process and supervises it until it exits.
+//
+// The goroutine locks its thread and never unlocks it, so the thread exits with it. There are two reasons: Linux sends
+// the parent-death signal when the forking thread exits, not the process; and the thread's priority, which the child
+// inherits, cannot be raised again.
+func (p *child) run(started chan<- error) {
+	runtime.LockOSThread()
+	if onMainThread() {
+		// The main thread never exits, and its cgroup is charged with the agent's memory. Keep it locked, so that the
+		// new goroutine runs on another thread.
+		go p.run(started)
+		<-p.done
+		runtime.UnlockOSThread()
+		return
+	}
+	defer close(p.done)
+	if p.detached == nil { // serving is latency-sensitive and keeps its priority
+		lowerPriority(taskNice)
+	}
+	if err := p.start(); err != nil {
+		started <- err
+		return
+	}
+	setRlimits(p.PID())
+	if p.detached != nil {
+		p.identity = Identify(p.PID())
+		started <- nil
+		p.watch(func() bool { return p.identity.AwaitExit(p.detached) })
+		return
+	}
+	started <- nil
+	p.watch(func() bool { AwaitChild(p.PID()); return true })
+}
+
+// watch monitors the process until await returns. If await returns true, it cleans up and records the exit.
+func (p *child) watch(await func() (ended bool)) {
+	watched := make(chan memoryUse, 1)
+	stop := make(chan struct{})
+	go func() { watched <- p.watchMemory(stop) }()
+	ended := await()
+	if p.beforeCleanup != nil {
+		p.beforeCleanup()
+	}
+	close(stop)
+	memory := <-watched // reads the cgroup, so it must finish before the cgroup is removed
+	if !ended {
+		return
+	}
+	p.killDescendants()
+	if p.command == nil {
+		p.exit = adoptedExit(memory)
+		return
+	}
+	err := p.command.Wait()
+	p.exit = exitOf(p.command.ProcessState, err, memory)
+}
+
+// sharedUmask is held while the whole agent temporarily has a task's umask.
+var sharedUmask sync.Mutex
+
+// start starts the command in its sandbox and cgroup, if it has them.
+func (p *child) start() error {
+	if p.umask != nil {
+		if !unshareUmask() { // The change then briefly affects the whole agent.
+			sharedUmask.Lock()
+			defer sharedUmask.Unlock()
+		}
+		defer unix.Umask(unix.Umask(int(*p.umask & 0o777)))
+	}
+	if p.group == nil {
+		return p.sandbox.StartOnThread(p.command, p.command.Start)
+	}
+	err := p.sandbox.StartOnThread(p.command, func() error { return p.group.Start(p.command) })
+	if err != nil && !p.sharesGroup {
+		_ = cgroup.Destroy(p.group) // at the latest, it is removed with the agent's cgroups
+	}
+	return err
+}
+
+// killDescendants kills the remaining processes of the task and removes its cgroup. The child has not been reaped, so
+// its process group id cannot have been reused.
+func (p *child) killDescendants() {
+	p.mu.Lock()
+	if p.command != nil && !p.keepChildren {
+		_ = unix.Kill(-p.PID(), unix.SIGKILL) // usually nothing is left
+	}
+	p.exited = true
+	p.mu.Unlock()
+	switch {
+	case p.group == nil || p.sharesGroup:
+	case p.keepChildren:
+		cgroup.RemoveIfEmpty(p.group)
+	default:
+		_ = cgroup.Destroy(p.group) // at the latest, it is removed with the agent's cgroups
+	}
+}
+
+// adoptedExit returns the exit of an adopted process. Its exit code is unknown, since it is not a child.
+func adoptedExit(memory memoryUse) *weirv1.Exit {
+	exit := &weirv1.Exit{PeakMemoryBytes: memory.peak, OutOfMemory: memory.exceeded && memory.certain}
+	if exit.OutOfMemory {
+		exit.Message = memory.String()
+	}
+	return exit
+}
+
+func exitOf(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
+	exit := &weirv1.Exit{
+		Code:            int32(state.ExitCode()),
+		CpuSeconds:      (state.UserTime() + state.SystemTime()).Seconds() + memory.forkedSeconds,
+		PeakMemoryBytes: memory.peak,
+	}
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		exit.Code = 128 + int32(status.Signal()) // the shell convention
+		exit.Signal = unix.SignalName(status.Signal())
+	}
+	// A cgroup attributes OOM kills to its task. Without one there is only a machine-wide counter, so require SIGKILL
+	// too.
+	if exit.OutOfMemory = memory.exceeded && (memory.certain || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
+		exit.Message = memory.String()
+	}
+	var failed *exec.ExitError
+	if err != nil && !errors.As(err, &failed) && !errors.Is(err, exec.ErrWaitDelay) {
+		exit.Message = err.Error()
+	}
+	return exit
+}

@@ -1,0 +1,173 @@
+package process
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+func sysProcAttr() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}
+
+// lowerPriority raises the nice value of the calling thread, which the processes that it starts inherit.
+func lowerPriority(by int) {
+	// The system call returns 20 minus the nice value, so that the result is never negative.
+	if priority, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
+		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, min(20-priority+by, 19)) // needs no privileges
+	}
+}
+
+// unshareUmask gives the calling thread a private umask, and reports whether that succeeded. The thread must exit with
+// its goroutine.
+func unshareUmask() bool { return unix.Unshare(unix.CLONE_FS) == nil }
+
+// onMainThread reports whether the caller runs on the process's main thread.
+func onMainThread() bool { return unix.Gettid() == unix.Getpid() }
+
+// setRlimits disables core dumps and limits the open files of a process. A child that it forks before this call
+// inherits the agent's limits.
+func setRlimits(pid int) {
+	_ = unix.Prlimit(pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil) // fails only if the process has exited
+	var files unix.Rlimit
+	if unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &files) == nil && files.Max > taskOpenFiles {
+		files = unix.Rlimit{Cur: min(files.Cur, taskOpenFiles), Max: taskOpenFiles}
+		_ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &files, nil) // fails only if the process has exited
+	}
+}
+
+// AwaitChild blocks until a child process exits, without reaping it. Until it is reaped, its PID and process group id
+// cannot be reused.
+func AwaitChild(pid int) {
+	for {
+		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); err != unix.EINTR {
+			return
+		}
+	}
+}
+
+// KillStrays kills the descendants of the commands of a crashed agent that used this task directory. The parent-death
+// signal killed the commands, but not their children, which are identified by their environment.
+func KillStrays(directory string) {
+	mark := []byte("WEIR_OUTPUTS=" + directory + "/")
+	// Repeat until nothing is found: a process takes a moment to die, and may fork meanwhile.
+	const attempts = 100
+	for range attempts {
+		found := false
+		environments, _ := filepath.Glob("/proc/[0-9]*/environ") // fails only for an invalid pattern
+		for _, path := range environments {
+			// The read fails for processes that have exited or belong to other users.
+			environment, _ := os.ReadFile(path)
+			if !bytes.HasPrefix(environment, mark) && !bytes.Contains(environment, append([]byte{0}, mark...)) {
+				continue
+			}
+			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && unix.Kill(pid, unix.SIGKILL) == nil {
+				found = true
+			}
+		}
+		if !found {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// statm returns the fields of /proc/PID/statm (total, resident, shared and more, in pages), or nil if the process has
+// exited.
+func statm(pid int) [][]byte {
+	content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm") // empty after the exit
+	if fields := bytes.Fields(content); len(fields) >= 3 {
+		return fields
+	}
+	return nil
+}
+
+// privateMemory returns the resident bytes that are not shared, given the fields of statm.
+func privateMemory(fields [][]byte) uint64 {
+	resident, _ := strconv.ParseUint(string(fields[1]), 10, 64)
+	shared, _ := strconv.ParseUint(string(fields[2]), 10, 64)
+	return (resident - min(shared, resident)) * uint64(os.Getpagesize())
+}
+
+const memoryInterval = 500 * time.Millisecond
+
+// watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
+func (p *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
+	ticker := time.NewTicker(memoryInterval)
+	defer ticker.Stop()
+	var kills uint64 // machine-wide count, used only without a cgroup
+	if p.group == nil {
+		kills = oomKills()
+	}
+	programs := make(forkedPrograms)
+	defer func() { use.forkedSeconds = programs.cpuSeconds() }()
+	for {
+		use.limit = p.memory.Load()
+		select {
+		case <-stop:
+			if p.group == nil {
+				// An OOM kill since the last sample is attributed to this process if it died of SIGKILL.
+				use.exceeded, use.machine = oomKills() > kills, true
+				return use
+			}
+			var limited bool
+			use.exceeded, limited = p.group.OutOfMemory()
+			use.certain, use.machine = true, !limited
+			return use
+		case <-ticker.C:
+			kills = oomKills()
+		}
+		used := treeMemory(p.PID()) + programs.sample(p.forkServer.PID(), p.PID())
+		use.peak = max(use.peak, used)
+		if p.group != nil {
+			if killed, _ := p.group.OutOfMemory(); killed {
+				// The kernel may have killed only one process, and the others could mistake that for the end of their
+				// input.
+				p.Signal(unix.SIGKILL)
+			}
+			continue
+		}
+		// An address space limit would not work: a Go program reserves far more than it touches.
+		if use.limit > 0 && used > use.limit+use.limit/4 {
+			p.Signal(unix.SIGKILL)
+			use.exceeded, use.certain = true, true
+			return use
+		}
+	}
+}
+
+// treeMemory returns the private memory of a process and its descendants in bytes. It excludes file-backed pages, which
+// are reclaimable, and shared pages, which would be counted twice.
+func treeMemory(pid int) uint64 {
+	fields := statm(pid)
+	if fields == nil {
+		return 0
+	}
+	bytesUsed := privateMemory(fields)
+
+	directory := "/proc/" + strconv.Itoa(pid)
+	threads, _ := os.ReadDir(directory + "/task")
+	for _, thread := range threads {
+		children, _ := os.ReadFile(directory + "/task/" + thread.Name() + "/children")
+		for _, child := range bytes.Fields(children) {
+			if child, err := strconv.Atoi(string(child)); err == nil {
+				bytesUsed += treeMemory(child)
+			}
+		}
+	}
+	return bytesUsed
+}
+
+// oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.
+func oomKills() uint64 {
+	statistics, _ := os.ReadFile("/proc/vmstat")
+	_, rest, _ := bytes.Cut(statistics, []byte("\noom_kill "))
+	number, _, _ := bytes.Cut(rest, []byte("\n"))
+	kills, _ := strconv.ParseUint(string(number), 10, 64)
+	return kills
+}

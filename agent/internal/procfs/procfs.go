@@ -1,0 +1,32 @@
+// Package procfs reads the small text files of /proc, /sys and similar directories. It takes an fs.FS, so that tests can
+// supply the files.
+package procfs
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io/fs"
+	"strconv"
+	"strings"
+)
+
+// Read returns the trimmed contents of a small file, or "" if it cannot be read.
+func Read(root fs.FS, name string) string {
+	content, _ := fs.ReadFile(root, name)
+	return string(bytes.TrimSpace(content))
+}
+
+// Field returns the number that follows name in a file of "name number" lines.
+func Field(root fs.FS, file, name string) (uint64, error) {
+	content, err := fs.ReadFile(root, file)
+	if err != nil {
+		return 0, err
+	}
+	for scanner := bufio.NewScanner(bytes.NewReader(content)); scanner.Scan(); {
+		if fields := strings.Fields(scanner.Text()); len(fields) >= 2 && fields[0] == name {
+			return strconv.ParseUint(fields[1], 10, 64)
+		}
+	}
+	return 0, fmt.Errorf("%s has no line %s", file, name)
+}

@@ -1,0 +1,106 @@
+package workdir
+
+import (
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxListedFiles is how many deleted files a note lists by name.
+const maxListedFiles = 3
+
+// deletionNotes returns the output "notes", a JSON list of strings, extended by warnings about files that are deleted
+// with the work directory. These are the files that an output refers to or, if the step declares no files, all that the
+// command wrote. It returns nil if there is nothing to add.
+func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
+	var notes []string
+	if values["notes"] != "" && json.Unmarshal([]byte(values["notes"]), &notes) != nil {
+		return nil // the command uses this output for something else
+	}
+	existing := len(notes)
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		var path string
+		if w.Cwd == "" || json.Unmarshal([]byte(values[name]), &path) != nil || path == "" || w.files[name] != "" {
+			continue
+		}
+		relative := path
+		if filepath.IsAbs(path) {
+			var err error
+			if relative, err = filepath.Rel(w.Cwd, path); err != nil {
+				continue
+			}
+		}
+		if !filepath.IsLocal(relative) || relative == "." {
+			continue
+		}
+		if _, err := os.Lstat(filepath.Join(w.Cwd, relative)); err == nil {
+			notes = append(notes, fmt.Sprintf("output %s refers to %s, which was deleted with the command's work directory; to pass the file to later steps, add 'files: {%s: %s}' to the step", name, path, name, relative))
+		}
+	}
+	if written := w.writtenFiles(); len(notes) == existing && len(w.files) == 0 && len(written) > 0 {
+		names := strings.Join(written[:min(len(written), maxListedFiles)], ", ")
+		if more := len(written) - maxListedFiles; more > 0 {
+			names += fmt.Sprintf(" and %d more", more)
+		}
+		notes = append(notes, fmt.Sprintf("the command's work directory was deleted, including %s; to pass a file to later steps, list it in the step's 'files' setting; to keep it on the node, write it to an absolute path", names))
+	}
+	if w.Warning != "" {
+		notes = append(notes, w.Warning)
+	}
+	if len(notes) == existing {
+		return nil
+	}
+	encoded, err := json.Marshal(notes)
+	if err != nil {
+		return nil // strings always marshal
+	}
+	return encoded
+}
+
+// fileStamp detects whether a file was modified.
+type fileStamp struct {
+	size     int64
+	modified time.Time
+}
+
+// stampFiles returns the stamps of the files below dir by relative path. It skips hidden files and Python's bytecode
+// cache.
+func stampFiles(dir string) map[string]fileStamp {
+	found := make(map[string]fileStamp)
+	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil || path == dir: // unreadable files are not reported
+			return nil
+		case entry.IsDir() && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__"):
+			return fs.SkipDir
+		case !entry.Type().IsRegular() || strings.HasPrefix(entry.Name(), "."):
+			return nil
+		}
+		name, relErr := filepath.Rel(dir, path)
+		if info, err := entry.Info(); err == nil && relErr == nil {
+			found[name] = fileStamp{info.Size(), info.ModTime()}
+		}
+		return nil
+	})
+	return found
+}
+
+// writtenFiles returns the files that the command created or modified in its working directory.
+func (w *Dir) writtenFiles() (names []string) {
+	if w.Cwd == "" {
+		return nil
+	}
+	now := stampFiles(w.Cwd)
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if before, ok := w.initial[name]; !ok || before != now[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
