@@ -5,15 +5,24 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"path"
 	"slices"
+	"sync"
 	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/routesync"
-	"github.com/weir-ml/weir/coordinator/state"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/portmux"
+	"github.com/weir-ml/weir/coordinator/internal/routesync"
+	"github.com/weir-ml/weir/coordinator/internal/secrets"
+	"github.com/weir-ml/weir/coordinator/state"
 )
 
 // nodeService serves agents.
@@ -25,9 +34,9 @@ type nodeService struct {
 func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	ctx, dismiss := context.WithCancelCause(stream.Context())
 	defer dismiss(nil)
-	t := callOf(ctx).term
+	t := leaderOf(ctx)
 	reports := receive(s.Coordinator, ctx, stream.Recv)
-	hello, err := first(ctx, reports)
+	hello, err := firstMessage(ctx, reports)
 	if err != nil {
 		return err
 	}
@@ -35,41 +44,41 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	if node.GetName() == "" {
 		return status.Error(codes.InvalidArgument, "the agent's first report must be a Hello message that includes the node name")
 	}
-	if certified := callOf(ctx).node; certified != "" && certified != node.Name {
+	if certified := auth.CallOf(ctx).Node; certified != "" && certified != node.Name {
 		return status.Errorf(codes.PermissionDenied, "the certificate belongs to node %s, not to node %s", certified, node.Name)
 	}
-	visit, err := t.attendance.enter(node.Name, dismiss)
+	visit, err := t.liveness.Heartbeats().Connect(node.Name, dismiss)
 	if err != nil {
 		return err
 	}
-	defer t.attendance.leave(node.Name, visit)
-	t.attendance.came(visit, arrivalOf(ctx))
-	t.store.view(func(m *state.Machine) { t.legacyPorts.record(m, node.Name) })
-	confirmed, err := t.introduce(ctx, hello.GetHello())
+	defer t.liveness.Heartbeats().Disconnect(node.Name, visit)
+	t.liveness.Heartbeats().SetConnInfo(visit, portmux.FromContext(ctx))
+	t.View(func(m *state.Machine) { t.legacyPorts.record(m, node.Name) })
+	confirmed, err := t.registerNode(ctx, hello.GetHello())
 	if err != nil {
 		return err
 	}
-	t.attendance.introduced(visit, !node.Stopped)
-	t.logger.Info("node connected", "node", node.Name)
+	t.liveness.Heartbeats().SetRegistered(visit, !node.Stopped)
+	t.Logger().Info("node connected", "node", node.Name)
 
 	var questions <-chan *weirv1.FilesSought
 	if hello.GetHello().GetLooksForFiles() {
 		var leave func()
-		questions, leave = t.lookout.enter(node.Name)
+		questions, leave = t.files.Register(node.Name)
 		defer leave()
 	}
 	var examinations <-chan *weirv1.Examination
 	if hello.GetHello().GetExamines() {
 		var leave func()
-		examinations, leave = t.examiner.enter(node.Name)
+		examinations, leave = t.diagnostics.Register(node.Name)
 		defer leave()
 	}
 	var staying []string // tasks that outlive the agent
-	orders := &orders{term: t, node: node.Name, takesChanges: hello.GetHello().GetTakesChanges(), resizes: hello.GetHello().GetResizes(), confirmed: confirmed}
-	routes := &routeReader{term: t, wanted: hello.GetHello().GetGateway() != ""}
+	orders := &agentOrders{leaderState: t, node: node.Name, takesChanges: hello.GetHello().GetTakesChanges(), resizes: hello.GetHello().GetResizes(), confirmed: confirmed}
+	routes := &routeReader{leaderState: t, wanted: hello.GetHello().GetGateway() != ""}
 	var gateway *routesync.Gateway
 	if routes.wanted {
-		gateway = t.serving.gateways.Connect(node.Name)
+		gateway = t.routing.ConnectGateway(node.Name)
 		defer gateway.Disconnect()
 	}
 	for {
@@ -100,7 +109,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			return context.Cause(ctx)
 		case r := <-reports:
 			statuses, next := takeStatuses(r, reports)
-			if err := t.observe(ctx, statuses...); err != nil {
+			if err := liveness.RecordStatuses(ctx, t.Term, statuses...); err != nil {
 				return err
 			}
 			for _, s := range statuses {
@@ -109,18 +118,18 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				}
 			}
 			if next == nil {
-				t.attendance.hear(node.Name)
+				t.liveness.Heartbeats().Record(node.Name)
 				continue
 			} else if errors.Is(next.err, io.EOF) { // the agent has ended all tasks and told their exits
-				return t.part(ctx, node.Name, staying)
+				return liveness.RecordAgentExit(ctx, t.Term, node.Name, staying)
 			} else if next.err != nil {
 				return next.err
 			}
-			t.attendance.hear(node.Name)
+			t.liveness.Heartbeats().Record(node.Name)
 			if goodbye := next.message.GetGoodbye(); goodbye != nil {
 				staying = goodbye.GetStaying()
-				t.attendance.introduced(visit, false)
-				if err := t.loseNode(ctx, stoppedNode(node.Name)); err != nil {
+				t.liveness.Heartbeats().SetRegistered(visit, false)
+				if err := liveness.MarkNodeLost(ctx, t.Term, liveness.StoppedNode(node.Name)); err != nil {
 					return err
 				}
 			}
@@ -130,16 +139,16 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				}
 			}
 			if seen := next.message.GetFilesSeen(); seen != nil {
-				t.lookout.take(seen)
+				t.files.Deliver(seen)
 			}
 			if waits := next.message.GetWaits(); waits != nil {
-				t.noteTask(waits.TaskId, waits.Reason)
+				t.obstacles.SetTask(waits.TaskId, waits.Reason)
 			}
 			if answer := next.message.GetExamined(); answer != nil {
-				t.examiner.take(answer)
+				t.diagnostics.Deliver(answer)
 			}
 			if load := next.message.GetServingLoad(); load != nil {
-				t.takeLoad(node.Name, load)
+				t.rollout.RecordLoad(node.Name, load)
 			}
 			if applied := next.message.GetRoutesApplied(); applied != nil && gateway != nil {
 				gateway.Applied(applied.GetIndex())
@@ -148,9 +157,9 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	}
 }
 
-// orders tells an agent which tasks shall live.
-type orders struct {
-	*term
+// agentOrders tells an agent which tasks shall live.
+type agentOrders struct {
+	*leaderState
 	node string
 	// takesChanges is false for agents of the first release. They get the whole list whenever it changes.
 	takesChanges bool
@@ -159,34 +168,34 @@ type orders struct {
 	sizes   map[string]*weirv1.Resources
 	// confirmed are ended tasks that the agent has not been told to forget.
 	confirmed []string
-	// told are the tasks of the last order; nil before the first.
-	told map[string]bool
+	// sent are the tasks of the last order; nil before the first.
+	sent map[string]bool
 	// jobs has what the agent was told last of each job, by task.
 	jobs map[string]state.JobOrder
 }
 
 // next returns what the agent has to be told, nil if there is nothing. The channel is closed when it has to be called again. An agent starts a
 // task once and never looks at it again, so nothing but the ids matters.
-func (o *orders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
-	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.takesChanges && o.told != nil}
+func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
+	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.takesChanges && o.sent != nil}
 	var needing []state.Task // secrets
 	wished := make(map[string]bool)
-	changed = o.store.watch(aboutNode(o.node), func(m *state.Machine) {
+	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
 		ids := m.Orders(o.node)
 		if o.resizes {
 			order.Sizes = o.resized(m.ServingSizes(o.node))
 		}
-		order.Jobs = o.newsOfJobs(m.JobOrders(o.node), time.Now())
-		fresh := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.told[id] })
+		order.Jobs = o.jobUpdates(m.JobOrders(o.node), time.Now())
+		fresh := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.sent[id] })
 		for _, id := range ids {
 			wished[id] = true
 		}
-		for id := range o.told {
+		for id := range o.sent {
 			if !wished[id] {
 				order.Unwished = append(order.Unwished, id)
 			}
 		}
-		if o.told != nil && len(fresh)+len(order.Unwished) == 0 && (order.OnlyChanges || len(order.Confirmed) == 0) {
+		if o.sent != nil && len(fresh)+len(order.Unwished) == 0 && (order.OnlyChanges || len(order.Confirmed) == 0) {
 			return // what is no list of changes has to be whole
 		}
 		if order.OnlyChanges {
@@ -204,30 +213,30 @@ func (o *orders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
 			}
 		}
 	})
-	if o.told != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs) == 0 {
+	if o.sent != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs) == 0 {
 		return nil, changed
 	}
-	o.told, o.confirmed = wished, nil
+	o.sent, o.confirmed = wished, nil
 	slices.Sort(order.Unwished)
 	for _, spec := range order.Tasks {
 		if spec.Role != weirv1.Role_ROLE_COMMAND {
-			spec.Token = taskToken(o.ring.current(), spec.TaskId)
+			spec.Token = keyring.TaskToken(o.Keyring().Current(), spec.TaskId)
 		}
 		spec.LegacyPort = o.legacyPorts.of(o.node, spec.TaskId)
 		if spec.Job != nil {
-			o.keyJob(spec.TaskId, spec.Job)
+			secrets.AddJobKeys(o.Term, spec.TaskId, spec.Job)
 		}
 	}
 	for _, task := range needing {
-		task.Spec.Secrets = o.openSecrets(task)
+		task.Spec.Secrets = secrets.Open(o.Term, task)
 	}
 	return order, changed
 }
 
 // resized returns the processes that have another size than their agent was told.
-func (o *orders) resized(now map[string]*weirv1.Resources) (sizes []*weirv1.TaskSize) {
+func (o *agentOrders) resized(now map[string]*weirv1.Resources) (sizes []*weirv1.TaskSize) {
 	for _, id := range slices.Sorted(maps.Keys(now)) {
-		if o.told[id] && !proto.Equal(o.sizes[id], now[id]) {
+		if o.sent[id] && !proto.Equal(o.sizes[id], now[id]) {
 			sizes = append(sizes, &weirv1.TaskSize{TaskId: id, Resources: proto.CloneOf(now[id])})
 		}
 	}
@@ -237,7 +246,7 @@ func (o *orders) resized(now map[string]*weirv1.Resources) (sizes []*weirv1.Task
 
 // routeReader says what the gateway of a node does not know yet.
 type routeReader struct {
-	*term
+	*leaderState
 	wanted bool
 	index  uint64 // of the table that it has
 }
@@ -247,7 +256,7 @@ func (r *routeReader) next() (parts []*weirv1.Routes, changed <-chan struct{}) {
 	if !r.wanted {
 		return nil, nil
 	}
-	parts, changed = r.serving.routesAfter(r.index)
+	parts, changed = r.routing.RoutesAfter(r.index)
 	if len(parts) > 0 {
 		r.index = parts[len(parts)-1].Index
 	}
@@ -277,20 +286,20 @@ func takeStatuses(r received[*weirv1.NodeReport], reports <-chan received[*weirv
 	return statuses, nil
 }
 
-// introduce brings the state in line with what a node says of itself, and returns the ended tasks that it may forget.
-func (t *term) introduce(ctx context.Context, hello *weirv1.NodeHello) (confirmed []string, err error) {
-	hello.Node.Stopped = hello.Node.Stopped && t.has(state.RuleNodesReturn)
-	if t.has(state.RulePools) {
+// registerNode brings the state in line with what a node says of itself, and returns the ended tasks that it may forget.
+func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello) (confirmed []string, err error) {
+	hello.Node.Stopped = hello.Node.Stopped && l.Has(state.RuleNodesReturn)
+	if l.Has(state.RulePools) {
 		hello.Node.Gateway = hello.Gateway
 	}
-	if t.has(state.RuleNodeHealth) {
+	if l.Has(state.RuleNodeHealth) {
 		hello.Node.Fault = hello.Fault
 	}
-	if !t.has(state.RuleEngines) {
+	if !l.Has(state.RuleEngines) {
 		hello.Node.Engine, hello.Node.Largest = "", nil
 	}
 	joined := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
-	if _, err := t.execute(ctx, joined); err != nil {
+	if _, err := l.Execute(ctx, joined); err != nil {
 		return nil, err
 	}
 	told := make(map[string]bool)
@@ -305,69 +314,78 @@ func (t *term) introduce(ctx context.Context, hello *weirv1.NodeHello) (confirme
 			confirmed = append(confirmed, s.TaskId)
 		}
 	}
-	if err := t.observe(ctx, statuses...); err != nil {
+	if err := liveness.RecordStatuses(ctx, l.Term, statuses...); err != nil {
 		return nil, err
 	}
-	return confirmed, t.loseTasks(ctx, hello.Node.Name, told, "was lost when its node restarted")
+	return confirmed, liveness.MarkTasksLost(ctx, l.Term, hello.Node.Name, told, "was lost when its node restarted")
 }
 
-// part takes leave of a node whose agent has ended. The tasks of staying go on without it.
-func (t *term) part(ctx context.Context, node string, staying []string) error {
-	if err := t.loseNode(ctx, stoppedNode(node)); err != nil {
-		return err
+// recordHealth writes a node's health report to the log, unless the state already has it.
+func (l *leaderState) recordHealth(ctx context.Context, node string, health *weirv1.NodeHealth) error {
+	changed := false
+	l.View(func(m *state.Machine) { changed = m.Has(state.RuleNodeHealth) && !m.HasFault(node, health.GetFault()) })
+	if !changed {
+		return nil
 	}
-	living := make(map[string]bool)
-	for _, id := range staying {
-		living[id] = true
+	if fault := health.GetFault(); fault != nil {
+		l.Logger().Warn("node is unhealthy", "node", node, "probe", fault.Probe, "reason", fault.Reason)
+	} else {
+		l.Logger().Info("node is healthy again", "node", node)
 	}
-	return t.loseTasks(ctx, node, living, "exited with its node's agent")
-}
-
-func stoppedNode(name string) *weirv1.NodeLost {
-	return &weirv1.NodeLost{Name: name, Reason: "its agent was stopped", Stopped: true}
-}
-
-func (t *term) loseNode(ctx context.Context, lost *weirv1.NodeLost) error {
-	t.logger.Info("node leaving", "node", lost.Name, "reason", lost.Reason)
-	lost.Stopped = lost.Stopped && t.has(state.RuleNodesReturn)
-	_, err := t.execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
+	_, err := l.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: node, Health: health}}})
 	return err
 }
 
-// loseTasks records that no process of a node lives but these.
-func (t *term) loseTasks(ctx context.Context, node string, living map[string]bool, reason string) error {
-	var running []string
-	t.store.view(func(m *state.Machine) { running = m.Running(node) })
-	var gone []*weirv1.TaskStatus
-	for _, id := range running {
-		if !living[id] {
-			gone = append(gone, &weirv1.TaskStatus{
-				TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: reason, WithNode: true},
-			})
+// jobUpdates returns what the agent has not been told of jobs.
+func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (news []*weirv1.JobOrder) {
+	told := o.jobs
+	o.jobs = make(map[string]state.JobOrder, len(all))
+	for _, job := range all {
+		id := job.Order.TaskId
+		if before := told[id]; !before.Deadline.Equal(job.Deadline) || !proto.Equal(before.Order, job.Order) {
+			order := proto.CloneOf(job.Order)
+			if !job.Deadline.IsZero() {
+				order.RemainingMs = uint64(max(job.Deadline.Sub(now).Milliseconds(), 1))
+			}
+			news = append(news, order)
+		}
+		o.jobs[id] = job
+		delete(told, id)
+	}
+	for id, before := range told { // Nothing holds for these any more.
+		if before.Order.Ending == 0 {
+			news = append(news, &weirv1.JobOrder{TaskId: id})
 		}
 	}
-	return t.observe(ctx, gone...)
+	return news
 }
 
-// observe records statuses in their order, but for those that the state has: an agent that comes back repeats much. One that the state
-// machine refuses is as good as recorded: it is about a task that was replaced.
-func (t *term) observe(ctx context.Context, statuses ...*weirv1.TaskStatus) error {
-	t.store.view(func(m *state.Machine) { statuses = slices.DeleteFunc(slices.Clone(statuses), m.Observed) })
-	entries := make([]*weirv1.Entry, len(statuses))
-	for i, s := range statuses {
-		if s.GetExit().GetWithNode() {
-			s.Exit.WithNode = t.has(state.RuleNodesReturn)
+// legacyPorts remembers at which ports the replicas of the first release served, so that their successors on the same
+// node get the same ports. The leader's memory is enough: the replicated state has a port until the successor is placed,
+// and the upgraded agent stores it when it starts the successor. The zero value is ready for use.
+type legacyPorts struct {
+	mu    sync.Mutex // guards ports
+	ports map[legacySlot]uint32
+}
+
+// legacySlot is a replica on a node; replica is its task id without the incarnation.
+type legacySlot struct{ node, replica string }
+
+// record notes the legacy ports of a node. It is called before the node's hello, which leads to successors being placed.
+func (l *legacyPorts) record(m *state.Machine, node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for task, port := range m.LegacyPorts(node) {
+		if l.ports == nil {
+			l.ports = make(map[legacySlot]uint32)
 		}
-		entries[i] = &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: s}}
+		l.ports[legacySlot{node, path.Dir(task)}] = port
 	}
-	results, err := t.proposeAll(ctx, entries)
-	for i, result := range results {
-		if result.Err != nil && !errors.Is(result.Err, state.ErrStale) {
-			t.logger.Warn("task status rejected", "task", statuses[i].GetTaskId(), "error", result.Err)
-		}
-		if result.Err == nil && statuses[i].GetState() == weirv1.TaskState_TASK_STATE_ENDED { // a command, perhaps
-			t.noteResult(ctx, statuses[i].GetTaskId())
-		}
-	}
-	return err
+}
+
+// of returns the legacy port of a task on a node; 0 if it has none.
+func (l *legacyPorts) of(node, task string) uint32 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ports[legacySlot{node, path.Dir(task)}]
 }

@@ -6,15 +6,20 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
 )
 
 // An agent that understands changes gets these, one of the first release always the whole list, for which it ends all else.
 func TestOrdersSayWhatAnAgentHasToKnow(t *testing.T) {
-	s := newStore()
+	s := fsm.New(changefeed.New(), nil)
 	index := uint64(0)
 	apply := func(entry *weirv1.Entry) {
 		t.Helper()
@@ -46,10 +51,10 @@ func TestOrdersSayWhatAnAgentHasToKnow(t *testing.T) {
 			TaskId: run + "/a/1/command/0/1", State: weirv1.TaskState_TASK_STATE_ENDED, Pid: 1, Exit: &weirv1.Exit{},
 		}}})
 	}
-	leader := whole(&reign{Coordinator: &Coordinator{ring: newRing("s"), store: s}})
-	young := &orders{term: leader, node: "n", takesChanges: true}
-	released := &orders{term: leader, node: "n"}
-	describe := func(o *orders) string {
+	l := &leaderState{Term: leader.New(t.Context(), leader.Config{}, leader.Deps{Store: s, Keyring: keyring.New("s")})}
+	young := &agentOrders{leaderState: l, node: "n", takesChanges: true}
+	released := &agentOrders{leaderState: l, node: "n"}
+	describe := func(o *agentOrders) string {
 		order, _ := o.next()
 		if order == nil {
 			return "nothing"

@@ -8,13 +8,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
 // TestRulesForEveryMethodAndRole has the whole table: what it does not allow is denied.
@@ -36,23 +38,23 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			methods = append(methods, "/"+name+"/"+method.Name)
 		}
 	}
-	for method := range rules {
+	for method := range auth.Rules() {
 		if !slices.Contains(methods, method) {
 			t.Errorf("the rules have %s, which nobody answers", method)
 		}
 	}
 	slices.Sort(methods)
 	for _, method := range methods {
-		r, known := rules[method]
+		r, known := auth.Rules()[method]
 		if !known && !strings.Contains(method, "nknown") {
 			t.Errorf("%s has no rule, so nobody may call it", method)
 		}
 		var machines []string
 		for name, token := range map[string]string{
-			"secret": secret, "node": NodeToken(secret), "task": taskToken(secret, "run/step/1/worker/0/1"),
-			"forged": "run/step/1/worker/0/1." + NodeToken(secret), "none": "",
+			"secret": secret, "node": keyring.NodeToken(secret), "task": keyring.TaskToken(secret, "run/step/1/worker/0/1"),
+			"forged": "run/step/1/worker/0/1." + keyring.NodeToken(secret), "none": "",
 		} {
-			_, _, err := c.authorize(as(token), method)
+			_, _, err := c.auth.Authorize(as(token), method)
 			switch code := status.Code(err); {
 			case code == codes.OK:
 				machines = append(machines, name)
@@ -64,13 +66,13 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 				t.Errorf("%s by %s: %v", method, name, err)
 			}
 		}
-		if _, _, err := c.authorize(context.Background(), method); status.Code(err) != codes.Unauthenticated {
+		if _, _, err := c.auth.Authorize(context.Background(), method); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("%s without metadata: %v", method, err)
 		}
 		slices.Sort(machines)
 		least := func(caller func(rbac.Right) rbac.Caller) string {
 			for _, right := range []rbac.Right{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
-				if slices.Contains(r.roles, rolePerson) && r.allows(caller(right)) == nil {
+				if r.AllowsUser(caller(right)) {
 					return strings.ReplaceAll(right.String(), "none", "anybody")
 				}
 			}
@@ -101,16 +103,5 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 	}
 	if table.String() != string(want) {
 		t.Errorf("go test ./coordinator -run %s -rewrite writes %s anew: look at each line that changes", t.Name(), path)
-	}
-}
-
-func TestTaskTokenNamesItsTask(t *testing.T) {
-	const id = "run/step.x/1/worker/0/1"
-	c := &Coordinator{ring: newRing("s")}
-	if got, ok := c.identify(taskToken("s", id), time.Now()); !ok || got.taskID != id || got.role != roleTask {
-		t.Errorf("got %v, %v", got, ok)
-	}
-	if _, ok := c.identify(taskToken("other", id), time.Now()); ok {
-		t.Error("a token of another cluster is accepted")
 	}
 }

@@ -1,10 +1,10 @@
-// Package coordinator implements a member of the Raft-replicated control plane. It keeps the log with the other peers,
-// answers people, agents and tasks while it leads, and sends them to the leader while it does not.
+// Package coordinator implements a member of the Raft-replicated control plane. It replicates the log with its peers,
+// serves users, agents and tasks while it leads, and redirects them to the leader otherwise.
 //
-// What is decided lies in the pure packages coordinator/state and coordinator/schedule; this one moves messages. Every
-// method of its services demands a token, and does what the table in auth.go allows its role.
+// This package starts, stops and connects the components in coordinator/internal, and serves the streams of agents and
+// tasks. Decisions are made in the pure packages coordinator/state and coordinator/schedule. DESIGN.md has a map.
 //
-// Start with New and Coordinator.Run. All that needs leadership belongs to a term, see term.go; it ends with it.
+// Start with New and Coordinator.Run. Everything that needs leadership is created for one term, in leader.go.
 package coordinator
 
 import (
@@ -14,6 +14,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,30 +22,64 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/security/oidc"
-	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/series/history"
-	"github.com/weir-ml/weir/web"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/portmux"
+	"github.com/weir-ml/weir/coordinator/internal/restore"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/service/admin"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/security/oidc"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/web"
 )
 
-// Peer is a coordinator of the cluster.
-type Peer struct {
-	ID string
-	// Address is host:port of its gRPC services, RaftAddress that of its log replication.
-	Address, RaftAddress string
-}
+// Peer identifies a coordinator: its ID, the Address of its gRPC services and the RaftAddress of its log replication.
+type Peer = consensus.Peer
+
+// Storage is where a coordinator keeps its Raft log, votes and snapshots.
+type Storage = consensus.Storage
+
+// Restoring specifies from what Restore recovers a cluster, and into which coordinator.
+type Restoring = restore.Options
+
+// Restored describes the result of Restore.
+type Restored = restore.Result
+
+// NewMemoryStorage returns an in-memory Storage for tests. A coordinator can be restarted on it.
+func NewMemoryStorage() *Storage { return consensus.NewMemoryStorage() }
+
+// Restore prepares a single coordinator from which the cluster continues, on a new timeline. Others then join it. No
+// coordinator may be running.
+func Restore(ctx context.Context, r Restoring) (*Restored, error) { return restore.Run(ctx, r) }
+
+// CollectRaft registers the series of hashicorp/raft. They are global to the process, so call it once, before any
+// Coordinator runs.
+func CollectRaft(registry prometheus.Registerer) error { return consensus.CollectRaft(registry) }
+
+// NodeToken returns the token of agents in the cluster with this secret.
+func NodeToken(secret string) string { return keyring.NodeToken(secret) }
 
 // Config says who this coordinator is.
 type Config struct {
@@ -96,7 +131,7 @@ func (c *Config) validate() error {
 	if c.Token == "" {
 		return errors.New("coordinator: a cluster token is required")
 	}
-	if _, ok := profiles[c.Profile]; !ok {
+	if !consensus.IsProfile(c.Profile) {
 		return fmt.Errorf("coordinator: the profile must be 'local' or 'lan', got %q", c.Profile)
 	}
 	ids := make(map[string]bool)
@@ -120,40 +155,34 @@ type Network struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Coordinator is one peer. Its exported methods may be called once each.
+// Coordinator is one member of the control plane. Its exported methods may be called once each.
 type Coordinator struct {
-	cfg     Config
-	self    Peer
-	network Network
-	storage *Storage
-	blobs   *blob.Watched
-	logger  *slog.Logger
+	cfg      Config
+	self     Peer
+	network  Network
+	inMemory bool // New was given a Storage, so the index of runs is not on disk either
+	blobs    *blob.Watched
+	logger   *slog.Logger
 
-	ring      *ring
-	papers    *papers
-	seal      *seal // set by openRaft
-	store     *store
-	raft      *raft.Raft
-	opened    atomic.Bool // raft is set
-	disk      *patientStorage
-	canary    func() error // see Storage
-	transport *raft.NetworkTransport
-	hangUps   <-chan struct{} // of the transport, see hangup.go
-	stuck     chan error      // holds why Run must not wait for anything any more
+	ring      *keyring.Ring
+	certs     *keyring.Certificates
+	feed      *changefeed.Feed
+	store     *fsm.Store
+	node      *consensus.Node
+	auth      *auth.Authenticator
+	admission *auth.Admission
 	health    *health.Server
-	metrics   *metrics
-
-	admission *admission
-	memory    runMemory
+	metrics   *metrics.Metrics
+	memory    retention.RunMemory
+	shelf     *series.Shelf  // caches the metrics of steps
+	histories *history.Shelf // caches the metrics that programs log
 	runs      *runs.Archive  // opened by Run
-	shelf     *series.Shelf  // what people have looked at
-	histories *history.Shelf // what programs have logged
+	opened    atomic.Bool    // node and runs are open
 
-	futures sync.WaitGroup // what goes on when its caller has gone: waits for answers of raft, and looks at the feedback of trials
 	readers sync.WaitGroup // goroutines that read streams; they end with their handlers
 
-	mu   sync.Mutex // guards term
-	term *term      // nil while this coordinator does not lead
+	mu      sync.Mutex   // guards leading
+	leading *leaderState // nil while this coordinator does not lead
 }
 
 // New returns a coordinator. storage is where the log lives; nil means Config.Directory. Nothing is started before Run.
@@ -176,27 +205,34 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
+	if network.Dial == nil {
+		network.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		}
+	}
 	c := &Coordinator{
-		cfg:     cfg,
-		self:    cfg.Peers[slices.IndexFunc(cfg.Peers, func(p Peer) bool { return p.ID == cfg.ID })],
-		network: network,
-		storage: storage,
-		blobs:   &blob.Watched{Store: blobs, URL: cfg.Storage},
-		logger:  logger.With("coordinator", cfg.ID),
-		store:   newStore(),
-		health:  health.NewServer(),
-		stuck:   make(chan error, 1),
-
-		admission: newAdmission(),
-		metrics:   newMetrics(cfg.Registry),
+		cfg:       cfg,
+		self:      cfg.Peers[slices.IndexFunc(cfg.Peers, func(p Peer) bool { return p.ID == cfg.ID })],
+		network:   network,
+		inMemory:  storage != nil,
+		blobs:     &blob.Watched{Store: blobs, URL: cfg.Storage},
+		logger:    logger.With("coordinator", cfg.ID),
+		feed:      changefeed.New(),
+		health:    health.NewServer(),
+		admission: auth.NewAdmission(),
+		metrics:   metrics.New(cfg.Registry),
 	}
 	var err error
-	if c.ring, err = openRing(cfg.Directory, cfg.Token); err != nil {
+	if c.ring, err = keyring.Open(cfg.Directory, cfg.Token); err != nil {
 		return nil, err
 	}
-	if c.papers, err = newPapers(cfg, c.ring, c.hosts()); err != nil {
+	if c.certs, err = keyring.NewCertificates(cfg.ID, cfg.Certificate, cfg.Key, c.ring, c.hosts()); err != nil {
 		return nil, err
 	}
+	c.store = fsm.New(c.feed, cfg.Faults)
+	nodeCfg := consensus.Config{Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial}
+	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
+	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
 	c.shelf = series.NewShelf(c.blobs, shelfBytes)
 	c.histories = history.NewShelf(c.blobs, historyBytes)
 	if cfg.Registry != nil {
@@ -217,23 +253,23 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	if err := c.listen(); err != nil {
 		return err
 	}
-	c.network.Listener = newStreamLayer(c.network.Listener, c.self.Address, nil)
+	c.network.Listener = consensus.TrackConnections(c.network.Listener, c.self.Address)
 	ended := make(chan error, 1)
 	go func() { ended <- c.run(ctx) }()
 	select {
 	case err := <-ended:
 		return err
-	case err := <-c.stuck:
+	case err := <-c.node.Stuck():
 		// While a thread waits for the disk, the system keeps the connections of an ended process open.
 		return errors.Join(err, c.network.Listener.Close())
 	}
 }
 
 func (c *Coordinator) run(ctx context.Context) error {
-	closeRaft, err := c.openRaft(ctx)
+	closeRaft, err := c.node.Open(ctx, c.network.RaftListener)
 	if err != nil {
 		err = errors.Join(err, c.network.Listener.Close())
-		_ = c.network.RaftListener.Close() // openRaft may have closed it
+		_ = c.network.RaftListener.Close() // Open may have closed it
 		if errors.Is(err, context.Canceled) {
 			return nil // while it asked a cluster to let it join
 		}
@@ -245,23 +281,21 @@ func (c *Coordinator) run(ctx context.Context) error {
 	c.opened.Store(true)
 	c.cfg.Faults.At(fault.CoordinatorStarted, fault.Whenever)
 	server := c.newServer()
-	door := newDoorway(c.network.Listener, c.papers)
+	mux := portmux.New(c.network.Listener, c.certs)
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(door.run)
-	group.Go(func() error { return c.serveHTTP(ctx, door.http) })
+	group.Go(mux.Run)
+	group.Go(func() error { return c.serveHTTP(ctx, mux.HTTP) })
 	group.Go(func() error {
-		if err := server.Serve(door.grpc); err != nil && ctx.Err() == nil {
+		if err := server.Serve(mux.GRPC); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("coordinator: serve %s: %w", c.self.Address, err)
 		}
 		return nil
 	})
-	group.Go(func() error { c.followLeadership(ctx); return nil })
-	group.Go(func() error { c.watchHangUps(ctx); return nil })
-	group.Go(func() error { return c.keepPlace(ctx) })
-	group.Go(func() error { c.rememberRuns(ctx); return nil })
+	group.Go(func() error { c.node.Lead(ctx, c.runTerm); return nil })
+	group.Go(func() error { return c.node.Run(ctx) })
+	group.Go(func() error { c.memory.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.followRuns(ctx); return nil })
-	group.Go(func() error { return c.followFormat(ctx) })
-	group.Go(func() error { return c.papers.renew(ctx) })
+	group.Go(func() error { return c.certs.Run(ctx) })
 	group.Go(func() error { return c.followSecrets(ctx) })
 	group.Go(func() error {
 		<-ctx.Done()
@@ -270,7 +304,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 		return nil
 	})
 	c.logger.Info("coordinator started", "address", c.self.Address, "raft", c.self.RaftAddress)
-	if err = group.Wait(); errors.Is(err, errRemoved) {
+	if err = group.Wait(); errors.Is(err, consensus.ErrRemoved) {
 		err = nil
 	}
 	c.readers.Wait()
@@ -279,11 +313,6 @@ func (c *Coordinator) run(ctx context.Context) error {
 
 // listen opens what New did not get.
 func (c *Coordinator) listen() (err error) {
-	if c.network.Dial == nil {
-		c.network.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
-		}
-	}
 	if c.network.Listener == nil {
 		address := c.self.Address
 		if _, port, err := net.SplitHostPort(address); err == nil && c.cfg.Listen != "" {
@@ -303,17 +332,17 @@ func (c *Coordinator) listen() (err error) {
 
 func (c *Coordinator) newServer() *grpc.Server {
 	server := grpc.NewServer(
-		grpc.WaitForHandlers(true), grpc.NumStreamWorkers(maxCalls), // which keep their stacks, as large as calls need them
+		grpc.WaitForHandlers(true), grpc.NumStreamWorkers(auth.MaxCalls), // which keep their stacks, as large as calls need them
 		grpc.MaxRecvMsgSize(control.MaxMessageBytes), grpc.MaxSendMsgSize(control.MaxMessageBytes),
 		// Ends the streams of processes that are gone or hang before a lease has passed.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 4 * time.Second, Timeout: 5 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.Creds(arrivals{}),
-		grpc.ChainUnaryInterceptor(rewordUnary, c.guardUnary), grpc.ChainStreamInterceptor(rewordStream, c.guardStream),
+		grpc.Creds(portmux.Credentials{}),
+		grpc.ChainUnaryInterceptor(rewordUnary, c.interceptUnary), grpc.ChainStreamInterceptor(rewordStream, c.interceptStream),
 	)
-	weirv1.RegisterControlServer(server, &controlService{Coordinator: c})
+	weirv1.RegisterControlServer(server, newControlService())
 	weirv1.RegisterNodeServiceServer(server, &nodeService{Coordinator: c})
-	weirv1.RegisterMachineServiceServer(server, &machineService{Coordinator: c})
+	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: newControlService().adminHandler, Config: c.leaderConfig(), Blobs: c.blobs})
 	weirv1.RegisterTaskServiceServer(server, &taskService{Coordinator: c})
 	healthv1.RegisterHealthServer(server, c.health)
 	reflection.Register(server)
@@ -324,4 +353,99 @@ func (c *Coordinator) newServer() *grpc.Server {
 		c.health.SetServingStatus(control.FormatService(format+1), healthv1.HealthCheckResponse_SERVING)
 	}
 	return server
+}
+
+// openRuns opens the index of ended runs, beside the log. Where its file cannot be written, as on a full disk, it is in memory until the next
+// start: a coordinator has more to do than to list runs.
+func (c *Coordinator) openRuns() (err error) {
+	path := ""
+	if !c.inMemory {
+		path = filepath.Join(c.cfg.Directory, "runs.db")
+	}
+	if c.runs, err = runs.Open(path, c.blobs, c.logger); err != nil && path != "" {
+		c.logger.Warn("keeping the index of finished runs in memory", "error", err)
+		c.runs, err = runs.Open("", c.blobs, c.logger)
+	}
+	return err
+}
+
+// followRuns keeps the index up to the state until ctx ends.
+func (c *Coordinator) followRuns(ctx context.Context) {
+	told := ""
+	for ctx.Err() == nil {
+		var head runs.Head
+		c.store.View(func(m *state.Machine) { head.Number, head.Digest = m.Archive() })
+		problem := ""
+		if err := c.runs.Follow(ctx, head); err != nil && ctx.Err() == nil {
+			problem = err.Error()
+		}
+		if problem != told && problem != "" {
+			c.logger.Warn("the index of finished runs is lagging", "error", problem)
+		}
+		told = problem
+		wait.Until(ctx, nil, time.Now().Add(retention.ArchiveInterval))
+	}
+}
+
+// followSecrets keeps the ring of this coordinator up to date until ctx ends, and lets the leader ask how far it is.
+func (c *Coordinator) followSecrets(ctx context.Context) error {
+	for ctx.Err() == nil {
+		var now *weirv1.SecretRotation
+		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { now = m.Rotation() })
+		news, err := c.ring.Apply(now)
+		if err != nil {
+			return err
+		}
+		if news {
+			c.certs.Invalidate()
+			if err := c.certs.Renew(); err != nil {
+				return err
+			}
+			c.logger.Info("rotating the cluster secret", "step", now.Step, "authority", now.To)
+		}
+		if now != nil {
+			for step := range now.Step {
+				c.health.SetServingStatus(control.SecretService(now.To, step+1), healthv1.HealthCheckResponse_SERVING)
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// Keep is how long the logs and checkpoints of an ended run stay if Config does not say: a month. That is long enough to look into what
+// went wrong in the last weeks, and to let it go on; a daily training takes some thirty times its own space.
+const Keep = 30 * 24 * time.Hour
+
+// shelfBytes is the memory for series that somebody has looked at.
+const shelfBytes = 128 << 20
+
+// historyBytes is the memory for what programs have logged.
+const historyBytes = 256 << 20
+
+// ServingToken returns what opens gateways for whoever has a token of people, which is that, or the secret of the cluster.
+func ServingToken(token string) string {
+	if _, err := pki.ParseToken(token); err == nil {
+		return token
+	}
+	return keyring.Derive(token, "serving")
+}
+
+// Guard lets those look at this process who may look at the cluster.
+func (c *Coordinator) Guard() *telemetry.Guard {
+	return &telemetry.Guard{Certificate: c.certs.GetCertificate, May: func(_ context.Context, token string) error {
+		who, ok := c.auth.Identify(token, time.Now())
+		if !ok || who.Role != auth.RoleUser {
+			return errors.New("the token is not valid in this cluster")
+		}
+		return who.Caller.LacksOverCluster(rbac.Viewer)
+	}}
+}
+
+// ServerAddr implements raft.ServerAddressProvider. Raft addresses peers by id, so it returns id.
+func (c *Coordinator) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	return raft.ServerAddress(id), nil
 }

@@ -7,21 +7,25 @@ import (
 	"testing/synctest"
 	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
 )
 
 // awaitFormat waits until a coordinator has the newest rules in force.
 func awaitFormat(ctx context.Context, c *Coordinator) error {
 	for ctx.Err() == nil {
 		var format uint32
-		changed := c.store.watch(aboutAnything, func(m *state.Machine) { format = m.Format() })
+		changed := c.store.Watch(fsm.TopicAll, func(m *state.Machine) { format = m.Format() })
 		if format == state.Format {
 			return nil
 		}
-		wait(ctx, changed, time.Time{})
+		wait.Until(ctx, changed, time.Time{})
 	}
 	return context.Cause(ctx)
 }
@@ -36,8 +40,8 @@ func TestNewRulesComeWhenAllCoordinatorsKnowThem(t *testing.T) {
 		p.start("b", 1)
 		_, leader := p.submit(ctx)
 		<-time.After(10 * time.Second) // of virtual time: c might run an older release
-		if leader.format() != 1 {
-			t.Fatalf("format %d is in force, and c was not asked", leader.format())
+		if leader.store.Format() != 1 {
+			t.Fatalf("format %d is in force, and c was not asked", leader.store.Format())
 		}
 		p.start("c", 1)
 		for id, c := range p.running {
@@ -61,8 +65,8 @@ func TestOlderReleaseMayNotJoin(t *testing.T) {
 		if err := awaitFormat(ctx, leader); err != nil {
 			t.Fatal(err)
 		}
-		service := &controlService{Coordinator: leader}
-		call := context.WithValue(ctx, callKey{}, call{term: leader.currentTerm()})
+		service := newControlService()
+		call := auth.WithCall(context.WithValue(ctx, leaderStateKey{}, leader.currentLeader()), auth.Call{Term: leader.currentTerm()})
 		_, err := service.JoinCluster(call, &weirv1.JoinClusterRequest{
 			Newcomer: true, Coordinator: &weirv1.Coordinator{Id: "d", Address: "d:1", RaftAddress: "d:2"},
 		})
@@ -95,7 +99,7 @@ func TestCoordinatorEndsBeforeWhatItCannotRead(t *testing.T) {
 		if err := awaitFormat(ctx, c); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = c.propose(ctx, &weirv1.Entry{Format: state.Format + 1})
+		_, _ = c.node.Propose(ctx, &weirv1.Entry{Format: state.Format + 1})
 		if err := <-ended; !errors.Is(err, state.ErrNewer) {
 			t.Errorf("it ended with %v", err)
 		}

@@ -1,151 +1,17 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
-	"log/slog"
-	"path"
-	"strings"
-	"time"
+	"strconv"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
-	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/internal/metrics"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
-
-// metrics are the series that a coordinator counts as things happen. Only the leader commits, so sums over all
-// coordinators count everything once.
-type metrics struct {
-	applySeconds    prometheus.Histogram
-	requestSeconds  *prometheus.HistogramVec
-	runsEnded       *prometheus.CounterVec
-	tasksLost       *prometheus.CounterVec
-	nodesLost       prometheus.Counter
-	checkpoints     prometheus.Counter
-	checkpointBytes *prometheus.CounterVec
-	passSeconds     prometheus.Histogram
-	waitingGangs    *prometheus.GaugeVec
-	preemptions     prometheus.Counter
-}
-
-func newMetrics(registry prometheus.Registerer) *metrics {
-	factory := promauto.With(registry)
-	m := &metrics{
-		applySeconds: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_raft_apply_seconds", Help: "Time from proposing an entry until it was committed and applied.",
-			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5},
-		}),
-		requestSeconds: factory.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weir_api_request_seconds", Help: "Latency of API requests from users and programs, by method and gRPC code.",
-			Buckets: []float64{.001, .01, .1, 1, 10},
-		}, []string{"method", "code"}),
-		runsEnded: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_runs_ended_total", Help: "Finished runs, by final state.",
-		}, []string{"state"}),
-		tasksLost: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_tasks_lost_total", Help: "Tasks that exited unexpectedly. Each is replaced until its step exhausts its restart budget.",
-		}, []string{"role", "reason"}),
-		nodesLost: factory.NewCounter(prometheus.CounterOpts{
-			Name: "weir_nodes_lost_total", Help: "Nodes declared lost because they missed heartbeats for longer than their lease.",
-		}),
-		checkpoints: factory.NewCounter(prometheus.CounterOpts{
-			Name: "weir_checkpoints_total", Help: "Committed checkpoints.",
-		}),
-		checkpointBytes: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_checkpoint_bytes_total", Help: "Size of committed checkpoints: the full state (raw) and the bytes written to the store (stored).",
-		}, []string{"kind"}),
-		passSeconds: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_queue_pass_seconds", Help: "Duration of one scheduler pass over the queue.",
-			Buckets: []float64{.001, .01, .05, .25, 1},
-		}),
-		waitingGangs: factory.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_queue_gangs", Help: "Gangs waiting for nodes, by cause. Nonzero only on the leader.",
-		}, []string{"cause"}),
-		preemptions: factory.NewCounter(prometheus.CounterOpts{
-			Name: "weir_preemptions_total", Help: "Steps and spare workers that were preempted.",
-		}),
-	}
-	m.countWaiting(nil)
-	// A series that begins with its first event would hide this one from "increase".
-	for _, s := range []weirv1.RunState{
-		weirv1.RunState_RUN_STATE_SUCCEEDED, weirv1.RunState_RUN_STATE_FAILED, weirv1.RunState_RUN_STATE_CANCELLED,
-	} {
-		m.runsEnded.WithLabelValues(label(s.String(), "RUN_STATE_"))
-	}
-	for _, role := range []weirv1.Role{
-		weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_SERVE, weirv1.Role_ROLE_COMMAND,
-	} {
-		for _, reason := range []string{reasonMemory, reasonKilled, reasonFailed, reasonVanished} {
-			m.tasksLost.WithLabelValues(state.RoleName(role), reason)
-		}
-	}
-	return m
-}
-
-// count takes in what a committed entry gave rise to.
-func (m *metrics) count(news []state.News) {
-	for _, n := range news {
-		if n.Ended != 0 {
-			m.runsEnded.WithLabelValues(label(n.Ended.String(), "RUN_STATE_")).Inc()
-		}
-		if n.Event.Kind == weirv1.EventKind_EVENT_KIND_PREEMPTED {
-			m.preemptions.Inc()
-		}
-		if n.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST {
-			continue
-		}
-		if id, err := state.ParseTaskID(n.Event.TaskId); err == nil {
-			m.tasksLost.WithLabelValues(state.RoleName(id.Role), lossReason(n.Event.Exit)).Inc()
-		}
-	}
-}
-
-// countWaiting takes in all gangs that wait.
-func (m *metrics) countWaiting(waiting []schedule.Waiting) {
-	counts := make([]int, len(weirv1.WaitCause_name))
-	for i := range waiting {
-		counts[waiting[i].Cause]++
-	}
-	for cause := 1; cause < len(counts); cause++ {
-		m.waitingGangs.WithLabelValues(label(weirv1.WaitCause(cause).String(), "WAIT_CAUSE_")).Set(float64(counts[cause]))
-	}
-}
-
-// The ways in which a process can be lost.
-const (
-	reasonMemory   = "out_of_memory"
-	reasonKilled   = "killed"
-	reasonFailed   = "failed"
-	reasonVanished = "vanished" // with its node, or without a word
-)
-
-func lossReason(exit *weirv1.Exit) string {
-	switch {
-	case exit.GetOutOfMemory():
-		return reasonMemory
-	case exit.GetSignal() != "":
-		return reasonKilled
-	case exit.GetCode() != 0:
-		return reasonFailed
-	}
-	return reasonVanished
-}
-
-// label turns the name of a protobuf constant into the value of a label.
-func label(constant, prefix string) string {
-	return strings.ToLower(strings.TrimPrefix(constant, prefix))
-}
-
-// countRequest notes a call that was let in.
-func (m *metrics) countRequest(method string, began time.Time, err error) {
-	m.requestSeconds.WithLabelValues(path.Base(method), status.Code(err).String()).Observe(time.Since(began).Seconds())
-}
 
 // Series that are read from the state when somebody asks.
 var (
@@ -182,34 +48,34 @@ func (c stateCollector) Collect(series chan<- prometheus.Metric) {
 		series <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
 	writable := 1
-	if c.opened.Load() && c.disk.fails() != nil {
+	if c.opened.Load() && c.node.DiskError() != nil {
 		writable = 0
 	}
 	gauge(logWritableSeries, writable)
-	t := c.currentTerm()
+	t := c.currentLeader()
 	if t == nil {
 		gauge(isLeaderSeries, 0)
 		return
 	}
 	gauge(isLeaderSeries, 1)
-	series <- prometheus.MustNewConstMetric(archiveLagSeries, prometheus.GaugeValue, t.archiveStatus().Lag.Seconds())
+	series <- prometheus.MustNewConstMetric(archiveLagSeries, prometheus.GaugeValue, t.LogArchiveStatus().Lag.Seconds())
 	var census state.Census
-	c.store.view(func(m *state.Machine) { census = m.Census() })
+	c.store.View(func(m *state.Machine) { census = m.Census() })
 	for _, s := range []weirv1.RunState{weirv1.RunState_RUN_STATE_PENDING, weirv1.RunState_RUN_STATE_RUNNING} {
-		gauge(runsSeries, census.Runs[s], label(s.String(), "RUN_STATE_"))
+		gauge(runsSeries, census.Runs[s], metrics.Label(s.String(), "RUN_STATE_"))
 	}
 	for _, s := range []weirv1.StepState{
 		weirv1.StepState_STEP_STATE_WAITING, weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING,
 	} {
-		gauge(stepsSeries, census.Steps[s], label(s.String(), "STEP_STATE_"))
+		gauge(stepsSeries, census.Steps[s], metrics.Label(s.String(), "STEP_STATE_"))
 	}
 	gauge(nodesSeries, census.Connected, "connected")
 	gauge(nodesSeries, census.Lost, "lost")
 	collectNodeFaults(series, census.Unhealthy)
-	gauge(hinderedSeries, len(t.obstacles.now().Tasks))
-	for name, replicas := range t.serving.counts() {
-		gauge(wantedSeries, replicas.wanted, name)
-		gauge(readySeries, replicas.ready, name)
+	gauge(hinderedSeries, len(t.obstacles.Current().Tasks))
+	for name, replicas := range t.routing.ReplicaCounts() {
+		gauge(wantedSeries, replicas.Wanted, name)
+		gauge(readySeries, replicas.Ready, name)
 	}
 }
 
@@ -227,13 +93,13 @@ func (c *Coordinator) Checks() []telemetry.Check {
 			if err := running(); err != nil {
 				return err
 			}
-			return c.disk.fails()
+			return c.node.DiskError()
 		}},
 		{Name: "leader", Fails: func() error {
 			if err := running(); err != nil {
 				return err
 			}
-			if _, leader := c.raft.LeaderWithID(); leader == raft.ServerID("") {
+			if _, leader := c.node.Raft().LeaderWithID(); leader == raft.ServerID("") {
 				return errors.New("no leader is known")
 			}
 			return nil
@@ -241,13 +107,12 @@ func (c *Coordinator) Checks() []telemetry.Check {
 	}
 }
 
-// logNews tells what became of runs to whoever reads the leader's log: losses and ends, and all else for debugging.
-func (c *Coordinator) logNews(news []state.News) {
-	for _, n := range news {
-		level := slog.LevelDebug
-		if n.Ended != 0 || n.Event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
-			level = slog.LevelInfo
-		}
-		c.logger.Log(context.Background(), level, "event", "run", n.Run, "step", n.Event.Step, "task", n.Event.TaskId, "message", n.Event.Message)
+var nodeFaultSeries = prometheus.NewDesc("weir_node_fault",
+	"1 for each connected node that fails a health probe. Reported by the leader only.", []string{"node", "probe", "quarantined", "reason"}, nil)
+
+func collectNodeFaults(series chan<- prometheus.Metric, unhealthy []*weirv1.Node) {
+	for _, node := range unhealthy {
+		series <- prometheus.MustNewConstMetric(nodeFaultSeries, prometheus.GaugeValue, 1,
+			node.Name, node.Fault.Probe, strconv.FormatBool(node.Quarantined), node.Fault.Reason)
 	}
 }

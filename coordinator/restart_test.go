@@ -10,6 +10,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
@@ -109,11 +111,11 @@ func (p *peers) submit(ctx context.Context) (*weirv1.Run, *Coordinator) {
 func awaitRun(ctx context.Context, c *Coordinator, id string) error {
 	for {
 		var err error
-		changed := c.store.watch(aboutAnything, func(m *state.Machine) { _, err = m.FindRun(id) })
+		changed := c.store.Watch(fsm.TopicAll, func(m *state.Machine) { _, err = m.FindRun(id) })
 		if err == nil {
 			return nil
 		}
-		wait(ctx, changed, time.Time{})
+		wait.Until(ctx, changed, time.Time{})
 		if ctx.Err() != nil {
 			return err
 		}
@@ -136,12 +138,12 @@ func TestCoordinatorThatMissedTheLogGetsASnapshot(t *testing.T) {
 		}
 		p.stops[late]()
 		run, leader := p.submit(ctx)
-		keepNothing := leader.raft.ReloadableConfig()
+		keepNothing := leader.node.Raft().ReloadableConfig()
 		keepNothing.TrailingLogs = 0
-		if err := leader.raft.ReloadConfig(keepNothing); err != nil {
+		if err := leader.node.Raft().ReloadConfig(keepNothing); err != nil {
 			t.Fatal(err)
 		}
-		if err := leader.raft.Snapshot().Error(); err != nil {
+		if err := leader.node.Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		p.start(late, 1)

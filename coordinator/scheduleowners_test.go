@@ -42,7 +42,7 @@ func withRoles(t *testing.T, format uint32, test func(t *testing.T, f *rolesFixt
 		if format == 0 {
 			f.check(nil, awaitFormat(ctx, leader))
 		} else {
-			f.check(nil, leader.currentTerm().raise(ctx, format, leader.members()))
+			f.check(nil, leader.currentLeader().leadership.CommitFormat(ctx, format, leader.store.Coordinators()))
 		}
 		f.root = f.dial("s", "operations")
 		f.check(f.root.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision"}))

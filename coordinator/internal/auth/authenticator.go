@@ -1,0 +1,310 @@
+// Package auth authenticates and authorizes the calls that a coordinator receives, limits how many run concurrently, and
+// records them in the audit log.
+//
+// Authenticator.Authorize identifies the caller by token or certificate, and applies the method's entry in the rule table
+// (rules.go); a method without an entry is denied. NewContext then attaches a Call, whose Term shows only the caller's
+// teams, and handlers read it with CallOf. An Authenticator works on every coordinator, an Auditor only on the leader.
+package auth
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/portmux"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// Authenticator identifies callers and checks their permissions. It is safe for concurrent use.
+type Authenticator struct {
+	node        *consensus.Node
+	store       *fsm.Store
+	ring        *keyring.Ring
+	certs       *keyring.Certificates
+	currentTerm func() *leader.Term
+}
+
+// NewAuthenticator returns an Authenticator. currentTerm must return nil while the coordinator does not lead.
+func NewAuthenticator(node *consensus.Node, store *fsm.Store, ring *keyring.Ring, certs *keyring.Certificates, currentTerm func() *leader.Term) *Authenticator {
+	return &Authenticator{node: node, store: store, ring: ring, certs: certs, currentTerm: currentTerm}
+}
+
+// Identity is who calls.
+type Identity struct {
+	Role   Role
+	TaskID string // set for RoleTask
+	// Node is the name of a node with a certificate, and expired is set if that has to be renewed before all else.
+	Node    string
+	expired bool
+	// Caller is a person, with their rights and the team for which they work.
+	Caller rbac.Caller
+	// Token is the id of the person's token.
+	Token string
+	// HasClusterSecret is set for whoever has the secret of the cluster: an admin, and a coordinator of an earlier release.
+	HasClusterSecret bool
+	// IsJob is set for a person whose batch job calls for them, and vouched as in its spec.
+	IsJob, Vouched bool
+	// JoinToken is set for RoleJoining.
+	JoinToken *weirv1.JoinToken
+}
+
+func (i Identity) is(r Role) bool { return i.Role == r || i.HasClusterSecret && r == RoleCoordinator }
+
+// Identify returns who a token belongs to.
+func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
+	equal := func(want string) bool { return hmac.Equal([]byte(token), []byte(want)) }
+	for _, secret := range a.ring.Accepted() {
+		if equal(secret) {
+			return Identity{Role: RoleUser, Caller: rbac.Caller{Everywhere: rbac.Admin}, HasClusterSecret: true}, true
+		}
+		if equal(keyring.NodeToken(secret)) {
+			return Identity{Role: RoleNode}, true
+		}
+		if end := strings.LastIndexByte(token, '.'); end >= 0 && equal(keyring.TaskToken(secret, token[:end])) {
+			return Identity{Role: RoleTask, TaskID: token[:end]}, true
+		}
+	}
+	if strings.HasPrefix(token, keyring.JobTokenPrefix) {
+		return a.identifyJob(token)
+	}
+	if own, err := pki.ParseToken(token); err == nil {
+		var caller rbac.Caller
+		var ok bool
+		a.store.View(func(m *state.Machine) { caller, ok = m.Caller(own.ID, own.Hash(), now) })
+		if joining := a.findJoinToken(own, now); !ok && joining != nil {
+			return Identity{Role: RoleJoining, JoinToken: joining}, true
+		}
+		return Identity{Role: RoleUser, Caller: caller, Token: own.ID}, ok
+	}
+	for _, secret := range a.ring.Accepted() {
+		if id, ok := keyring.ParseBrowserToken(secret, token, now); ok {
+			who := Identity{Role: RoleUser, Token: id}
+			a.store.View(func(m *state.Machine) {
+				found := m.Token(id, now)
+				if ok = found != nil; ok {
+					who.Caller = m.Bearer(found)
+				}
+			})
+			return who, ok
+		}
+	}
+	return Identity{}, false
+}
+
+// authenticate goes by the token of a call, or without one by the certificate of its connection.
+func (a *Authenticator) authenticate(header []string, arrival portmux.ConnInfo) (Identity, error) {
+	if len(header) != 1 {
+		return a.identifyCertificate(arrival)
+	}
+	token := strings.TrimPrefix(header[0], "Bearer ")
+	if who, ok := a.Identify(token, time.Now()); ok {
+		return who, nil
+	}
+	if _, err := pki.ParseToken(token); err == nil {
+		return Identity{}, a.unknownCallerError("invalid token: it is mistyped, expired, already used or revoked; ask an admin for a new one")
+	}
+	return Identity{}, status.Error(codes.Unauthenticated, "the token is not valid in this cluster")
+}
+
+// Authorize says who makes a call, if the rules let them.
+func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity, Rule, error) {
+	arrival := portmux.FromContext(ctx)
+	if a.LacksTLS(arrival) {
+		return Identity{}, Rule{}, status.Error(codes.Unauthenticated, tlsRequiredMessage)
+	}
+	who, err := a.authenticate(metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey), arrival)
+	if err != nil {
+		return Identity{}, Rule{}, err
+	}
+	r := rules[method]
+	switch {
+	case who.expired && method != weirv1.MachineService_Enter_FullMethodName:
+		// not Unauthenticated: nodes take that for their removal, and end
+		err = status.Error(codes.FailedPrecondition, "the node's certificate is outdated; it is renewed within an hour, or when the agent restarts")
+	case !slices.ContainsFunc(r.roles, who.is):
+		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", who.Role, method)
+	case who.IsJob && !slices.Contains(jobMethods, method):
+		err = status.Errorf(codes.PermissionDenied, "a batch job is not allowed to call the method %s", method)
+	case who.Role == RoleUser:
+		who.Caller, err = a.actFor(who.Caller, requestedTeam(ctx), method, r)
+	}
+	return who, r, err
+}
+
+// tlsRequiredMessage is what people in clear are told.
+const tlsRequiredMessage = "this cluster requires TLS; use a client of the same release as the coordinators"
+
+// LacksTLS reports whether a call must be refused for having come in clear over the network.
+func (a *Authenticator) LacksTLS(conn portmux.ConnInfo) bool {
+	return !conn.Local && !conn.Secure && a.store.RequiresTLS()
+}
+
+// unknownCallerError refuses somebody whom the state does not have. One that does not lead may not have heard yet, and sends them to the leader.
+func (a *Authenticator) unknownCallerError(why string) error {
+	if a.node.IsOpen() && a.currentTerm() == nil {
+		return a.node.NotLeaderError(a.currentTerm() != nil)
+	}
+	return status.Error(codes.Unauthenticated, why)
+}
+
+// identifyCertificate returns who calls by a certificate. That of a node counts as long as the cluster has it on its list.
+func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, error) {
+	switch conn.Peer.Role {
+	case pki.Coordinator:
+		return Identity{Role: RoleCoordinator, expired: conn.Peer.Expired}, nil
+	case pki.Node:
+		var member *weirv1.JoinedMachine
+		a.store.View(func(m *state.Machine) { member = m.Member(string(pki.Node), conn.Peer.Name) })
+		if member.GetKey() != string(conn.Peer.Key) {
+			if readmitted, err := a.readmit(conn.Peer); err != nil {
+				return Identity{}, err
+			} else if !readmitted {
+				return Identity{}, a.unknownCallerError(fmt.Sprintf("node %s was removed from this cluster", conn.Peer.Name))
+			}
+		}
+		return Identity{Role: RoleNode, Node: conn.Peer.Name, expired: conn.Peer.Expired}, nil
+	}
+	return Identity{}, status.Error(codes.Unauthenticated, "a token is required")
+}
+
+// identifyJob returns who calls with the token of a job.
+func (a *Authenticator) identifyJob(token string) (who Identity, ok bool) {
+	key, err := a.ring.JobsKey(a.store.View)
+	end := strings.LastIndexByte(token, '.')
+	if err != nil || end < len(keyring.JobTokenPrefix) || !hmac.Equal([]byte(token), []byte(keyring.JobToken(key, token[len(keyring.JobTokenPrefix):end]))) {
+		return Identity{}, false
+	}
+	who = Identity{Role: RoleUser, IsJob: true}
+	a.store.View(func(m *state.Machine) {
+		who.Caller, who.Vouched, ok = m.JobCaller(token[len(keyring.JobTokenPrefix):end])
+	})
+	return who, ok
+}
+
+// findJoinToken returns what lets somebody join who has this token, nil if it does not count.
+func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *weirv1.JoinToken) {
+	a.store.View(func(m *state.Machine) { found = m.JoinToken(token.ID, now) })
+	if found == nil || subtle.ConstantTimeCompare(found.Hash, token.Hash()) != 1 {
+		return nil
+	}
+	return found
+}
+
+// actFor returns the caller acting for the team that a call names, if the team exists and the rule allows the call.
+//
+// A caller without a cluster-wide role gets the same error for a missing team as for a foreign one. For the others, the
+// team must exist only where it scopes the call: they can still list and create teams, and a coordinator that inherits
+// WEIR_TEAM can still call its peers.
+func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) (rbac.Caller, error) {
+	caller, denied := caller.For(team)
+	scoped := r.scope == scopeCallerTeam || r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName
+	var missing bool
+	var nearest, hint string
+	if team != "" {
+		a.store.View(func(m *state.Machine) {
+			if missing = scoped && !m.HasTeam(team); !missing && denied == nil {
+				return
+			}
+			if nearest = m.NearestTeam(team, caller); nearest != "" {
+				hint = fmt.Sprintf(" (did you mean %q?)", nearest)
+			}
+		})
+	}
+	switch {
+	case denied != nil:
+		return caller, status.Error(codes.PermissionDenied, denied.Error()+hint)
+	case missing:
+		return caller, status.Error(codes.NotFound, (&state.UnknownTeamError{Name: team, Nearest: nearest}).Error())
+	}
+	if err := r.allows(caller); err != nil {
+		return caller, status.Error(codes.PermissionDenied, err.Error())
+	}
+	return caller, nil
+}
+
+// readmit lists a node again whose membership a restore has lost, and reports whether it did. After an error the node
+// should retry: it must not conclude that it was removed.
+func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
+	t, eligible := a.currentTerm(), false
+	a.store.View(func(m *state.Machine) { eligible = m.MayRejoin(node.Name, node.Issued, time.Now()) })
+	if t == nil || !eligible {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), wait.RPCTimeout)
+	defer cancel()
+	member := &weirv1.JoinedMachine{Role: state.RoleNode, Name: node.Name, Key: string(node.Key), JoinedAt: timestamppb.New(node.Issued)}
+	result, err := a.node.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_RejoinNode{RejoinNode: member}})
+	if err != nil {
+		return false, a.node.NotLeaderError(a.currentTerm() != nil)
+	}
+	if result.Err == nil {
+		t.Logger().Info("node readmitted after a restore", "node", node.Name)
+	}
+	return result.Err == nil, nil
+}
+
+// LeaderMayKnow reports whether the leader may know somebody whom this coordinator refuses: tokens and rights reach the others a moment later.
+func (a *Authenticator) LeaderMayKnow(ctx context.Context, who Identity) bool {
+	if who.Role == RoleUser {
+		return true
+	}
+	header := metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey)
+	if len(header) != 1 {
+		return false
+	}
+	token, err := pki.ParseToken(strings.TrimPrefix(header[0], "Bearer "))
+	return err == nil && token.Authority == a.certs.Pins()[0]
+}
+
+// WatchPermissions returns a context that ends when somebody's token, or their rights, are no longer what they were when they called. Their client calls
+// again, and hears what holds now.
+func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, context.CancelFunc) {
+	who := CallOf(ctx)
+	if who.Token == "" {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() { // ends with ctx
+		for ctx.Err() == nil {
+			var until time.Time
+			changed := a.store.Watch(fsm.TopicAccess, func(m *state.Machine) {
+				token := m.Token(who.Token, time.Now())
+				if token == nil {
+					cancel(ErrPermissionsChanged)
+					return
+				}
+				if now, err := m.Bearer(token).For(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, who.Caller) {
+					cancel(ErrPermissionsChanged)
+				}
+				if token.ExpiresAt != nil {
+					until = token.ExpiresAt.AsTime()
+				}
+			})
+			wait.Until(ctx, changed, until)
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// ErrPermissionsChanged ends streams.
+var ErrPermissionsChanged = errors.New("the permissions of this token have changed")

@@ -1,0 +1,72 @@
+package auth
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/portmux"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+func TestWhoseCertificateCounts(t *testing.T) {
+	store := fsm.New(changefeed.New(), nil)
+	a := NewAuthenticator(new(consensus.Node), store, keyring.New("s"), nil, func() *leader.Term { return nil })
+	now := time.Now()
+	for i, entry := range []*weirv1.Entry{
+		{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: &weirv1.JoinToken{Id: "x", Hash: []byte("h"), Role: state.RoleNode, ExpiresAt: timestamppb.New(now.Add(time.Hour))}}},
+		{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: &weirv1.JoinedMachine{Role: state.RoleNode, Name: "n1", Key: "k1", Token: "x"}}}},
+	} {
+		entry.Format, entry.Time = state.Format, timestamppb.New(now)
+		store.Exclusive(func(m *state.Machine) {
+			if result := m.Apply(uint64(i+1), entry); result.Err != nil {
+				t.Fatal(result.Err)
+			}
+		})
+	}
+	for name, test := range map[string]struct {
+		who  pki.Identity
+		role Role // empty for nobody
+	}{
+		"a coordinator":                {pki.Identity{Role: pki.Coordinator, Name: "b"}, RoleCoordinator},
+		"a node":                       {pki.Identity{Role: pki.Node, Name: "n1", Key: "k1"}, RoleNode},
+		"an earlier one with its name": {pki.Identity{Role: pki.Node, Name: "n1", Key: "k0"}, ""},
+		"one that was removed":         {pki.Identity{Role: pki.Node, Name: "n2", Key: "k1"}, ""},
+		"nobody":                       {pki.Identity{}, ""},
+	} {
+		who, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.who})
+		if who.Role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
+			t.Errorf("%s is a %q: %v", name, who.Role, err)
+		}
+	}
+	old := portmux.ConnInfo{Secure: true, Peer: pki.Identity{Role: pki.Node, Name: "n1", Key: "k1", Expired: true}}
+	for method, want := range map[string]codes.Code{
+		weirv1.MachineService_Enter_FullMethodName: codes.OK,
+		weirv1.NodeService_Connect_FullMethodName:  codes.FailedPrecondition, // not a refusal, at which its agent would end
+	} {
+		if _, _, err := a.Authorize(portmux.NewContext(t.Context(), old), method); status.Code(err) != want {
+			t.Errorf("a node with an old certificate calls %s: %v", method, err)
+		}
+	}
+}
+
+func TestTaskTokenNamesItsTask(t *testing.T) {
+	const id = "run/step.x/1/worker/0/1"
+	a := &Authenticator{ring: keyring.New("s")}
+	if got, ok := a.Identify(keyring.TaskToken("s", id), time.Now()); !ok || got.TaskID != id || got.Role != RoleTask {
+		t.Errorf("got %v, %v", got, ok)
+	}
+	if _, ok := a.Identify(keyring.TaskToken("other", id), time.Now()); ok {
+		t.Error("a token of another cluster is accepted")
+	}
+}

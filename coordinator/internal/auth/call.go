@@ -1,0 +1,149 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"net"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// Call is what a handler learns from its context.
+type Call struct {
+	Identity
+	Rule Rule
+	Term *leader.Term
+	// User is the name of the person. Whoever has the secret of the cluster says it, for people's convenience.
+	User string
+}
+
+type callKey struct{}
+
+// CallOf returns the call that ctx belongs to. It is zero in the leader's own loops, and in methods that any coordinator
+// serves.
+func CallOf(ctx context.Context) Call {
+	c, _ := ctx.Value(callKey{}).(Call)
+	return c
+}
+
+// WithCall returns a context from which CallOf returns c.
+func WithCall(ctx context.Context, c Call) context.Context {
+	return context.WithValue(ctx, callKey{}, c)
+}
+
+// NewContext returns the context for an authorized call in term t. A user gets a view of t that is limited to the user's
+// teams.
+func NewContext(ctx context.Context, who Identity, r Rule, t *leader.Term) context.Context {
+	user := who.Caller.Name
+	if who.HasClusterSecret {
+		user = claimedUser(ctx)
+	}
+	if who.Role == RoleUser {
+		if t = t.For(who.Caller, r.right); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
+			t = t.WithTeams(nil)
+		}
+	}
+	return WithCall(ctx, Call{who, r, t, user})
+}
+
+// maxUserName is more than systems allow.
+const maxUserName = 256
+
+func claimedUser(ctx context.Context) string {
+	names := metadata.ValueFromIncomingContext(ctx, control.UserKey)
+	if len(names) != 1 || len(names[0]) > maxUserName || !utf8.ValidString(names[0]) {
+		return ""
+	}
+	return names[0]
+}
+
+// requestedTeam returns the team for which a caller says to work, if any.
+func requestedTeam(ctx context.Context) string {
+	return strings.Join(metadata.ValueFromIncomingContext(ctx, control.TeamKey), ",")
+}
+
+// CallerTeam returns the team to which belongs what the caller makes.
+func CallerTeam(ctx context.Context) string {
+	if team, given := ctx.Value(teamKey{}).(string); given {
+		return cmp.Or(team, rbac.DefaultTeam)
+	}
+	return cmp.Or(CallOf(ctx).Caller.Team, rbac.DefaultTeam)
+}
+
+type teamKey struct{}
+
+// WithTeam is for what the leader does by itself in the name of a team.
+func WithTeam(ctx context.Context, team string) context.Context {
+	return context.WithValue(ctx, teamKey{}, team)
+}
+
+// originKey is the metadata key by which a coordinator says where a request of HTTP came from that it passes on. It is signed, since anybody could
+// write it.
+const originKey = "weir-origin"
+
+// forwardingConn tells the leader where the requests come from that a coordinator makes calls of.
+type forwardingConn struct {
+	grpc.ClientConnInterface
+	secret string
+}
+
+type addressKey struct{}
+
+func (p forwardingConn) withOrigin(ctx context.Context) context.Context {
+	address, ok := ctx.Value(addressKey{}).(string)
+	if !ok {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, originKey, address+" "+keyring.Derive(p.secret, "origin:"+address))
+}
+
+func (p forwardingConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	return p.ClientConnInterface.Invoke(p.withOrigin(ctx), method, request, response, options...)
+}
+
+func (p forwardingConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return p.ClientConnInterface.NewStream(p.withOrigin(ctx), desc, method, options...)
+}
+
+// originOf returns the address of whoever calls, without the port.
+func originOf(ctx context.Context, t *leader.Term) string {
+	for _, said := range metadata.ValueFromIncomingContext(ctx, originKey) {
+		address, mark, _ := strings.Cut(said, " ")
+		for _, secret := range t.Keyring().Accepted() {
+			if hmac.Equal([]byte(mark), []byte(keyring.Derive(secret, "origin:"+address))) {
+				return address
+			}
+		}
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		return hostOnly(p.Addr.String())
+	}
+	return ""
+}
+
+func hostOnly(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		return host
+	}
+	return address
+}
+
+// ForwardOrigin returns a connection that adds to each call the signed client address from WithRemoteAddr.
+func ForwardOrigin(conn grpc.ClientConnInterface, secret string) grpc.ClientConnInterface {
+	return forwardingConn{conn, secret}
+}
+
+// WithRemoteAddr returns a context that carries the address of an HTTP client.
+func WithRemoteAddr(ctx context.Context, address net.Addr) context.Context {
+	return context.WithValue(ctx, addressKey{}, hostOnly(address.String()))
+}

@@ -1,0 +1,214 @@
+package auth
+
+import (
+	"maps"
+	"slices"
+
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// Role is what a token or a certificate makes of its bearer.
+type Role string
+
+const (
+	RoleUser        Role = "person" // also a program that acts for one, and whoever has the secret of the cluster
+	RoleNode        Role = "node"   // an agent
+	RoleTask        Role = "task"   // one process of a gang
+	RoleCoordinator Role = "coordinator"
+	RoleJoining     Role = "newcomer" // a machine that comes with a token to join
+)
+
+// scope says where a person needs the right that a method takes.
+type scope int
+
+const (
+	// scopeNone is for methods that are no business of people, or take no right.
+	scopeNone scope = iota
+	// scopeCallerTeam is the team that the caller works for: it will have what the method makes.
+	scopeCallerTeam
+	// scopeOwnerTeam is the team that has what the request names. At the door, a right in any team is enough; whoever finds the thing looks again.
+	scopeOwnerTeam
+	// scopeCluster is no team: machines, people and storage belong to all.
+	scopeCluster
+)
+
+// Rule says who may call a method, and whether only the leader answers it.
+type Rule struct {
+	roles       []Role
+	NeedsLeader bool
+	right       rbac.Right
+	scope       scope
+	// Audited is set where a call changes something, so the audit trail has it.
+	Audited bool
+}
+
+func userRule(right rbac.Right, of scope, changes bool) Rule {
+	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, right: right, scope: of, Audited: changes}
+}
+
+// readRule is for whoever may see a team, and preparing for those who are about to make something there.
+var (
+	readRule    = userRule(rbac.Viewer, scopeOwnerTeam, false)
+	prepareRule = userRule(rbac.Submitter, scopeCallerTeam, false)
+)
+
+func createRule(right rbac.Right) Rule { return userRule(right, scopeCallerTeam, true) }
+
+func changeRule(right rbac.Right) Rule { return userRule(right, scopeOwnerTeam, true) }
+
+func clusterRule(right rbac.Right) Rule { return userRule(right, scopeCluster, right > rbac.Viewer) }
+
+// selfRule is for every person, whatever their rights.
+var selfRule = userRule(rbac.None, scopeNone, false)
+
+func leaderRule(roles ...Role) Rule { return Rule{roles: roles, NeedsLeader: true} }
+
+func anyCoordinatorRule(roles ...Role) Rule { return Rule{roles: roles} }
+
+func (r Rule) and(other Role) Rule { r.roles = append(slices.Clip(r.roles), other); return r }
+
+// allows returns an error if a person lacks the right.
+func (r Rule) allows(who rbac.Caller) error {
+	switch r.scope {
+	case scopeCallerTeam:
+		return who.Lacks(r.right, who.Team)
+	case scopeOwnerTeam:
+		return who.LacksEverywhere(r.right)
+	case scopeCluster:
+		return who.LacksOverCluster(r.right)
+	default:
+		return nil
+	}
+}
+
+// rules has every method that may be called. What is not here is denied.
+var rules = map[string]Rule{
+	weirv1.Control_SubmitRun_FullMethodName:        createRule(rbac.Submitter),
+	weirv1.Control_FindNeeds_FullMethodName:        prepareRule,
+	weirv1.Control_GetRun_FullMethodName:           readRule,
+	weirv1.Control_ListRuns_FullMethodName:         readRule,
+	weirv1.Control_GetOverview_FullMethodName:      readRule,
+	weirv1.Control_ReadFilter_FullMethodName:       readRule,
+	weirv1.Control_WatchRun_FullMethodName:         readRule,
+	weirv1.Control_CancelRun_FullMethodName:        changeRule(rbac.Submitter),
+	weirv1.Control_SubmitJob_FullMethodName:        createRule(rbac.Submitter),
+	weirv1.Control_ListJobs_FullMethodName:         readRule,
+	weirv1.Control_ChangeJobs_FullMethodName:       changeRule(rbac.Submitter),
+	weirv1.Control_WatchJob_FullMethodName:         readRule,
+	weirv1.Control_ReadLogs_FullMethodName:         readRule,
+	weirv1.Control_ReadLogLines_FullMethodName:     readRule,
+	weirv1.Control_SearchLog_FullMethodName:        readRule,
+	weirv1.Control_ExplainRun_FullMethodName:       readRule,
+	weirv1.Control_ReadFile_FullMethodName:         readRule,
+	weirv1.Control_ListPoints_FullMethodName:       readRule,
+	weirv1.Control_ListCurves_FullMethodName:       readRule,
+	weirv1.Control_CompareRuns_FullMethodName:      readRule,
+	weirv1.Control_ListCheckpoints_FullMethodName:  readRule,
+	weirv1.Control_ListModels_FullMethodName:       readRule,
+	weirv1.Control_ListDeployments_FullMethodName:  readRule,
+	weirv1.Control_DeleteDeployment_FullMethodName: changeRule(rbac.Operator),
+	weirv1.Control_Deploy_FullMethodName:           createRule(rbac.Operator),
+	weirv1.Control_ChangeDeployment_FullMethodName: changeRule(rbac.Operator),
+	weirv1.Control_ShowDeployment_FullMethodName:   readRule,
+	weirv1.Control_ListLoad_FullMethodName:         readRule,
+	weirv1.Control_ShowRecords_FullMethodName:      readRule,
+	weirv1.Control_DescribeModel_FullMethodName:    readRule,
+	weirv1.Control_Predict_FullMethodName:          readRule,
+	weirv1.Control_ShowCluster_FullMethodName:      readRule,
+	weirv1.Control_ListQueue_FullMethodName:        readRule,
+	weirv1.Control_ShowShares_FullMethodName:       readRule,
+	weirv1.Control_SetQueueSettings_FullMethodName: clusterRule(rbac.Admin),
+	weirv1.Control_SetPriority_FullMethodName:      changeRule(rbac.Submitter),
+	weirv1.Control_ListNodes_FullMethodName:        readRule,
+	weirv1.Control_DrainNode_FullMethodName:        clusterRule(rbac.Operator),
+	weirv1.Control_UndrainNode_FullMethodName:      clusterRule(rbac.Operator),
+	weirv1.Control_RemoveNode_FullMethodName:       clusterRule(rbac.Admin),
+	weirv1.Control_LabelNode_FullMethodName:        clusterRule(rbac.Operator),
+	weirv1.Control_CreateJoinToken_FullMethodName:  clusterRule(rbac.Admin),
+	weirv1.Control_ExamineCluster_FullMethodName:   clusterRule(rbac.Viewer),
+	weirv1.Control_GetCluster_FullMethodName:       selfRule,
+	weirv1.Control_ReadEvents_FullMethodName:       readRule,
+	weirv1.Control_RetryRun_FullMethodName:         changeRule(rbac.Submitter),
+	weirv1.Control_ScaleRun_FullMethodName:         changeRule(rbac.Submitter),
+	weirv1.Control_PlanFaults_FullMethodName:       changeRule(rbac.Submitter),
+	weirv1.Control_LabelRun_FullMethodName:         changeRule(rbac.Submitter),
+	weirv1.Control_ShowTimes_FullMethodName:        readRule,
+	weirv1.Control_AddVersion_FullMethodName:       createRule(rbac.Submitter),
+	weirv1.Control_ListVersions_FullMethodName:     readRule,
+	weirv1.Control_RemoveVersion_FullMethodName:    changeRule(rbac.Operator),
+	weirv1.Control_SetAlias_FullMethodName:         changeRule(rbac.Operator),
+	weirv1.Control_ShareName_FullMethodName:        changeRule(rbac.Admin),
+	weirv1.Control_CheckWorkflow_FullMethodName:    readRule,
+	weirv1.Control_InspectData_FullMethodName:      readRule,
+	weirv1.Control_ProposeWorkflow_FullMethodName:  readRule,
+	weirv1.Control_PutSchedule_FullMethodName:      createRule(rbac.Submitter),
+	weirv1.Control_ListSchedules_FullMethodName:    readRule,
+	weirv1.Control_ChangeSchedule_FullMethodName:   changeRule(rbac.Submitter),
+	weirv1.Control_LocateFiles_FullMethodName:      prepareRule,
+	weirv1.Control_StoreObjects_FullMethodName:     prepareRule,
+	weirv1.Control_FindObjects_FullMethodName:      prepareRule,
+	weirv1.Control_ShowStore_FullMethodName:        clusterRule(rbac.Viewer),
+	weirv1.Control_PruneStore_FullMethodName:       clusterRule(rbac.Admin),
+	weirv1.Control_RemoveRun_FullMethodName:        changeRule(rbac.Submitter),
+	weirv1.Control_SetStoreQuota_FullMethodName:    clusterRule(rbac.Admin),
+	weirv1.Control_WatchChanges_FullMethodName:     readRule,
+	weirv1.Control_CreateLogin_FullMethodName:      selfRule,
+	weirv1.Control_GetCaller_FullMethodName:        selfRule,
+	weirv1.Control_SetSecret_FullMethodName:        createRule(rbac.Admin),
+	weirv1.Control_ListSecrets_FullMethodName:      userRule(rbac.Viewer, scopeCallerTeam, false),
+	weirv1.Control_RemoveSecret_FullMethodName:     createRule(rbac.Admin),
+	weirv1.Control_BackUp_FullMethodName:           clusterRule(rbac.Admin),
+	// Whoever gives or takes what is not theirs has to be an admin of all that it is about, see service/admin/users.go.
+	weirv1.Control_CreateToken_FullMethodName:   userRule(rbac.None, scopeNone, true),
+	weirv1.Control_ListTokens_FullMethodName:    selfRule,
+	weirv1.Control_RemoveToken_FullMethodName:   userRule(rbac.None, scopeNone, true),
+	weirv1.Control_ListTeams_FullMethodName:     selfRule,
+	weirv1.Control_ChangeTeam_FullMethodName:    changeRule(rbac.Admin),
+	weirv1.Control_RemovePerson_FullMethodName:  clusterRule(rbac.Admin),
+	weirv1.Control_ReadAudit_FullMethodName:     userRule(rbac.Admin, scopeOwnerTeam, false),
+	weirv1.Control_AdmitTerminal_FullMethodName: userRule(rbac.None, scopeNone, true),
+	weirv1.Control_SignIn_FullMethodName:        leaderRule(RoleCoordinator),
+	weirv1.Control_OpenTerminal_FullMethodName:  leaderRule(RoleCoordinator),
+	weirv1.Control_TakeTerminal_FullMethodName:  leaderRule(RoleCoordinator),
+	// What a request of MLflow's client needs says package mlflow.
+	weirv1.Control_Track_FullMethodName: readRule,
+
+	weirv1.Control_UseLogin_FullMethodName:           leaderRule(RoleCoordinator),
+	weirv1.Control_JoinCluster_FullMethodName:        clusterRule(rbac.Admin).and(RoleCoordinator),
+	weirv1.Control_RequireTLS_FullMethodName:         clusterRule(rbac.Admin),
+	weirv1.Control_GetBucketAccess_FullMethodName:    readRule,
+	weirv1.Control_ChangeBucketAccess_FullMethodName: clusterRule(rbac.Admin),
+	weirv1.Control_RotateSecret_FullMethodName:       clusterRule(rbac.Admin),
+	weirv1.Control_RemoveCoordinator_FullMethodName:  clusterRule(rbac.Admin).and(RoleCoordinator),
+	weirv1.NodeService_Connect_FullMethodName:        leaderRule(RoleNode),
+	weirv1.MachineService_Enter_FullMethodName:       leaderRule(RoleJoining, RoleNode, RoleCoordinator),
+	weirv1.MachineService_Examine_FullMethodName:     anyCoordinatorRule(RoleCoordinator),
+	weirv1.TaskService_Join_FullMethodName:           leaderRule(RoleTask),
+
+	healthv1.Health_Check_FullMethodName:                             anyCoordinatorRule(RoleUser, RoleNode, RoleTask, RoleCoordinator),
+	healthv1.Health_Watch_FullMethodName:                             anyCoordinatorRule(RoleUser, RoleNode, RoleTask, RoleCoordinator),
+	healthv1.Health_List_FullMethodName:                              anyCoordinatorRule(RoleUser),
+	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      anyCoordinatorRule(RoleUser),
+	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": anyCoordinatorRule(RoleUser),
+}
+
+// jobMethods are those that Slurm's commands call, and all that the token of a job opens.
+var jobMethods = []string{
+	weirv1.Control_SubmitJob_FullMethodName, weirv1.Control_ListJobs_FullMethodName, weirv1.Control_ChangeJobs_FullMethodName,
+	weirv1.Control_WatchJob_FullMethodName, weirv1.Control_GetCluster_FullMethodName, weirv1.Control_GetCaller_FullMethodName,
+	weirv1.Control_ListNodes_FullMethodName, weirv1.Control_ListQueue_FullMethodName, weirv1.Control_SetPriority_FullMethodName,
+	// For workflows.
+	weirv1.Control_SubmitRun_FullMethodName, weirv1.Control_FindNeeds_FullMethodName, weirv1.Control_LocateFiles_FullMethodName,
+	weirv1.Control_FindObjects_FullMethodName, weirv1.Control_StoreObjects_FullMethodName,
+}
+
+// Rules returns a copy of the rule table, by full method name.
+func Rules() map[string]Rule { return maps.Clone(rules) }
+
+// AllowsUser reports whether the rule admits a user with these roles.
+func (r Rule) AllowsUser(who rbac.Caller) bool {
+	return slices.Contains(r.roles, RoleUser) && r.allows(who) == nil
+}

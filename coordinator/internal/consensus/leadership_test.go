@@ -1,0 +1,54 @@
+package consensus
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func TestNextChangeOfMembers(t *testing.T) {
+	voter := func(id string) raft.Server {
+		return raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id + ":2"), Suffrage: raft.Voter}
+	}
+	reader := func(id string) raft.Server {
+		s := voter(id)
+		s.Suffrage = raft.Nonvoter
+		return s
+	}
+	member := func(id string, votes bool) *weirv1.Coordinator {
+		return &weirv1.Coordinator{Id: id, RaftAddress: id + ":2", Voter: votes}
+	}
+	moved := member("b", true)
+	moved.RaftAddress = "elsewhere:2"
+	type servers = []raft.Server
+	type members = []*weirv1.Coordinator
+	for _, test := range []struct {
+		name    string
+		servers servers
+		members members
+		want    string
+	}{
+		{"nothing to do", servers{voter("a"), voter("b")}, members{member("a", true), member("b", true)}, "<nil>"},
+		{"a newcomer reads first", servers{voter("a")}, members{member("a", true), member("b", true)}, "add b"},
+		{"then it votes", servers{voter("a"), reader("b")}, members{member("a", true), member("b", true)}, "promote b"},
+		{"not before it has read", servers{voter("a"), reader("b")}, members{member("a", true), member("b", false)}, "<nil>"},
+		{"one has moved", servers{voter("a"), voter("b")}, members{member("a", true), moved}, "move b"},
+		{"one leaves", servers{voter("a"), voter("b")}, members{member("a", true)}, "remove b"},
+		{"its replacement comes first", servers{voter("a"), voter("b")}, members{member("a", true), member("c", false)}, "add c"},
+		{"the leader leaves", servers{voter("a"), voter("b")}, members{member("b", true)}, "handOver a"},
+		{"the leader leaves last", servers{voter("a"), voter("b"), voter("c")}, members{member("b", true)}, "remove c"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			got := "<nil>"
+			if change := nextChange(test.servers, test.members, "a"); change != nil {
+				got = fmt.Sprintf("%s %s", change.kind, change.id)
+			}
+			if got != test.want {
+				t.Errorf("got %s, want %s", got, test.want)
+			}
+		})
+	}
+}

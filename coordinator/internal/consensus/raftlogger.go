@@ -1,0 +1,107 @@
+package consensus
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// RaftLogger hands raft's log to slog, one level lower: an election or a peer that does not answer is what raft is for, and
+// nobody has to act. Raft repeats several times a second that a peer does not answer; here once a minute is enough.
+type RaftLogger struct {
+	logger  *slog.Logger
+	repeats *repeatFilter
+}
+
+// NewRaftLogger returns a logger for hashicorp/raft that writes to logger.
+func NewRaftLogger(logger *slog.Logger) RaftLogger {
+	return RaftLogger{logger, &repeatFilter{last: make(map[string]time.Time)}}
+}
+
+// repeatFilter knows when something was last said.
+type repeatFilter struct {
+	mu   sync.Mutex // guards last
+	last map[string]time.Time
+}
+
+// isRepeat reports whether the same was said of the same subject within the last minute.
+func (t *repeatFilter) isRepeat(message string, args []any) bool {
+	const pause = time.Minute
+	if len(args) > 1 {
+		message += fmt.Sprint(args[1]) // the value of the first attribute
+	}
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.last, func(_ string, said time.Time) bool { return now.Sub(said) >= pause })
+	if _, known := t.last[message]; known {
+		return true
+	}
+	t.last[message] = now
+	return false
+}
+
+func (l RaftLogger) Log(level hclog.Level, message string, args ...any) {
+	to := slog.LevelDebug
+	switch level {
+	case hclog.Error:
+		to = slog.LevelWarn
+	case hclog.Warn:
+		to = slog.LevelInfo
+	}
+	if to > slog.LevelDebug && l.repeats.isRepeat(message, args) {
+		to = slog.LevelDebug
+	}
+	l.logger.Log(context.Background(), to, "raft: "+message, args...)
+}
+
+func (l RaftLogger) Trace(message string, args ...any) { l.Log(hclog.Trace, message, args...) }
+
+func (l RaftLogger) Debug(message string, args ...any) { l.Log(hclog.Debug, message, args...) }
+
+func (l RaftLogger) Info(message string, args ...any) { l.Log(hclog.Info, message, args...) }
+
+func (l RaftLogger) Warn(message string, args ...any) { l.Log(hclog.Warn, message, args...) }
+
+func (l RaftLogger) Error(message string, args ...any) { l.Log(hclog.Error, message, args...) }
+
+func (RaftLogger) IsTrace() bool { return false }
+
+func (l RaftLogger) IsDebug() bool { return l.logger.Enabled(context.Background(), slog.LevelDebug) }
+
+func (l RaftLogger) IsInfo() bool { return l.IsDebug() }
+
+func (RaftLogger) IsWarn() bool { return true }
+
+func (RaftLogger) IsError() bool { return true }
+
+func (RaftLogger) ImpliedArgs() []any { return nil }
+
+func (l RaftLogger) With(args ...any) hclog.Logger {
+	return RaftLogger{l.logger.With(args...), l.repeats}
+}
+
+func (RaftLogger) Name() string { return "raft" }
+
+func (l RaftLogger) Named(string) hclog.Logger { return l }
+
+func (l RaftLogger) ResetNamed(string) hclog.Logger { return l }
+
+func (RaftLogger) SetLevel(hclog.Level) {}
+
+func (RaftLogger) GetLevel() hclog.Level { return hclog.NoLevel }
+
+func (l RaftLogger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
+	return l.StandardLogger(nil).Writer()
+}
+
+func (l RaftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
+	return slog.NewLogLogger(l.logger.Handler(), slog.LevelDebug)
+}

@@ -1,0 +1,252 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
+)
+
+// What lies in the data directory beside the snapshots.
+const (
+	// entriesDir has the log.
+	entriesDir = "entries"
+	// votesFile has the terms and votes. Its lock is that of the whole directory.
+	votesFile = "votes.db"
+	// legacyFile had all of that in the first release. Now it keeps that release away, see migrate.
+	legacyFile = "log.db"
+)
+
+// Storage is where a coordinator keeps its log.
+type Storage struct {
+	Logs      raft.LogStore
+	Stable    raft.StableStore
+	Snapshots raft.SnapshotStore
+	// Canary writes a little and returns when that is safe; nil for a storage that cannot hang.
+	Canary func() error
+	// TryRoom returns an error if so many bytes cannot be written; nil for a storage that is never full.
+	TryRoom func(bytes int64) error
+
+	entries *wal.Log // nil unless the log is on disk
+}
+
+// NewMemoryStorage returns a storage that ends with the process, for tests. A coordinator may be started again on it.
+func NewMemoryStorage() *Storage {
+	logs := raft.NewInmemStore()
+	return &Storage{Logs: logs, Stable: logs, Snapshots: raft.NewInmemSnapshotStore()}
+}
+
+// OpenStorage opens the data directory. No two coordinators can hold the same.
+func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() error, err error) {
+	if err := os.MkdirAll(directory, 0o700); err != nil {
+		return nil, nil, fmt.Errorf("coordinator: data directory: %w", err)
+	}
+	var closers []func() error
+	closeAll := func() (err error) {
+		for _, closeOne := range closers {
+			err = errors.Join(err, closeOne())
+		}
+		return err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(fmt.Errorf("coordinator: %w", err), closeAll())
+		}
+	}()
+	votes, err := openBolt(directory, votesFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	closers = append(closers, votes.Close)
+	if err := migrate(directory, votes); err != nil {
+		return nil, nil, err
+	}
+	original, err := wal.Salvage(filepath.Join(directory, entriesDir))
+	if err != nil {
+		return nil, nil, fmt.Errorf("repair log in %s: %w", directory, err)
+	} else if original != "" {
+		logger.Error("an earlier release lost log entries at each restart, because the path contains '[' or '\\'; continuing with its newest state",
+			"original_files", original)
+	}
+	entries, err := wal.Open(filepath.Join(directory, entriesDir))
+	if err != nil {
+		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
+	}
+	closers = append([]func() error{entries.Close}, closers...) // the lock goes last
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, logger)
+	if err != nil {
+		return nil, nil, fmt.Errorf("open snapshots: %w", err)
+	}
+	canary, closeCanary, err := newCanary(directory)
+	if err != nil {
+		return nil, nil, fmt.Errorf("data directory: %w", err)
+	}
+	closers = append([]func() error{closeCanary}, closers...)
+	return &Storage{Logs: entries, Stable: votes, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries}, closeAll, nil
+}
+
+// verify returns an error if the log and the snapshots lack entries that this coordinator has stored.
+func (s *Storage) verify() error {
+	if s.entries == nil {
+		return nil
+	}
+	snapshots, err := s.Snapshots.List()
+	if err != nil {
+		return fmt.Errorf("list snapshots: %w", err)
+	}
+	newest := uint64(0)
+	if len(snapshots) > 0 {
+		newest = snapshots[0].Index
+	}
+	if err := s.entries.Verify(newest); err != nil {
+		return fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+"otherwise run 'weir admin restore'", err)
+	}
+	return nil
+}
+
+// AcceptLoss makes verify accept a log that has lost entries.
+func (s *Storage) AcceptLoss() error {
+	if s.entries == nil {
+		return nil
+	}
+	return s.entries.AcceptLoss()
+}
+
+// openBolt opens a file of raft-boltdb, unless another process holds it for longer than its end may take.
+func openBolt(directory, name string) (*raftboltdb.BoltStore, error) {
+	store, err := raftboltdb.New(raftboltdb.Options{
+		Path: filepath.Join(directory, name), BoltOptions: &bbolt.Options{Timeout: lockTimeout},
+	})
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return nil, fmt.Errorf("data directory %s is in use by another coordinator", directory)
+	} else if err != nil {
+		return nil, fmt.Errorf("open %s: %w", filepath.Join(directory, name), err)
+	}
+	return store, nil
+}
+
+// The first release kept entries, terms and votes in one file. They are copied when a newer one opens the directory; the last act
+// puts a note into the place of that file. As long as the file is there, it is what counts, and what was copied is made anew: so a
+// copy that was cut off does no harm. The note keeps the first release from taking the directory for that of a new cluster.
+
+// migrationNote is what people read if they look for the reason why an older release refuses the directory.
+const migrationNote = `The log of this coordinator lies in the folder "entries" and in the file "votes.db".
+Releases of Weir before that cannot read it and refuse this file: "invalid database". Install the newer release again.
+`
+
+// copyBytes is about how much is copied by one write.
+const copyBytes = 4 << 20
+
+// migrate takes over the log of the first release, if there is one. The caller holds the directory.
+func migrate(directory string, votes *raftboltdb.BoltStore) error {
+	name := filepath.Join(directory, legacyFile)
+	noted, err := isMigrationNote(name)
+	if err != nil || noted {
+		return err
+	}
+	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
+		return atomicfile.Replace(name, []byte(migrationNote))
+	}
+	entries := filepath.Join(directory, entriesDir)
+	if err := copyLegacyLog(directory, entries, votes); err != nil {
+		err = fmt.Errorf("migrate the Raft log of an older release in %s (the original is unchanged): %w", directory, err)
+		return errors.Join(err, os.RemoveAll(entries)) // it may be what fills the disk
+	}
+	return atomicfile.Replace(name, []byte(migrationNote)) // at once and for good
+}
+
+func isMigrationNote(name string) (bool, error) {
+	info, err := os.Stat(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	} else if err != nil || info.Size() != int64(len(migrationNote)) {
+		return false, err
+	}
+	content, err := os.ReadFile(name)
+	return string(content) == migrationNote, err
+}
+
+// copyLegacyLog makes the folder of entries, and writes the votes.
+func copyLegacyLog(directory, entries string, votes *raftboltdb.BoltStore) (err error) {
+	released, err := openBolt(directory, legacyFile)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, released.Close()) }()
+	if err := copyVotes(votes, released); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(entries); err != nil {
+		return err
+	}
+	log, err := wal.Open(entries)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	return copyEntries(log, released)
+}
+
+// copyVotes copies everything that raft keeps outside its log.
+func copyVotes(to, from raft.StableStore) error {
+	for _, key := range []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"} {
+		value, err := from.Get([]byte(key))
+		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+			continue // it has never voted
+		}
+		if err == nil {
+			err = to.Set([]byte(key), value)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return nil
+}
+
+// copyEntries copies all entries. The first release has left a gap before those that follow a snapshot of its leader; what lies before it is
+// part of that snapshot.
+func copyEntries(to, from raft.LogStore) error {
+	first, err := from.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := from.LastIndex()
+	if err != nil || last == 0 {
+		return err
+	}
+	var batch []*raft.Log
+	bytes := 0
+	store := func() error {
+		err := to.StoreLogs(batch)
+		batch, bytes = nil, 0
+		return err
+	}
+	for index := first; index <= last; index++ {
+		entry := new(raft.Log)
+		if err := from.GetLog(index, entry); errors.Is(err, raft.ErrLogNotFound) {
+			if err := store(); err != nil {
+				return err
+			}
+			continue
+		} else if err != nil {
+			return err
+		}
+		batch, bytes = append(batch, entry), bytes+len(entry.Data)
+		if bytes >= copyBytes {
+			if err := store(); err != nil {
+				return err
+			}
+		}
+	}
+	return store()
+}

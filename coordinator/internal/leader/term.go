@@ -1,0 +1,425 @@
+// Package leader defines Term, the handle through which the leader's loops and API handlers read and change the cluster.
+//
+// A Term is valid for one period of leadership. Background loops get the Term that New returns, which sees all teams. An
+// API handler gets the result of Term.For: its View, Watch, Read and Archive show only the caller's teams, and its Execute
+// refuses entries for what the caller may not change. A handler therefore cannot forget the check. ViewAll and Unscoped
+// bypass it, and each use must keep other teams' data out of its response.
+//
+// Term holds no state of any loop or handler. A component that needs another receives it in its constructor.
+package leader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/logarchive"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// Config has the settings that loops and handlers read. The fields are those of coordinator.Config and
+// coordinator.Network; Address is this coordinator's own.
+type Config struct {
+	ID, Address, Directory, Profile string
+	Storage, Numerics, Version      string
+	Credentials                     map[string]string
+	Development                     bool
+	Lease, Keep                     time.Duration
+	Faults                          *fault.Plan
+	Dial                            func(ctx context.Context, address string) (net.Conn, error)
+}
+
+// Deps are the parts of a coordinator that a Term builds on. Tests may omit those that they do not use.
+type Deps struct {
+	Node       *consensus.Node
+	Store      *fsm.Store
+	Keyring    *keyring.Ring
+	Blobs      *blob.Watched
+	Archive    *runs.Archive
+	LogArchive *logarchive.Shipper // nil without a blob store
+	Progress   *progress.Tracker
+	Logger     *slog.Logger
+}
+
+// Term is one period of leadership, as seen by the leader itself, by a team or by a caller. It is immutable and safe for
+// concurrent use.
+type Term struct {
+	*shared
+	teams   rbac.Teams    // visible teams; nil for all
+	archive *runs.Archive // limited to teams
+	team    string
+	caller  *rbac.Caller
+	right   rbac.Right // the role that the call requires in the team whose resources it changes
+}
+
+// shared is common to all views of a term.
+type shared struct {
+	ctx     context.Context
+	cfg     Config
+	deps    Deps
+	streams *streamScope
+	runLock wait.Mutex // see LockRuns
+}
+
+// New returns the unscoped view of a term that ends with ctx.
+func New(ctx context.Context, cfg Config, deps Deps) *Term {
+	return &Term{shared: &shared{ctx: ctx, cfg: cfg, deps: deps, streams: newStreamScope(ctx), runLock: make(wait.Mutex, 1)}, archive: deps.Archive}
+}
+
+// Unscoped returns the leader's own view, which sees all teams and has no caller.
+func (t *Term) Unscoped() *Term { return &Term{shared: t.shared, archive: t.deps.Archive} }
+
+// For returns the view of a caller whose call requires the given role.
+func (t *Term) For(caller rbac.Caller, right rbac.Right) *Term {
+	view := t.Unscoped().WithTeams(caller.Seen())
+	view.team, view.caller, view.right = caller.Team, &caller, right
+	return view
+}
+
+// ForTeam returns the view for work that the leader does on behalf of a team. It returns t if team is empty.
+func (t *Term) ForTeam(team string) *Term {
+	if team == "" {
+		return t
+	}
+	view := t.Unscoped().WithTeams(rbac.Teams{team})
+	view.team = team
+	return view
+}
+
+// WithTeams returns a copy of t that sees the given teams; nil means all.
+func (t Term) WithTeams(teams rbac.Teams) *Term {
+	if t.teams = teams; t.archive != nil {
+		t.archive = t.archive.For(teams)
+	}
+	return &t
+}
+
+// Teams returns the visible teams; nil means all.
+func (t *Term) Teams() rbac.Teams { return t.teams }
+
+// Team returns the team that owns what is created through t. It is empty for the leader itself, and for a caller who has
+// several teams and named none.
+func (t *Term) Team() string { return t.team }
+
+// Caller returns the user who made the call, or nil if the leader acts for itself.
+func (t *Term) Caller() *rbac.Caller { return t.caller }
+
+// Context returns a context that ends with the term.
+func (t *Term) Context() context.Context { return t.ctx }
+
+// Config returns the coordinator's settings.
+func (t *Term) Config() Config { return t.cfg }
+
+// Logger returns the coordinator's logger.
+func (t *Term) Logger() *slog.Logger { return t.deps.Logger }
+
+// Keyring returns the cluster secrets.
+func (t *Term) Keyring() *keyring.Ring { return t.deps.Keyring }
+
+// Blobs returns the blob store, which is not limited to any team. Its Store is nil in some tests.
+func (t *Term) Blobs() *blob.Watched { return t.deps.Blobs }
+
+// Archive returns the finished runs of the visible teams.
+func (t *Term) Archive() *runs.Archive { return t.archive }
+
+// LogArchive returns the shipper that copies the Raft log to the blob store, or nil without a blob store.
+func (t *Term) LogArchive() *logarchive.Shipper { return t.deps.LogArchive }
+
+// Number returns the current Raft term.
+func (t *Term) Number() uint64 { return t.deps.Node.Raft().CurrentTerm() }
+
+// Go runs f in a goroutine that may outlive its caller. f must return when the term ends.
+func (t *Term) Go(f func()) { t.deps.Node.Go(f) }
+
+// View calls f with the state of the visible teams. f must not modify or retain the state, and must not block.
+func (t *Term) View(f func(m *state.Machine)) { t.ViewAll(func(m *state.Machine) { f(t.Scope(m)) }) }
+
+// ViewAll is View with the state of all teams.
+func (t *Term) ViewAll(f func(m *state.Machine)) { t.deps.Store.View(f) }
+
+// Watch is View, and also returns a channel that is closed when topic may have changed since.
+func (t *Term) Watch(topic fsm.Topic, f func(m *state.Machine)) (changed <-chan struct{}) {
+	return t.deps.Store.Watch(topic, func(m *state.Machine) { f(t.Scope(m)) })
+}
+
+// Scope limits the state that ViewAll provides to the visible teams.
+func (t *Term) Scope(m *state.Machine) *state.Machine {
+	if t.teams == nil {
+		return m
+	}
+	return m.For(t.teams)
+}
+
+// Format returns the state format in force.
+func (t *Term) Format() uint32 { return t.deps.Store.Format() }
+
+// Has reports whether a rule is in force. Check it before proposing an entry that older coordinators would not understand.
+func (t *Term) Has(rule state.Rule) bool { return t.deps.Store.Has(rule) }
+
+// LockRuns acquires the lock that keeps a finished run from being resumed while its files are deleted.
+func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return t.runLock.Lock(ctx) }
+
+// ReconnectStreams ends the calls of all agents and tasks, which then reconnect.
+func (t *Term) ReconnectStreams() { t.streams.renew(t.ctx) }
+
+// AwaitRule is has, but gives a cluster that has just begun the moment that it takes to put its rules into force.
+func (t *Term) AwaitRule(ctx context.Context, rule state.Rule) bool {
+	for end := time.Now().Add(2 * consensus.FormatInterval); !t.Has(rule) && ctx.Err() == nil && time.Now().Before(end); {
+		wait.Until(ctx, nil, time.Now().Add(consensus.FormatInterval/100))
+	}
+	return t.Has(rule)
+}
+
+// RequireRule refuses what older coordinators would not understand.
+func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
+	if !t.AwaitRule(ctx, rule) {
+		return status.Error(codes.FailedPrecondition, "this feature requires the newest release of Weir on all coordinators; upgrade them")
+	}
+	return nil
+}
+
+// Edition returns that of new runs: the newest one that every connected node knows, so that an upgrade of one node after the other
+// leaves no run without a place.
+func (t *Term) Edition() (e edition.Edition) {
+	t.View(func(m *state.Machine) { e = m.Edition() })
+	return e
+}
+
+// Read calls f with a state that is no older than the call.
+func (t *Term) Read(ctx context.Context, f func(m *state.Machine)) error {
+	if err := t.deps.Node.VerifyLeader(ctx); err != nil {
+		return fmt.Errorf("verify leadership: %w", err)
+	}
+	t.View(f)
+	return nil
+}
+
+// streamScope are the agents and tasks that listen to the leader. Their streams end when coordinators come, go or move, so that
+// they open them anew and learn the new addresses.
+type streamScope struct {
+	mu     sync.Mutex // guards the fields below
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+// renew ends all streams of the audience; ctx is the term's.
+func (a *streamScope) renew(ctx context.Context) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.cancel(consensus.ErrTermEnded)
+	a.ctx, a.cancel = context.WithCancelCause(ctx)
+}
+
+func (a *streamScope) context() context.Context {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.ctx
+}
+
+func newStreamScope(ctx context.Context) *streamScope {
+	a := &streamScope{cancel: func(error) {}}
+	a.renew(ctx)
+	return a
+}
+
+// Bind returns a context that ends with the term; for agents and tasks also when the coordinators change.
+func (t *Term) Bind(parent context.Context, isUser bool) (context.Context, context.CancelFunc) {
+	until := t.Context()
+	if !isUser {
+		until = t.streams.context()
+	}
+	joined, cancel := context.WithCancelCause(parent)
+	stop := context.AfterFunc(until, func() { cancel(consensus.ErrTermEnded) })
+	return joined, func() { stop(); cancel(nil) }
+}
+
+// LogArchiveStatus returns the lag and problem of the log archive; zero without a blob store.
+func (t *Term) LogArchiveStatus() logarchive.Status {
+	if t.LogArchive() == nil {
+		return logarchive.Status{}
+	}
+	return t.LogArchive().Status()
+}
+
+// Query is Term.Read for a function that returns a result or an error.
+func Query[T any](ctx context.Context, t *Term, f func(m *state.Machine) (T, error)) (result T, err error) {
+	if readErr := t.Read(ctx, func(m *state.Machine) { result, err = f(m) }); readErr != nil {
+		return result, readErr
+	}
+	return result, err
+}
+
+// Execute commits an entry and returns the error of either the log or the state machine.
+func (t *Term) Execute(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {
+	if err := t.assignTeam(entry); err != nil {
+		return state.Result{}, err
+	}
+	t.awaitFirstReservation(ctx, entry)
+	result, err := t.Propose(ctx, entry)
+	if err != nil {
+		return result, err
+	}
+	return result, t.SuggestTeam(result.Err)
+}
+
+// Propose commits an entry without checking the caller's permissions, and adds the training progress that only the leader
+// knows. The error is that of the log; the state machine's is in the result. API handlers use Execute.
+func (t *Term) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {
+	t.addReached(entry)
+	return t.deps.Node.Propose(ctx, entry)
+}
+
+// ProposeAll is Propose for several entries, which are applied in order.
+func (t *Term) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state.Result, error) {
+	for _, entry := range entries {
+		t.addReached(entry)
+	}
+	return t.deps.Node.ProposeAll(ctx, entries)
+}
+
+// addReached tells the state machine how far the trainings are that may lose a process.
+func (t *Term) addReached(entry *weirv1.Entry) {
+	if !t.Has(state.RuleWear) {
+		return
+	}
+	var lost []string
+	switch command := entry.Command.(type) {
+	case *weirv1.Entry_TaskStatus:
+		if command.TaskStatus.GetState() != weirv1.TaskState_TASK_STATE_RUNNING {
+			lost = []string{command.TaskStatus.GetTaskId()}
+		}
+	case *weirv1.Entry_Placements: // which may give up processes on nodes that are away
+		for _, p := range command.Placements.GetPlacements() {
+			lost = append(lost, p.GetTaskId())
+		}
+	}
+	told := make(map[string]bool)
+	for _, id := range lost {
+		if reached := t.deps.Progress.Reached(id); reached != nil && !told[reached.Training] {
+			told[reached.Training] = true
+			entry.Reached = append(entry.Reached, reached)
+		}
+	}
+}
+
+// awaitFirstReservation delays the first run of a new cluster until it knows which run numbers others have used in
+// its store.
+func (t *Term) awaitFirstReservation(ctx context.Context, entry *weirv1.Entry) {
+	if entry.GetSubmit() == nil || t.LogArchive() == nil {
+		return
+	}
+	var first bool
+	t.View(func(m *state.Machine) { first = m.LastRunNumber() == 0 && m.LogArchive().GetRunLimit() == 0 })
+	if first {
+		wait.Until(ctx, t.LogArchive().Attempted(), time.Now().Add(ArchiveTimeout))
+	}
+}
+
+// ArchiveTimeout bounds how long a call waits for the log archive. The call succeeds either way.
+const ArchiveTimeout = 2 * time.Second
+
+// assignTeam lets an entry of a caller act for the team that has what it names, or else for the one that the caller works for. The state refuses
+// it if that has another team by then.
+func (t *Term) assignTeam(entry *weirv1.Entry) error {
+	if t.caller == nil || !t.Has(state.RuleTeams) {
+		return nil
+	}
+	team := ""
+	for _, thing := range state.Things(entry) {
+		owner, err := t.ownerOf(thing, entry)
+		if err != nil {
+			return err
+		}
+		if owner.Team == "" {
+			continue // It is new, or the state says that it does not exist.
+		}
+		if err := t.MayChange(thing, owner); err != nil {
+			return status.Error(codes.PermissionDenied, err.Error())
+		}
+		if team != "" && owner.Team != team {
+			return status.Errorf(codes.InvalidArgument, "%s belongs to team %s, but other items in this request belong to team %s; send one request per team", thing.Name, owner.Team, team)
+		}
+		team = owner.Team
+	}
+	_, begins := entry.GetCommand().(*weirv1.Entry_Submit)
+	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (begins || len(state.Things(entry)) > 0) {
+		return status.Error(codes.PermissionDenied, t.caller.Lacks(rbac.Submitter, "").Error())
+	}
+	return nil
+}
+
+// ownerOf returns who has what an entry names. What another team has does not exist for the caller, but its name is taken.
+func (t *Term) ownerOf(thing state.Thing, entry *weirv1.Entry) (owner state.Owner, err error) {
+	t.ViewAll(func(m *state.Machine) {
+		owner = m.Owner(thing, entry)
+		switch {
+		case owner.Team == "" || t.teams.Has(owner.Team):
+		case t.Scope(m).Sees(thing.Kind, thing.Name):
+			err = status.Errorf(codes.PermissionDenied, "%s belongs to team %s, which shares it read-only", thing.Name, owner.Team)
+		default:
+			err = state.Foreign(thing)
+		}
+	})
+	return owner, err
+}
+
+// MayChange returns an error if the caller may not change a resource with this owner.
+func (t *Term) MayChange(thing state.Thing, owner state.Owner) error {
+	if t.right == rbac.Submitter && !thing.Made && (thing.Kind == state.KindRun || thing.Kind == state.KindSchedule) {
+		if t.caller.MayChange(owner.Team, owner.User) {
+			return nil
+		}
+		if t.caller.May(rbac.Submitter, owner.Team) {
+			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), thing.Kind, owner.Team)
+		}
+	}
+	return t.caller.Lacks(t.right, owner.Team)
+}
+
+// SuggestTeam adds the nearest name that the caller may see to the error for an unknown team. Other errors are unchanged.
+func (t *Term) SuggestTeam(err error) error {
+	var unknown *state.UnknownTeamError
+	if t.caller == nil || !errors.As(err, &unknown) {
+		return err
+	}
+	suggested := &state.UnknownTeamError{Name: unknown.Name}
+	t.ViewAll(func(m *state.Machine) { suggested.Nearest = m.NearestTeam(unknown.Name, *t.caller) })
+	return suggested
+}
+
+// UserError says what is wrong with a request in words for people. What is out of date may be asked for again.
+func UserError(err error) error {
+	for _, reason := range []struct {
+		is   error
+		code codes.Code
+	}{{state.ErrNotFound, codes.NotFound}, {state.ErrStale, codes.Aborted}, {state.ErrInvalid, codes.FailedPrecondition}} {
+		if errors.Is(err, reason.is) {
+			text := strings.ReplaceAll(err.Error(), reason.is.Error()+": ", "")
+			if strings.HasPrefix(text, "deployment \"") {
+				text += " not found; list deployments with 'weir deployment ls'"
+			}
+			return status.Error(reason.code, text)
+		}
+	}
+	return err
+}

@@ -1,0 +1,132 @@
+package liveness
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/linkfail"
+)
+
+// suspicions holds the failed links that the processes of each training job have reported. RPC handlers only add
+// reports. The liveness loop alone acts on them, one verdict at a time, so no two verdicts race.
+type suspicions struct {
+	mu         sync.Mutex // guards byTraining and its trackers
+	byTraining map[string]*linkfail.Tracker
+}
+
+func newSuspicions() *suspicions {
+	return &suspicions{byTraining: make(map[string]*linkfail.Tracker)}
+}
+
+// with calls use with the tracker of a job.
+func (a *suspicions) with(training string, use func(*linkfail.Tracker)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.byTraining[training] == nil {
+		a.byTraining[training] = new(linkfail.Tracker)
+	}
+	use(a.byTraining[training])
+}
+
+// ClearSuspicions drops the reports of a job that has made progress.
+func (mon *Monitor) ClearSuspicions(training string) {
+	mon.suspicions.with(training, (*linkfail.Tracker).Progress)
+}
+
+// keepOnly drops the trackers of all other jobs.
+func (a *suspicions) keepOnly(trainings map[string]bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	maps.DeleteFunc(a.byTraining, func(id string, _ *linkfail.Tracker) bool { _, kept := trainings[id]; return !kept })
+}
+
+// penalized is linkfail.Tracker.Penalized.
+func (a *suspicions) penalized(training, task string, now time.Time) (peerNode string, ok bool) {
+	a.with(training, func(links *linkfail.Tracker) { peerNode, ok = links.Penalized(task, now) })
+	return peerNode, ok
+}
+
+// ReportLinkFailure records that a process gets no response from a peer, and has the liveness loop probe the whole job.
+func (mon *Monitor) ReportLinkFailure(accuser string, report *weirv1.Accusation) {
+	mon.term.Config().Faults.At(fault.AccusationHeard, fault.Whenever)
+	var assignment *weirv1.Assignment
+	mon.term.View(func(m *state.Machine) {
+		if task, err := m.Task(accuser); err == nil {
+			assignment = task.Assignment
+		}
+	})
+	if assignment.GetFence().GetIndex() != report.GetFence().GetIndex() || assignment == nil {
+		return // about a gang that has changed since
+	}
+	mon.prober.suspect(assignment.Training)
+	mon.suspicions.with(assignment.Training, func(links *linkfail.Tracker) {
+		links.Report(accuser, report.TaskId, report.Reason, time.Now())
+	})
+}
+
+// routeAround applies the next verdict on the failed links of a job. It returns true if it has proposed an entry, after
+// which w is out of date.
+func (mon *Monitor) routeAround(ctx context.Context, w state.Watched, now time.Time) (proposed bool) {
+	processes := w.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
+	var v linkfail.Verdict
+	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
+	if v.Action == linkfail.None {
+		mon.noteLink(w.Training, "")
+		return false
+	}
+	reason := fmt.Sprintf("has a failed link to %s (%s)", state.DescribeProcess(v.Peer), v.Reason)
+	if v.Action == linkfail.Wait {
+		mon.noteLink(w.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
+			state.DescribeProcess(v.Process), reason))
+		return false
+	}
+	mon.term.Logger().Warn("routing around a failed link", "task", v.Process.ID, "peer", v.Peer.ID, "reason", v.Reason)
+	var err error
+	if v.Action == linkfail.Replace {
+		err = mon.replaceAtLink(ctx, v.Process.ID, reason, v.Process.Node, v.Peer.Node)
+	} else {
+		late := &weirv1.TaskLate{TaskId: v.Process.ID, Reason: reason}
+		if mon.term.Has(state.RuleLinks) {
+			late.Peer = v.Peer.ID
+		}
+		_, err = mon.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}})
+	}
+	if err != nil {
+		mon.term.Logger().Info("cannot apply the recovery action for a failed link", "task", v.Process.ID, "error", err)
+		mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { links.Rejected(v) })
+		return true
+	}
+	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { links.Applied(v, now) })
+	return true
+}
+
+// noteLink sets the reason that is shown for a job that waits for a link; empty if it waits for none.
+func (mon *Monitor) noteLink(training, reason string) {
+	mon.obstacles.SetTask(training+"/link", reason)
+}
+
+// replaceAtLink restarts a process that holds no state, if possible away from the nodes of its failed link.
+func (mon *Monitor) replaceAtLink(ctx context.Context, task, reason string, nodes ...string) error {
+	exit := &weirv1.Exit{Message: "was replaced because it " + reason}
+	if mon.term.Has(state.RuleLinks) {
+		exit.FailedLink = slices.Compact(nodes)
+	}
+	return RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
+}
+
+// replaceLate replaces a process that has been set aside for replaceLateAfter.
+func (mon *Monitor) replaceLate(ctx context.Context, training string, task state.WatchedTask, now time.Time) {
+	peerNode, penalized := mon.suspicions.penalized(training, task.ID, now)
+	if !penalized {
+		mon.replaceSilent(ctx, task.ID, now.Sub(task.LateSince))
+	} else if err := mon.replaceAtLink(ctx, task.ID, "still has a failed link to "+peerNode, task.Node, peerNode); err != nil {
+		mon.term.Logger().Info("task not replaced yet", "task", task.ID, "error", err)
+	}
+}

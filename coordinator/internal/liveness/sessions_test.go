@@ -1,0 +1,35 @@
+package liveness
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func TestReplicaThatStaysAwayDoesNotCountAsReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSessions()
+		ready := func() []uint64 {
+			d := &weirv1.Deployment{Tasks: []*weirv1.Task{{Id: "a"}, {Id: "b"}, {Id: "unheard"}}, ReadyVersions: []uint64{1, 1, 1}}
+			p.MarkUnreachable(d)
+			return d.ReadyVersions
+		}
+		p.Open("a")
+		p.Open("b")
+		p.Close("a")
+		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
+			t.Errorf("at once after a broken connection: %v", got)
+		}
+		<-time.After(ShortSilence + time.Second)
+		if got := ready(); !slices.Equal(got, []uint64{0, 1, 1}) {
+			t.Errorf("after a silence: %v", got)
+		}
+		p.Open("a")
+		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
+			t.Errorf("back again: %v", got)
+		}
+	})
+}

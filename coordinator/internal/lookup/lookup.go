@@ -1,0 +1,474 @@
+// Package lookup finds runs wherever they are: in the replicated state while they are active or recent, and in the archive
+// afterwards. It adds what only the leader knows, namely why steps wait and the latest logged metrics, and it brings an
+// archived run back into the state when an entry changes it.
+//
+// A Finder exists once per term. Finder.For binds it to a leader.Term, and the resulting View finds only the runs that the
+// Term shows.
+package lookup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/mlflow"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
+)
+
+// Finder holds what all lookups of a term share. It is safe for concurrent use.
+type Finder struct {
+	obstacles *progress.Obstacles
+	shelf     *series.Shelf
+	histories *history.Shelf
+
+	mu sync.Mutex // guards the fields below
+	// unsettled are the runs with logged values that the state lacks, unindexed those with values that the index lacks.
+	unsettled, unindexed map[string]bool
+}
+
+// NewFinder returns the finder for a term. shelf caches the metrics of steps, and histories those that programs log.
+func NewFinder(t *leader.Term, obstacles *progress.Obstacles, shelf *series.Shelf, histories *history.Shelf) *Finder {
+	f := &Finder{obstacles: obstacles, shelf: shelf, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
+	t.View(func(m *state.Machine) { // An earlier leader may have received values that it did not commit.
+		for _, id := range m.LoggedRuns() {
+			f.NoteLogged(id)
+		}
+	})
+	return f
+}
+
+// View finds the runs that one leader.Term shows.
+type View struct {
+	term   *leader.Term
+	finder *Finder
+}
+
+// For returns the view of t.
+func (f *Finder) For(t *leader.Term) View { return View{t, f} }
+
+// Runs are in the state while they go on and for a while after, and in the archive for ever. Whoever wants one asks here.
+
+// Find returns the run that a person names, with the reasons for which its steps wait: by id, by a beginning of it that no other has, by
+// number, or as "last", which is the last one that this person has submitted.
+func (v View) Find(ctx context.Context, name string) (*weirv1.Run, error) {
+	if err := v.term.Read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, err
+	}
+	id, err := v.locate(ctx, name, auth.CallOf(ctx).User)
+	if err != nil {
+		return nil, err
+	}
+	return v.Load(ctx, id)
+}
+
+// FindAll returns several runs that a person names, and reads together what has left the state. In place of one that is not there it has
+// nil, and an error in errs.
+func (v View) FindAll(ctx context.Context, names []string) (found []*weirv1.Run, errs []error, err error) {
+	if err := v.term.Read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, nil, err
+	}
+	errs = make([]error, len(names))
+	ids := make([]string, len(names))
+	for i, name := range names {
+		ids[i], errs[i] = v.locate(ctx, name, auth.CallOf(ctx).User)
+	}
+	found, err = v.LoadAll(ctx, ids, errs)
+	return found, errs, err
+}
+
+// LoadAll is Load for several, and reads together what has left the state. Where there is none it has nil, and says why in errs. It
+// passes over ids that are empty.
+func (v View) LoadAll(ctx context.Context, ids []string, errs []error) ([]*weirv1.Run, error) {
+	found := make([]*weirv1.Run, len(ids))
+	var left []string
+	for i, id := range ids {
+		if id == "" {
+			continue
+		}
+		if found[i], _, errs[i] = v.Live(id); errors.Is(errs[i], state.ErrNotFound) {
+			left = append(left, id)
+		}
+	}
+	if err := v.AddLatestMetrics(ctx, found...); err != nil || len(left) == 0 {
+		return found, err
+	}
+	records, err := v.term.Archive().Records(ctx, left)
+	if err != nil {
+		return nil, err
+	}
+	for i, id := range ids {
+		if found[i] != nil || id == "" {
+			continue
+		}
+		if found[i], errs[i] = records[id].GetRun(), nil; found[i] == nil { // It has left or come back in between.
+			found[i], errs[i] = v.Load(ctx, id)
+		}
+	}
+	return found, nil
+}
+
+// Reload returns a run by its id, for those who have just committed an entry, which proves that the state is no older than the call.
+func (v View) Reload(id string) (run *weirv1.Run, err error) { return v.Load(v.term.Context(), id) }
+
+// Load returns a run by its id, from the state or the archive. It does not verify leadership.
+func (v View) Load(ctx context.Context, id string) (*weirv1.Run, error) {
+	for {
+		run, head, err := v.Live(id)
+		if err == nil {
+			err = v.AddLatestMetrics(ctx, run)
+		}
+		if !errors.Is(err, state.ErrNotFound) {
+			return run, err
+		}
+		record, err := v.Record(ctx, head, id)
+		if err == nil {
+			return record.Run, nil
+		}
+		if _, now, _ := v.Live(id); !errors.Is(err, state.ErrNotFound) || now == head {
+			return nil, err
+		}
+		// It has left or come back in between.
+	}
+}
+
+// Live returns a run of the state, and the last batch of those that have left.
+func (v View) Live(id string) (run *weirv1.Run, head runs.Head, err error) {
+	v.term.View(func(m *state.Machine) {
+		head.Number, head.Digest = m.Archive()
+		run, err = v.WithReasons(m, id)
+	})
+	return run, head, err
+}
+
+// WithReasons is FindRun with the reasons for which steps do not get on. They are no part of the state: this leader knows them.
+func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
+	run, err := m.FindRun(id)
+	if err == nil {
+		obstacles := v.finder.obstacles.Current()
+		obstacles.Store = v.term.Blobs().Obstacle()
+		m.Explain(run, obstacles)
+	}
+	return run, err
+}
+
+// Record returns all that is kept of a run that has left the state.
+func (v View) Record(ctx context.Context, head runs.Head, id string) (*weirv1.RunRecord, error) {
+	if err := v.AwaitIndex(ctx, head); err != nil {
+		return nil, err
+	}
+	record, err := v.term.Archive().Record(ctx, id)
+	if errors.Is(err, runs.ErrNotFound) {
+		err = fmt.Errorf("%w: run %s", state.ErrNotFound, id)
+	}
+	return record, err
+}
+
+// indexTimeout is how long a call waits for an index that is behind.
+const indexTimeout = 10 * time.Second
+
+// AwaitIndex waits until the index has all batches up to one.
+func (v View) AwaitIndex(ctx context.Context, head runs.Head) error {
+	waiting, cancel := context.WithTimeout(ctx, indexTimeout)
+	defer cancel()
+	err := v.term.Archive().Follow(waiting, head)
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+		return status.Error(codes.FailedPrecondition, "the index of finished runs is being rebuilt; try again in a minute")
+	}
+	return err
+}
+
+// locate returns the id of the run that a name means.
+func (v View) locate(ctx context.Context, name, user string) (string, error) {
+	name = mlflow.ReadID(name) // which people copy from what its client prints
+	var live []string
+	var newest uint64
+	var head runs.Head
+	v.term.View(func(m *state.Machine) {
+		live, newest = m.Named(name, user)
+		head.Number, head.Digest = m.Archive()
+	})
+	if newest > 0 && name != "last" { // by its id or number, and not by a beginning that others may have
+		return live[0], nil
+	}
+	if err := v.AwaitIndex(ctx, head); err != nil {
+		return "", err
+	}
+	switch {
+	case name == "last":
+		id, number, err := v.term.Archive().Last(ctx, user)
+		if errors.Is(err, runs.ErrNotFound) && len(live) == 0 {
+			return "", fmt.Errorf("%w: %s", state.ErrNotFound, noRunYet(user))
+		}
+		if newest > number || errors.Is(err, runs.ErrNotFound) {
+			return live[0], nil
+		}
+		return id, err
+	case isNumber(name):
+		number, err := strconv.ParseUint(name, 10, 63)
+		if err != nil {
+			return "", fmt.Errorf("%w: run %q", state.ErrNotFound, name)
+		}
+		id, err := v.term.Archive().ID(ctx, number)
+		if !errors.Is(err, runs.ErrNotFound) {
+			return id, err
+		}
+	}
+	ended, err := v.term.Archive().Beginning(ctx, strings.ToUpper(name), 2)
+	if err != nil {
+		return "", err
+	}
+	found := make(map[string]bool)
+	for _, id := range append(live, ended...) {
+		found[id] = true
+	}
+	switch {
+	case name == "" || len(found) == 0:
+		return "", fmt.Errorf("%w: run %q", state.ErrNotFound, name)
+	case len(found) > 1 && !found[name]:
+		return "", fmt.Errorf("%w: run %q: the id prefix matches several runs", state.ErrNotFound, name)
+	case found[name]:
+		return name, nil
+	}
+	return append(live, ended...)[0], nil
+}
+
+func noRunYet(user string) string {
+	if user == "" {
+		return "no runs yet"
+	}
+	return user + " has not submitted any runs; specify a run from 'weir run ls'"
+}
+
+func isNumber(name string) bool {
+	return name != "" && strings.Trim(name, "0123456789") == ""
+}
+
+// Change commits an entry that changes a run, wherever the run is now: one that has left the state comes back with it. To let a run go
+// on, its relatives are there as well.
+func (v View) Change(ctx context.Context, id string, entry *weirv1.Entry) (state.Result, error) {
+	return v.ChangeAll(ctx, []string{id}, entry, entry.GetRetry() != nil)
+}
+
+// ChangeAll is Change for several.
+func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, relatives bool) (state.Result, error) {
+	leave, err := v.term.LockRuns(ctx)
+	if err != nil {
+		return state.Result{}, err
+	}
+	defer leave()
+	const tries = 3
+	for try := 1; ; try++ {
+		r := returning{view: v, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
+		for _, id := range ids {
+			if err := r.visit(id, true, true); err != nil {
+				return state.Result{}, err
+			}
+		}
+		entry.Returning = r.runs
+		result, err := v.term.Execute(ctx, entry)
+		moved := errors.Is(err, state.ErrStale) && len(r.runs) > 0 || errors.Is(err, state.ErrNotFound)
+		if !moved || try == tries {
+			return result, err
+		}
+		// Runs have left or come back since they were looked up.
+	}
+}
+
+// returningBytes bounds the runs that come back with one entry. Children beyond it begin anew.
+const returningBytes = 4 << 20
+
+// returning collects the records of the runs that an entry needs and the state lacks.
+type returning struct {
+	view      View
+	ctx       context.Context
+	relatives bool
+	seen      map[string]bool
+	runs      []*weirv1.ReturningRun
+	bytes     int
+}
+
+// visit adds a run, the runs that it is a part of, and those of its steps that did not succeed.
+func (r *returning) visit(id string, up, down bool) error {
+	if r.seen[id] {
+		return nil
+	}
+	r.seen[id] = true
+	run, head, err := r.view.Live(id)
+	if errors.Is(err, state.ErrNotFound) {
+		record, err := r.view.Record(r.ctx, head, id)
+		if err != nil {
+			return err
+		}
+		run = record.Run
+		r.runs = append(r.runs, &weirv1.ReturningRun{Record: record, Batch: head.Number})
+		r.bytes += proto.Size(record)
+	} else if err != nil {
+		return err
+	}
+	if !r.relatives {
+		return nil
+	}
+	if parent, _, _ := strings.Cut(run.Parent, "/"); up && parent != "" {
+		if err := r.visit(parent, true, false); err != nil {
+			return err
+		}
+	}
+	for _, step := range run.Steps {
+		for _, child := range step.GetChildren().GetList() {
+			failed := child.State == weirv1.RunState_RUN_STATE_FAILED || child.State == weirv1.RunState_RUN_STATE_CANCELLED
+			if !down || !failed || child.RunId == "" || r.bytes > returningBytes {
+				continue
+			}
+			if err := r.visit(child.RunId, false, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Root returns the run from which another one comes: the one that a person or a schedule has submitted.
+func (v View) Root(run *weirv1.Run) (*weirv1.Run, error) {
+	for run.Parent != "" {
+		parent, _, _ := strings.Cut(run.Parent, "/")
+		var err error
+		if run, err = v.Reload(parent); err != nil {
+			return nil, err
+		}
+	}
+	return run, nil
+}
+
+// ByRequestID returns the run that a request has made long ago, or nil. Newer requests are known to the state.
+func (v View) ByRequestID(ctx context.Context, requestID string) (*weirv1.Run, error) {
+	if requestID == "" {
+		return nil, nil
+	}
+	id, err := v.term.Archive().Requested(requestID)
+	if errors.Is(err, runs.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return v.Load(ctx, id)
+}
+
+// NewRunID returns a random, time-ordered run id.
+func NewRunID() (string, error) {
+	id, err := ulid.New(ulid.Timestamp(time.Now()), rand.Reader)
+	if err != nil {
+		return "", fmt.Errorf("generate a run id: %w", err)
+	}
+	return id.String(), nil
+}
+
+// TeamOf returns the team of a run by its ID or number, or "" if there is no such run.
+func (v View) TeamOf(ctx context.Context, name string) (string, error) {
+	all := v.finder.For(v.term.Unscoped())
+	id, err := all.locate(ctx, name, "")
+	var run *weirv1.Run
+	if err == nil {
+		run, err = all.Load(ctx, id)
+	}
+	if errors.Is(err, state.ErrNotFound) {
+		return "", nil
+	}
+	if err != nil || run.Team != "" {
+		return run.GetTeam(), err
+	}
+	return rbac.DefaultTeam, nil
+}
+
+// LoadBare is Load without the last values.
+func (v View) LoadBare(ctx context.Context, id string) (*weirv1.Run, error) {
+	run, head, err := v.Live(id)
+	if errors.Is(err, state.ErrNotFound) {
+		record, err := v.Record(ctx, head, id)
+		return record.GetRun(), err
+	}
+	return run, err
+}
+
+// VisitNumber calls f with the run of a number, wherever it is, and reports whether there is one. f must neither change nor keep it.
+func (v View) VisitNumber(ctx context.Context, number uint64, f func(*state.Machine, *weirv1.Run)) (found bool, err error) {
+	var head runs.Head
+	v.term.View(func(m *state.Machine) {
+		if run := m.Numbered(number); run != nil {
+			f(m, run)
+			found = true
+		}
+		head = ArchiveHead(m)
+	})
+	if found || head.Number == 0 || number > math.MaxInt64 {
+		return found, nil
+	}
+	if err := v.AwaitIndex(ctx, head); err != nil {
+		return false, err
+	}
+	id, err := v.term.Archive().ID(ctx, number)
+	if errors.Is(err, runs.ErrNotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	return true, v.Visit(ctx, []string{id}, f)
+}
+
+// Visit calls f with those of some runs that exist, wherever they are. f must neither change nor keep them.
+func (v View) Visit(ctx context.Context, ids []string, f func(*state.Machine, *weirv1.Run)) error {
+	for some := range slices.Chunk(ids, VisitBatch) {
+		var left []string
+		var head runs.Head
+		v.term.View(func(m *state.Machine) {
+			for _, id := range some {
+				if run := m.Identified(id); run != nil {
+					f(m, run)
+				} else {
+					left = append(left, id)
+				}
+			}
+			head = ArchiveHead(m)
+		})
+		if len(left) == 0 || head.Number == 0 {
+			continue
+		}
+		if err := v.AwaitIndex(ctx, head); err != nil {
+			return err
+		}
+		records, err := v.term.Archive().Records(ctx, left)
+		if err != nil {
+			return err
+		}
+		v.term.View(func(m *state.Machine) {
+			for _, id := range left {
+				if run := records[id].GetRun(); run != nil {
+					f(m, run)
+				}
+			}
+		})
+	}
+	return nil
+}
+
+// VisitBatch is how many runs a page of jobs has at most. No entry is applied while they are read.
+const VisitBatch = 2000

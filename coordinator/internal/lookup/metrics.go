@@ -1,0 +1,143 @@
+package lookup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/history"
+)
+
+// AddLatestMetrics puts the last values over runs of which the state may lack some.
+func (v View) AddLatestMetrics(ctx context.Context, found ...*weirv1.Run) error {
+	for _, run := range found {
+		if run.GetLogged() == nil {
+			continue
+		}
+		v.finder.mu.Lock()
+		unsettled := v.finder.unsettled[run.Id]
+		v.finder.mu.Unlock()
+		if !unsettled {
+			continue
+		}
+		last, err := v.LatestMetrics(ctx, run.Id)
+		if err != nil {
+			return err
+		}
+		if run.Logged.Metrics == nil {
+			run.Logged.Metrics = make(map[string]*weirv1.LoggedMetric)
+		}
+		maps.Copy(run.Logged.Metrics, last)
+	}
+	return nil
+}
+
+// LatestMetrics returns the last logged value of each metric of a run.
+func (v View) LatestMetrics(ctx context.Context, run string) (map[string]*weirv1.LoggedMetric, error) {
+	last := make(map[string]*weirv1.LoggedMetric)
+	return last, v.finder.histories.Read(ctx, run, func(h *history.History) error {
+		for name, value := range h.Last() {
+			last[name] = &weirv1.LoggedMetric{Value: value.Value, Step: value.Step, Time: value.Time}
+		}
+		return nil
+	})
+}
+
+// MetricSource is a step that has told something, and its run.
+type MetricSource struct {
+	Run  *weirv1.Run
+	Step string
+}
+
+// LoggedStep stands for the step of what programs log to a run.
+const LoggedStep = "logged"
+
+// ReadSeries calls f with what a step has told. f must neither change nor keep it.
+func (v View) ReadSeries(ctx context.Context, from MetricSource, f func(*series.Series) error) error {
+	if from.Step == LoggedStep && from.Run.GetLogged() != nil {
+		return v.finder.histories.ReadSeries(ctx, from.Run.GetId(), f)
+	}
+	return v.finder.shelf.Read(ctx, from.Run.GetId(), from.Step, f)
+}
+
+// MetricSources returns those of a run by the names of its steps. A step that took its outputs from another run has that one's points.
+func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]MetricSource, error) {
+	own, err := series.Steps(ctx, v.term.Blobs(), run.Id)
+	if err != nil {
+		return nil, err
+	}
+	found := make(map[string]MetricSource)
+	for _, name := range own {
+		found[name] = MetricSource{run, name}
+	}
+	if len(run.GetLogged().GetMetrics()) > 0 {
+		found[LoggedStep] = MetricSource{run, LoggedStep}
+	}
+	for _, step := range run.Steps {
+		number, name, reused := strings.Cut(step.ReusedFrom, "/")
+		if !reused {
+			continue
+		}
+		earlier, err := v.Find(ctx, number)
+		if status.Code(err) == codes.NotFound || errors.Is(err, state.ErrNotFound) {
+			continue // It was forgotten, and its points with it.
+		} else if err != nil {
+			return nil, err
+		}
+		told, err := series.Steps(ctx, v.term.Blobs(), earlier.Id)
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(told, name) {
+			found[step.Name] = MetricSource{earlier, name}
+		}
+	}
+	return found, nil
+}
+
+// takeUnindexed returns the runs that the index has to look at again, and takes them for seen.
+func (f *Finder) takeUnindexed() map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	unseen := f.unindexed
+	f.unindexed = make(map[string]bool)
+	return unseen
+}
+
+// restoreUnindexed gives back runs at which the index could not look.
+func (f *Finder) restoreUnindexed(unseen map[string]bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.Copy(f.unindexed, unseen)
+}
+
+// NoteLogged records that a run has new logged values, which neither the state nor the index has.
+func (f *Finder) NoteLogged(id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.unsettled[id], f.unindexed[id] = true, true
+}
+
+// Unsettled returns the sorted ids of the runs with logged values that the state lacks.
+func (f *Finder) Unsettled() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Sorted(maps.Keys(f.unsettled))
+}
+
+// SetSettled records whether the state has the latest logged values of a run.
+func (f *Finder) SetSettled(id string, settled bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.unsettled[id] = true; settled {
+		delete(f.unsettled, id)
+	}
+}

@@ -1,0 +1,97 @@
+package ownership
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	teamscope "github.com/weir-ml/weir/internal/security/scope"
+)
+
+// rights is a cluster that takes encrypted calls only, and gives people rights.
+type rights struct {
+	*state.Machine
+	t   *testing.T
+	now time.Time
+}
+
+func newRights(t *testing.T) rights {
+	r := rights{state.New(), t, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}})
+	return r
+}
+
+func (r rights) apply(entry *weirv1.Entry) {
+	r.t.Helper()
+	entry.Format, entry.Time = state.Format, timestamppb.New(r.now)
+	if err := r.Apply(r.Index()+1, entry).Err; err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r rights) team(name, member string, right rbac.Right) {
+	r.t.Helper()
+	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
+		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
+	}}})
+}
+
+func bucketEntry(request *weirv1.ChangeBucketAccessRequest) *weirv1.Entry {
+	return &weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}}}
+}
+
+func TestBucketModeDependsOnTheFoundingUntilAnAdminChooses(t *testing.T) {
+	const (
+		restricted = weirv1.BucketMode_BUCKET_MODE_RESTRICTED
+		open       = weirv1.BucketMode_BUCKET_MODE_OPEN
+	)
+	for name, c := range map[string]struct {
+		founded      uint32
+		development  bool
+		chosen, want weirv1.BucketMode
+		warns        bool
+	}{
+		"new":                    {founded: state.Format, want: restricted},
+		"new, opened":            {founded: state.Format, chosen: open, want: open},
+		"upgraded":               {want: open, warns: true},
+		"upgraded, restricted":   {chosen: restricted, want: restricted},
+		"upgraded, kept open":    {chosen: open, want: open},
+		"development":            {founded: state.Format, development: true, want: weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT},
+		"restricted development": {development: true, chosen: restricted, want: restricted},
+	} {
+		r := newRights(t)
+		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{FoundedFormat: c.founded}}})
+		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Mode: c.chosen}))
+		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://data"}}})) // keeps the mode
+		policy, warns := BucketAccess(leader.New(t.Context(), leader.Config{Development: c.development}, leader.Deps{}), r.Machine)
+		if policy.Mode != c.want || warns != c.warns {
+			t.Errorf("%s: mode %v, warning %v; want %v, %v", name, policy.Mode, warns, c.want, c.warns)
+		}
+	}
+}
+
+func TestBucketGrantsBelongToTheirTeam(t *testing.T) {
+	r := newRights(t)
+	r.team("vision", "", rbac.None)
+	r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://all"}, {Url: "s3://scans", Team: "vision"}}}))
+	count := func(team string) int { return len(r.For(rbac.Teams{team}).BucketAccess().GetGrants()) }
+	if count("vision") != 2 || count(teamscope.DefaultTeam) != 1 || teamscope.DefaultTeam != rbac.DefaultTeam {
+		t.Errorf("vision has %d grants and the default team %d; want 2 and 1", count("vision"), count(rbac.DefaultTeam))
+	}
+	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
+		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: "vision", Removed: true}},
+	}}})
+	r.team("vision", "", rbac.None)
+	if count("vision") != 1 {
+		t.Error("a new team inherits the grants of a removed one")
+	}
+	r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Remove: []*weirv1.BucketGrant{{Url: "s3://all"}}}))
+	if count("vision") != 0 {
+		t.Error("a revoked grant remains")
+	}
+}

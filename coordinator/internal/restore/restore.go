@@ -1,0 +1,422 @@
+// Package restore rebuilds the data directory of one coordinator while the cluster is down: from a backup file, from the
+// log archive, or from a surviving log. The cluster then continues on a new timeline (LA1 to LA5). Start with Run.
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/coordinator/backup"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/gc"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/logarchive"
+	"github.com/weir-ml/weir/coordinator/internal/reconcile"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Options says from what a cluster goes on, and with which coordinator. None of them may run.
+type Options struct {
+	// Directory is the folder of that coordinator.
+	Directory string
+	// ID is its name. It may be empty if the state knows one coordinator alone.
+	ID string
+	// Backup is laid into Directory, which must have no log. Nil takes what the folder has: the others are lost.
+	Backup *backup.Backup
+	// FromStore restores from the log archive in Blobs, into a Directory without a log. It is implied if there is no
+	// Backup and no log, but a Secret. Cluster selects among several archives that the secret decrypts.
+	FromStore       bool
+	Secret, Cluster string
+	// Blobs is the store of the cluster, to find what was saved later, and what is gone; nil leaves that out.
+	Blobs  blob.Store
+	Logger *slog.Logger
+}
+
+// Result is what came of it.
+type Result struct {
+	// ID is that of the coordinator, and Before has those of all that there were.
+	ID     string
+	Before []string
+	// What the state has. Going are runs that go on.
+	Runs, Going, Models, Deployments, Schedules int
+	// Missing names models whose files the store does not have.
+	Missing []string
+	// Secrets are kept for steps, by name.
+	Secrets []string
+
+	// FromStore is set if the state came from the log archive, ArchiveIsNewer if it did not but would have been newer.
+	FromStore, ArchiveIsNewer bool
+	// StateTime is when the state was current; zero if unknown.
+	StateTime time.Time
+	// NextRun and NextVersion are the first numbers that the cluster will assign.
+	NextRun, NextVersion uint64
+	// What the store knows of the time after the state: runs, directories of exported models, and other API calls.
+	LostRuns, Unregistered, LaterCalls []string
+	// Revoked lists the revocations that were applied again, Skipped the schedule firings that were dropped.
+	Revoked, Skipped []string
+	// Problems describes damage in the store.
+	Problems []string
+}
+
+// Run prepares a single coordinator from which the cluster continues, on a new timeline. Others then join it.
+func Run(ctx context.Context, r Options) (*Result, error) {
+	storage, closeStorage, err := consensus.OpenStorage(r.Directory, consensus.NewRaftLogger(r.Logger))
+	if err != nil {
+		return nil, err
+	}
+	restored, err := r.restore(ctx, storage)
+	return restored, errors.Join(err, closeStorage())
+}
+
+func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Result, error) {
+	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", r.Directory, err)
+	}
+	listing := new(logarchive.Listing)
+	if r.Blobs != nil {
+		if listing, err = logarchive.List(ctx, r.Blobs); err != nil {
+			return nil, err
+		}
+	}
+	r.FromStore = r.FromStore || r.Backup == nil && !known && r.Secret != "" && r.Blobs != nil
+	machine := state.New()
+	var last logPosition
+	var problems []string
+	switch {
+	case (r.Backup != nil || r.FromStore) && known:
+		return nil, fmt.Errorf("%s already contains a coordinator's Raft log; restore into an empty directory", r.Directory)
+	case r.Backup != nil:
+		err = machine.Restore(r.Backup.State)
+		last = logPosition{machine.Index(), r.Backup.About.Term, r.Backup.About.Made}
+	case r.FromStore && (r.Blobs == nil || r.Secret == ""):
+		return nil, errors.New("restoring from the blob store requires an existing store and the cluster secret; pass --storage and --secret-file")
+	case r.FromStore:
+		r.ID = cmp.Or(r.ID, "c1")
+		last, problems, err = r.fromArchive(ctx, listing, machine)
+	case !known:
+		return nil, fmt.Errorf("%s contains no Raft log; restore from the blob store (--storage and --secret-file), "+"from a backup file, or from the data directory of a surviving coordinator (--dir)", r.Directory)
+	default:
+		last, err = replay(machine, storage)
+	}
+	if err != nil {
+		return nil, err
+	}
+	self, restored, err := r.describe(machine)
+	if err != nil {
+		return nil, err
+	}
+	restored.FromStore, restored.Problems = r.FromStore, problems
+	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == ""}
+	if r.Blobs != nil {
+		if err := r.compare(ctx, machine, last.time, recovery, restored); err != nil {
+			return nil, fmt.Errorf("check the blob store: %w", err)
+		}
+		deleted, err := gc.DeletedSince(ctx, r.Blobs, machine, last.time)
+		if err != nil {
+			return nil, fmt.Errorf("check the blob store for deleted files: %w", err)
+		}
+		restored.Problems = append(restored.Problems, deleted...)
+	}
+	if err := r.startTimeline(ctx, machine, last, listing, recovery, restored); err != nil {
+		return nil, err
+	}
+	return restored, writeSnapshot(machine, storage, max(last.term, 1), raft.Server{ID: raft.ServerID(self.Id), Address: raft.ServerAddress(self.RaftAddress)})
+}
+
+// logPosition is that of an entry in the log.
+type logPosition struct {
+	index, term uint64
+	time        time.Time // zero if unknown
+}
+
+// replay reads the state of a coordinator that does not run: its newest snapshot, and all entries behind it.
+func replay(machine *state.Machine, storage *consensus.Storage) (last logPosition, err error) {
+	snapshots, err := storage.Snapshots.List()
+	if err != nil {
+		return last, err
+	}
+	var damaged []error
+	for _, found := range snapshots {
+		_, content, err := storage.Snapshots.Open(found.ID)
+		if err == nil {
+			err = errors.Join(machine.Restore(content), content.Close())
+		}
+		if err == nil {
+			last = logPosition{index: found.Index, term: found.Term}
+			break
+		}
+		damaged = append(damaged, err)
+	}
+	if last.index == 0 && len(damaged) > 0 {
+		return last, fmt.Errorf("no snapshot can be read: %w", errors.Join(damaged...))
+	}
+	end, err := storage.Logs.LastIndex()
+	if err != nil {
+		return last, err
+	}
+	for index := last.index + 1; index <= end; index++ {
+		var log raft.Log
+		if err := storage.Logs.GetLog(index, &log); err != nil {
+			return last, fmt.Errorf("read entry %d: %w", index, err)
+		}
+		if last = (logPosition{index, log.Term, last.time}); log.Type != raft.LogCommand {
+			continue
+		}
+		entry := new(weirv1.Entry)
+		if proto.Unmarshal(log.Data, entry) != nil {
+			entry = nil // as store.Apply does
+		} else {
+			last.time = entry.GetTime().AsTime()
+		}
+		if result := machine.Apply(index, entry); errors.Is(result.Err, state.ErrNewer) {
+			return last, result.Err
+		}
+	}
+	return last, nil
+}
+
+// describe says who the coordinator is, and what the state has.
+func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, error) {
+	restored := &Result{ID: r.ID, Models: len(m.Models("")), Deployments: len(m.Deployments("")), Schedules: len(m.Schedules(""))}
+	for _, member := range m.Coordinators() {
+		restored.Before = append(restored.Before, member.Id)
+	}
+	if restored.ID == "" && len(restored.Before) == 1 {
+		restored.ID = restored.Before[0]
+	}
+	if restored.ID == "" {
+		return nil, nil, fmt.Errorf("specify the surviving coordinator with --id; the cluster's coordinators were %s", strings.Join(restored.Before, ", "))
+	}
+	self := m.Coordinator(restored.ID)
+	if self == nil {
+		if r.Backup == nil && !r.FromStore {
+			return nil, nil, fmt.Errorf("coordinator %s not found; the cluster's coordinators were %s", restored.ID, strings.Join(restored.Before, ", "))
+		}
+		self = &weirv1.Coordinator{Id: restored.ID, Address: "127.0.0.1:7070", RaftAddress: "127.0.0.1:7073"} // It corrects them when it starts.
+	}
+	for _, id := range m.RunIDs() {
+		restored.Runs++
+		if run, err := m.FindRun(id); err == nil && !workflow.RunEnded(run.State) {
+			restored.Going++
+		}
+	}
+	for _, secret := range m.Secrets("") {
+		if secret.Name != state.JobsKey { // The next job makes another one.
+			restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
+		}
+	}
+	return self, restored, nil
+}
+
+// compare finds what was saved after the state, and what has gone since.
+func (r *Options) compare(ctx context.Context, m *state.Machine, stateTime time.Time, recovery *weirv1.Recovery, restored *Result) error {
+	for _, id := range m.RunIDs() {
+		run, err := m.FindRun(id)
+		if err != nil || workflow.RunEnded(run.State) {
+			continue
+		}
+		there := make(map[string]bool)
+		manifests, err := checkpoint.List(ctx, r.Blobs, "checkpoints/"+id+"/")
+		if err != nil {
+			r.Logger.Warn("some checkpoints cannot be read", "run", run.Number, "error", err)
+		}
+		for _, found := range manifests {
+			raw, stored := found.Sizes()
+			there[found.Key()] = true
+			recovery.Checkpoints = append(recovery.Checkpoints, &weirv1.Checkpoint{
+				Training: found.Training, Lineage: found.Lineage, Version: found.Version, Manifest: found.Key(), ModelDigest: found.ModelDigest,
+				RawBytes: uint64(raw), StoredBytes: uint64(stored), Base: found.Base(),
+			})
+		}
+		for _, step := range run.Steps {
+			found, err := command.List(ctx, r.Blobs, id+"/"+step.Name)
+			if err != nil {
+				return err
+			}
+			for _, c := range found {
+				there[c.Manifest] = true
+			}
+			recovery.Checkpoints = append(recovery.Checkpoints, found...)
+		}
+		for _, known := range m.Checkpoints(id) {
+			if !there[known.Manifest] {
+				recovery.Gone = append(recovery.Gone, known.Manifest)
+			}
+		}
+	}
+	objects, err := r.Blobs.List(ctx, "models/")
+	if err != nil {
+		return err
+	}
+	folders := make(map[string]bool, len(objects))
+	for _, o := range objects {
+		folders[path.Dir(o.Key)] = true
+	}
+	registered := make(map[string]bool)
+	for _, version := range m.Models("") {
+		registered[version.Prefix] = true
+		if !folders[version.Prefix] && !slices.ContainsFunc(objects, func(o blob.Object) bool { return strings.HasPrefix(o.Key, version.Prefix+"/") }) {
+			restored.Missing = append(restored.Missing, fmt.Sprintf("%s@%d", version.Model, version.Version))
+		}
+	}
+	for _, o := range objects {
+		segments := strings.SplitN(o.Key, "/", 4) // models/NAME/DIGEST/FILE
+		if prefix := path.Join(segments[:len(segments)-1]...); !registered[prefix] && !stateTime.IsZero() && o.Modified.After(stateTime) {
+			restored.Unregistered, registered[prefix] = append(restored.Unregistered, prefix), true
+		}
+	}
+	return nil
+}
+
+// writeSnapshot makes the state the only thing that the coordinator has.
+func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, self raft.Server) error {
+	frozen, err := m.Freeze()
+	if err != nil {
+		return err
+	}
+	_, transport := raft.NewInmemTransport(self.Address) // which the snapshot asks how to write an address
+	defer transport.Close()                              // has no connections
+	sink, err := storage.Snapshots.Create(1, m.Index(), term, raft.Configuration{Servers: []raft.Server{self}}, 1, transport)
+	if err != nil {
+		return fmt.Errorf("write the state: %w", err)
+	}
+	if err := (fsm.Snapshot{Frozen: frozen}).Persist(sink); err != nil {
+		return err
+	}
+	if before, err := storage.Stable.GetUint64([]byte("CurrentTerm")); err != nil || before < term {
+		if err := storage.Stable.SetUint64([]byte("CurrentTerm"), term); err != nil { // No entry is older than the state.
+			return err
+		}
+	}
+	if err := storage.AcceptLoss(); err != nil {
+		return err
+	}
+	first, err := storage.Logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := storage.Logs.LastIndex()
+	if err != nil {
+		return err
+	}
+	if last == 0 {
+		return nil
+	}
+	return storage.Logs.DeleteRange(first, last) // which names coordinators that are gone
+}
+
+// indexGap is how many log indexes a restore skips for each incarnation. Indexes identify rollouts and deployment
+// changes, so those of the lost entries must not recur.
+const indexGap = 10_000_000_000
+
+// fromArchive loads the newest state that the log archive has.
+func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, m *state.Machine) (logPosition, []string, error) {
+	ring, err := keyring.Open(r.Directory, r.Secret) // A data directory that has lost only its log knows later secrets.
+	if err != nil {
+		return logPosition{}, nil, err
+	}
+	for _, secret := range ring.Known() {
+		var key *logarchive.Key
+		var stream logarchive.Stream
+		if key, err = logarchive.NewKey(secret); err != nil {
+			break
+		}
+		if stream, err = listing.Select(key.Name(), r.Cluster); err == nil {
+			replayed, err := logarchive.Replay(ctx, r.Blobs, listing, stream, key, m)
+			return logPosition{replayed.Index, replayed.Term, replayed.Time}, replayed.Problems, err
+		}
+	}
+	return logPosition{}, nil, err
+}
+
+// startTimeline applies the recovery to a state that ends at last, with numbers that were never assigned, then the
+// revocations that the store knows. It completes the report.
+func (r *Options) startTimeline(
+	ctx context.Context, m *state.Machine, last logPosition, listing *logarchive.Listing, recovery *weirv1.Recovery, restored *Result,
+) error {
+	evidence, err := reconcile.Gather(ctx, r.Blobs, m, last.time)
+	if err != nil {
+		return fmt.Errorf("read the store: %w", err)
+	}
+	before, now := logarchive.Timeline(m.LogArchive().GetTimeline()), time.Now()
+	newer := listing.LastIndex(before.Cluster()) > last.index
+	if before == "" && r.Backup != nil { // The cluster may have been upgraded after the backup.
+		stream, err := listing.Select(logarchive.KeyName(pki.Digest(r.Backup.About.Cluster)), "")
+		before, newer = stream.Timeline, err == nil
+	}
+	recovery.Incarnation = max(m.Incarnation(), listing.Incarnation()) + 1
+	runFloor, versionFloor := evidence.Floors(m, listing)
+	reservation := logarchive.Reservation{
+		Timeline: logarchive.NewTimeline(before.Cluster(), recovery.Incarnation),
+		Runs:     runFloor + state.RunBlock, Versions: versionFloor + state.VersionBlock,
+	}
+	recovery.VersionFloor, recovery.Numbers = versionFloor, &weirv1.ReserveNumbers{
+		Timeline: string(reservation.Timeline), RunFloor: runFloor, RunLimit: reservation.Runs, VersionLimit: reservation.Versions,
+	}
+	if !last.time.IsZero() {
+		recovery.StateTime = timestamppb.New(last.time)
+	}
+	restored.StateTime, restored.NextRun, restored.NextVersion = last.time, runFloor+1, versionFloor+1
+	restored.LostRuns, restored.LaterCalls, restored.Skipped = evidence.LostRuns(), evidence.LaterCalls(), skippedFirings(m, now)
+	restored.Problems = slices.Concat(restored.Problems, evidence.Problems)
+	restored.ArchiveIsNewer = newer && !r.FromStore
+
+	index := last.index + 1 + uint64(recovery.Incarnation-m.Incarnation())*indexGap
+	entry := &weirv1.Entry{Format: state.Format, Time: timestamppb.New(now), Command: &weirv1.Entry_Recovery{Recovery: recovery}}
+	if result := m.Apply(index, entry); result.Err != nil {
+		return result.Err
+	}
+	restored.Revoked = evidence.Revoke(m)
+	if result := m.Apply(m.Index()+1, auditRestore(m, last.time, now)); result.Err != nil {
+		return result.Err
+	}
+	if r.Blobs == nil {
+		return nil
+	}
+	return reservation.Write(ctx, r.Blobs)
+}
+
+// auditRestore returns an entry that leaves a record of the restore for the first leader to store.
+func auditRestore(m *state.Machine, stateTime, now time.Time) *weirv1.Entry {
+	record := &weirv1.AuditRecord{Number: m.AuditBacklog().GetLast() + 1, Time: timestamppb.New(now), Action: reconcile.RestoreAction}
+	if !stateTime.IsZero() {
+		record.Subject = "state of " + stateTime.UTC().Format(time.RFC3339) + "; later records may be missing"
+	}
+	backlog := &weirv1.AuditBacklog{Records: []*weirv1.AuditRecord{record}, Last: record.Number}
+	return &weirv1.Entry{Format: state.Format, Time: record.Time, Command: &weirv1.Entry_AuditBacklog{AuditBacklog: backlog}}
+}
+
+// skippedFirings describes the schedule firings that a recovery drops because they may have run.
+func skippedFirings(m *state.Machine, now time.Time) (skipped []string) {
+	for _, s := range m.Schedules("") {
+		count := uint64(len(s.Waiting))
+		if clock, err := workflow.NewClock(s.Starts); err == nil && len(clock) > 0 && !s.Paused {
+			if instant, missed := clock.Last(s.Decided.AsTime(), now); !instant.IsZero() {
+				count += 1 + missed
+			}
+		}
+		if count > 0 {
+			skipped = append(skipped, fmt.Sprintf("%s (%d)", s.Name, count))
+		}
+	}
+	return skipped
+}

@@ -1,0 +1,478 @@
+// Package retention runs the leader's cleanup. It moves finished runs from the state to the archive, deletes dropped
+// checkpoints and the files of expired and removed runs, and runs the garbage collector (package gc), which also enforces
+// the teams' storage quotas.
+//
+// Manager exists once per term. RunMemory runs on every coordinator, so that a new leader knows which runs have left a
+// state that has no archive.
+package retention
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/gc"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/model"
+)
+
+// Manager deletes what the cluster no longer needs.
+type Manager struct {
+	term      *leader.Term
+	store     *fsm.Store
+	runs      lookup.View
+	memory    *RunMemory
+	collector *gc.Collector
+	sources   gc.Sources
+}
+
+// New returns the manager for a term.
+func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, memory *RunMemory) *Manager {
+	mgr := &Manager{term: t, store: store, runs: finder.For(t), memory: memory}
+	mgr.collector = gc.New(t.Blobs(), collectedCluster{mgr}, t.Config().Keep, t.Logger())
+	return mgr
+}
+
+// Run archives runs, deletes files and collects garbage until ctx ends.
+func (mgr *Manager) Run(ctx context.Context) {
+	if mgr.term.Blobs().Store == nil { // in some tests
+		mgr.sweep(ctx)
+		return
+	}
+	wait.All(ctx, mgr.sweep, mgr.archiveRuns, mgr.collector.Run)
+}
+
+// Collector returns the garbage collector, to request a pass or check a quota.
+func (mgr *Manager) Collector() *gc.Collector { return mgr.collector }
+
+// collectedCluster implements gc.Cluster.
+type collectedCluster struct{ mgr *Manager }
+
+func (c collectedCluster) State(ctx context.Context) (*weirv1.ClusterState, error) {
+	if err := c.mgr.term.Read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, err
+	}
+	frozen, err := c.mgr.store.Freeze()
+	if err != nil {
+		return nil, err
+	}
+	var encoded bytes.Buffer
+	if _, err := frozen.WriteTo(&encoded); err != nil {
+		return nil, err
+	}
+	copied := new(weirv1.ClusterState)
+	return copied, proto.Unmarshal(encoded.Bytes(), copied)
+}
+
+func (c collectedCluster) ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
+	return c.mgr.term.Archive().Scan(ctx, runs.Head{Number: archive.GetBatches(), Digest: archive.GetDigest()}, visit)
+}
+
+func (c collectedCluster) AwaitDurable(ctx context.Context) error {
+	if err := c.mgr.flushLogArchive(ctx); err != nil {
+		return err
+	}
+	// Another cluster uses this store, or is yet to be restored from it, and its data would look like garbage.
+	if problem := c.mgr.term.LogArchiveStatus().Problem; problem != "" {
+		return status.Error(codes.FailedPrecondition, "nothing was deleted: "+problem)
+	}
+	return nil
+}
+
+// flushTimeout bounds the wait for the log archive before a deletion.
+const flushTimeout = 10 * time.Second
+
+// flushLogArchive returns when the log archive has every applied entry, so that no restore can undo them.
+func (mgr *Manager) flushLogArchive(ctx context.Context) error {
+	if mgr.term.LogArchive() == nil {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := mgr.term.LogArchive().Flush(limited); err != nil {
+		return cmp.Or(ctx.Err(), status.Errorf(codes.FailedPrecondition,
+			"nothing was deleted, because the log archive is behind: %v; see 'weir doctor'", err))
+	}
+	return nil
+}
+
+func (c collectedCluster) Quotas() (quotas map[string]uint64) {
+	c.mgr.term.View(func(m *state.Machine) { quotas = m.StoreQuotas() })
+	return quotas
+}
+
+// CheckQuota refuses new work of a team that has used up its quota. A repeated request that has taken effect is
+// not new. Work that is under way, child runs included, is never checked.
+func (mgr *Manager) CheckQuota(ctx context.Context, team, requestID string) error {
+	repeated := false
+	mgr.term.View(func(m *state.Machine) { repeated = m.HasReceipt(requestID) })
+	if repeated || mgr.term.Blobs().Store == nil {
+		return nil
+	}
+	if err := mgr.collector.CheckQuota(ctx, team); err != nil {
+		return status.Error(codes.ResourceExhausted, err.Error())
+	}
+	return nil
+}
+
+// archiveRuns takes ended runs out of the state, as soon as their records are stored, until ctx ends.
+func (mgr *Manager) archiveRuns(ctx context.Context) {
+	told := false
+	for ctx.Err() == nil {
+		var records []*weirv1.RunRecord
+		var head runs.Head
+		mgr.term.View(func(m *state.Machine) {
+			if m.Has(state.RuleArchive) {
+				records = m.Leaving(time.Now())
+			}
+			head.Number, head.Digest = m.Archive()
+		})
+		if len(records) > 0 {
+			err := mgr.archive(ctx, head, records)
+			if err == nil {
+				told = false
+				continue
+			}
+			if ctx.Err() == nil && !told { // a store may fail for long
+				mgr.term.Logger().Warn("cannot archive finished runs; keeping them in the replicated state", "runs", len(records), "error", err)
+				told = true
+			}
+		}
+		wait.Until(ctx, nil, time.Now().Add(ArchiveInterval))
+	}
+}
+
+// archive stores records, and then takes their runs out of the state.
+func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weirv1.RunRecord) error {
+	head, err := mgr.term.Archive().Write(ctx, head, records)
+	if err != nil {
+		return err
+	}
+	departure := &weirv1.Departure{Batch: head.Number, Digest: head.Digest}
+	for _, record := range records {
+		departure.Runs = append(departure.Runs, &weirv1.Departing{RunId: record.Run.Id, ChangedIndex: record.Run.ChangedIndex})
+	}
+	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Departure{Departure: departure}})
+	return err
+}
+
+// Package runs keeps ended runs. Here the leader takes them out of the state, and every coordinator follows.
+
+// ArchiveInterval is the time between two looks for runs that have ended.
+const ArchiveInterval = time.Second
+
+// ModelsBySource returns the model versions of a run's team by the id of the run that holds their checkpoint. Those of
+// other teams do not count: they give no access to the checkpoint.
+func (mgr *Manager) ModelsBySource(ctx context.Context, t *leader.Term, run *weirv1.Run) (map[string][]*weirv1.ModelVersion, error) {
+	var versions []*weirv1.ModelVersion
+	t.View(func(m *state.Machine) { versions = m.ModelsSince(run) })
+	return mgr.sources.ByRun(ctx, mgr.term.Blobs(), versions)
+}
+
+// SweepInterval is the pause between two sweeps. It is also the time that a reader has to finish with a checkpoint which is
+// dropped: a sweep goes by what was kept when the pause began.
+const SweepInterval = time.Minute
+
+// sweep deletes the files of checkpoints that the state has dropped, and all files of runs that it has forgotten, until ctx
+// ends. A leader that was replaced may go on for a moment without harm: see checkpoint.Sweep.
+func (mgr *Manager) sweep(ctx context.Context) {
+	swept := make(map[string][]string) // what was kept of each training when it was swept last
+	for {
+		kept, ofCommands := make(map[string][]string), make(map[string][]*weirv1.Checkpoint)
+		mgr.term.View(func(m *state.Machine) {
+			for _, c := range m.Checkpoints("") {
+				if c.File != "" {
+					ofCommands[c.Training] = append(ofCommands[c.Training], c)
+				}
+				kept[c.Training] = append(kept[c.Training], c.Manifest)
+			}
+		})
+		if wait.Until(ctx, nil, time.Now().Add(SweepInterval)); ctx.Err() != nil {
+			return
+		}
+		for training, manifests := range kept {
+			if ofCommands[training] != nil {
+				if !slices.Equal(manifests, swept[training]) && mgr.sweepCommand(ctx, training, ofCommands[training]) {
+					swept[training] = manifests
+				}
+				continue
+			}
+			if !slices.Equal(manifests, swept[training]) && mgr.isInUse(manifests[len(manifests)-1]) && mgr.sweepTraining(ctx, training, manifests) {
+				swept[training] = manifests
+			}
+		}
+		for _, id := range mgr.forgottenRuns() {
+			if mgr.deleteRun(ctx, id) {
+				mgr.memory.drop(id)
+			}
+		}
+		if err := mgr.purgeRemoved(ctx); err != nil && ctx.Err() == nil {
+			mgr.term.Logger().Warn("cannot delete the files of removed runs yet", "error", err)
+		}
+		if err := mgr.expireFiles(ctx); err != nil && ctx.Err() == nil {
+			mgr.term.Logger().Warn("cannot delete the logs and checkpoints of expired runs", "error", err)
+		}
+		maps.DeleteFunc(swept, func(training string, _ []string) bool { return kept[training] == nil })
+	}
+}
+
+// forgottenRuns returns the runs of which nothing is known any more. With an archive there are none.
+func (mgr *Manager) forgottenRuns() []string {
+	if mgr.term.Has(state.RuleArchive) {
+		return nil
+	}
+	return mgr.memory.forgotten(time.Now(), func() []string { return runIDs(mgr.store) })
+}
+
+// isInUse reports whether a checkpoint is still known. The newest of a training goes only if it is damaged: then the files of later
+// versions, which a list with it would delete, are being written anew.
+func (mgr *Manager) isInUse(manifest string) (known bool) {
+	mgr.term.View(func(m *state.Machine) {
+		known = slices.ContainsFunc(m.Checkpoints(""), func(c *weirv1.Checkpoint) bool { return c.Manifest == manifest })
+	})
+	return known
+}
+
+// sweepTraining reports whether it is done with a training as it is now.
+func (mgr *Manager) sweepTraining(ctx context.Context, training string, kept []string) bool {
+	deleted, err := checkpoint.Sweep(ctx, mgr.term.Blobs(), training, kept)
+	if err != nil && ctx.Err() == nil {
+		mgr.term.Logger().Warn("cannot delete old checkpoints", "training", training, "error", err)
+	}
+	if len(deleted) > 0 {
+		mgr.term.Logger().Info("old checkpoints deleted", "training", training, "objects", len(deleted), "bytes", totalBytes(deleted))
+	}
+	// What is damaged stays so. A person has read of it above.
+	return err == nil || errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
+}
+
+// sweepCommand deletes what a command has saved before, and reports whether it is done.
+func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv1.Checkpoint) bool {
+	_, err := command.Sweep(ctx, mgr.term.Blobs(), step, kept)
+	if err != nil && ctx.Err() == nil {
+		mgr.term.Logger().Warn("cannot delete old checkpoints of a command", "step", step, "error", err)
+	}
+	return err == nil
+}
+
+// deleteRun deletes the checkpoints, points and logs of a run, and reports whether all are gone. Its exported models are no part of it.
+func (mgr *Manager) deleteRun(ctx context.Context, id string) (gone bool) {
+	return mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/")
+}
+
+// deletePrefixes deletes what a run has in some folders, and reports whether all is gone.
+func (mgr *Manager) deletePrefixes(ctx context.Context, id string, folders ...string) (gone bool) {
+	gone = true
+	for _, folder := range folders {
+		gone = mgr.deleteAll(ctx, id, folder+id+"/") && gone
+	}
+	return gone
+}
+
+// deleteAll deletes a folder of a run, and reports whether it is gone.
+func (mgr *Manager) deleteAll(ctx context.Context, id, folder string) (gone bool) {
+	err := blob.DeleteAll(ctx, mgr.term.Blobs(), folder)
+	if err != nil && ctx.Err() == nil {
+		mgr.term.Logger().Warn("cannot delete the files of an expired run", "run", id, "folder", folder, "error", err)
+	}
+	return err == nil
+}
+
+func totalBytes(objects []blob.Object) (total int64) {
+	for _, object := range objects {
+		total += object.Bytes
+	}
+	return total
+}
+
+// expiredAtOnce bounds the runs whose files one sweep deletes.
+const expiredAtOnce = 200
+
+// expireFiles deletes the logs and checkpoints of runs that have ended long ago, but for those that something alive needs.
+func (mgr *Manager) expireFiles(ctx context.Context) error {
+	if !mgr.term.Has(state.RuleArchive) || mgr.term.Config().Keep < 0 {
+		return nil
+	}
+	limit := time.Now().Add(-mgr.term.Config().Keep)
+	var from time.Time
+	var before, live []string
+	mgr.term.View(func(m *state.Machine) { from, before = m.Expiry() })
+	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, expiredAtOnce)
+	if err != nil {
+		return err
+	}
+	mgr.term.View(func(m *state.Machine) { live = m.EndedBetween(from, until) })
+	candidates := slices.Concat(before, ended, live)
+	slices.Sort(candidates)
+	var spared []string
+	for _, id := range slices.Compact(candidates) {
+		gone, err := mgr.expireRun(ctx, id)
+		if err != nil {
+			return err
+		}
+		if !gone {
+			spared = append(spared, id)
+		}
+	}
+	if len(ended)+len(live) == 0 && slices.Equal(spared, before) {
+		return nil
+	}
+	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared}
+	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Expiry{Expiry: expiry}})
+	return err
+}
+
+// expireRun deletes the files of a run unless they are needed. Meanwhile nobody can let the run go on.
+func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err error) {
+	leave, err := mgr.term.LockRuns(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer leave()
+	needed := false
+	mgr.term.View(func(m *state.Machine) { needed = m.NeedsFiles(id) })
+	if needed {
+		return false, nil
+	}
+	run, err := mgr.runs.Load(ctx, id)
+	if err != nil && !errors.Is(err, state.ErrNotFound) {
+		return false, err
+	}
+	var models map[string][]*weirv1.ModelVersion
+	if run != nil {
+		if models, err = mgr.ModelsBySource(ctx, mgr.term, run); err != nil {
+			return false, err
+		}
+		mgr.term.View(func(m *state.Machine) {
+			needed = m.IsReused(run.Number) || slices.ContainsFunc(models[id], m.KeepsCheckpoint)
+		})
+		if needed {
+			return false, nil
+		}
+	}
+	if err := mgr.sources.Thin(ctx, mgr.term.Blobs(), id, models[id]); err != nil {
+		return false, err
+	}
+	if !mgr.deletePrefixes(ctx, id, "logs/") || run != nil && !mgr.deleteAll(ctx, id, model.TrainingsOf(run.Number)+"/") {
+		return false, errors.New("cannot delete all files of an expired run")
+	}
+	return true, nil
+}
+
+// purgeRemoved deletes the files of the runs that were removed at least one sweep ago, so that readers have finished
+// and the last lines of their logs have arrived.
+func (mgr *Manager) purgeRemoved(ctx context.Context) error {
+	var due []*weirv1.RemovedRun
+	mgr.term.View(func(m *state.Machine) {
+		due = slices.DeleteFunc(m.RemovedRuns(), func(run *weirv1.RemovedRun) bool { return time.Since(run.RemovedAt.AsTime()) < SweepInterval })
+		if len(due) > 0 { // A run or a deployment may have picked up a checkpoint just as it was removed.
+			blockers := m.RemovalBlockers(due)
+			due = slices.DeleteFunc(due, func(run *weirv1.RemovedRun) bool { return blockers[run.Id] != "" })
+		}
+	})
+	if len(due) == 0 {
+		return nil
+	}
+	if err := mgr.flushLogArchive(ctx); err != nil {
+		return err
+	}
+	purged := new(weirv1.RunsPurged)
+	var failed error
+	for _, run := range due {
+		if failed = gc.Purge(ctx, mgr.term.Blobs(), run); failed != nil {
+			break
+		}
+		purged.Ids = append(purged.Ids, run.Id)
+	}
+	if len(purged.Ids) == 0 {
+		return failed
+	}
+	_, err := mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
+	return errors.Join(failed, err)
+}
+
+// RunMemory knows which runs were part of the state, so that their files can be deleted when they are not any more. Every coordinator has
+// one, whoever leads: a new leader goes on where the last one was.
+type RunMemory struct {
+	mu   sync.Mutex           // guards seen
+	seen map[string]time.Time // when a run was last part of the state, by id
+}
+
+// rememberFor is how long a coordinator remembers a run that the state has forgotten. Until then some leader has deleted its files.
+const rememberFor = time.Hour
+
+// note takes in the runs of the state.
+func (r *RunMemory) note(runs []string, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.seen == nil {
+		r.seen = make(map[string]time.Time)
+	}
+	for _, id := range runs {
+		r.seen[id] = now
+	}
+	for id, last := range r.seen {
+		if now.Sub(last) > rememberFor {
+			delete(r.seen, id)
+		}
+	}
+}
+
+// forgotten returns the runs that have not been part of the state for SweepInterval, by id. It asks for the runs of the state after it has looked
+// at what it remembers: a run that is submitted in between must not be taken for a forgotten one.
+func (r *RunMemory) forgotten(now time.Time, runs func() []string) []string {
+	r.mu.Lock()
+	var ids []string
+	for id, last := range r.seen {
+		if now.Sub(last) >= SweepInterval {
+			ids = append(ids, id)
+		}
+	}
+	r.mu.Unlock()
+	living := make(map[string]bool)
+	for _, id := range runs() {
+		living[id] = true
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return living[id] })
+	slices.Sort(ids)
+	return ids
+}
+
+// drop forgets a run whose files are gone.
+func (r *RunMemory) drop(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.seen, id)
+}
+
+// Run records the runs in store periodically until ctx ends.
+func (r *RunMemory) Run(ctx context.Context, store *fsm.Store) {
+	for ctx.Err() == nil {
+		r.note(runIDs(store), time.Now())
+		wait.Until(ctx, nil, time.Now().Add(SweepInterval/2))
+	}
+}
+
+func runIDs(store *fsm.Store) (ids []string) {
+	store.View(func(m *state.Machine) { ids = m.RunIDs() })
+	return ids
+}

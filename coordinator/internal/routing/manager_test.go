@@ -1,0 +1,286 @@
+package routing
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/serve/route"
+)
+
+// stage is a state with what its leader knows of processes that answer, without a log.
+type stage struct {
+	*testing.T
+	*Manager
+	machine *state.Machine
+	news    *fsm.ServingChanges
+	index   uint64
+	// table is that of a gateway, told what it has not.
+	table *weirv1.Routes
+}
+
+func newStage(t *testing.T, memory uint64) *stage {
+	store := fsm.New(changefeed.New(), nil)
+	term := leader.New(t.Context(), leader.Config{}, leader.Deps{Store: store, Keyring: keyring.New("s")})
+	s := &stage{T: t, Manager: New(term, store), news: store.FollowServing()}
+	store.View(func(m *state.Machine) { s.machine = m })
+	s.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{
+		Name: "n1", Gateway: "n1:8000", Edition: 2, Capacity: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: memory},
+	}}})
+	return s
+}
+
+func (s *stage) apply(entry *weirv1.Entry) error {
+	s.index++
+	entry.Format, entry.Time = state.Format, timestamppb.New(time.Unix(int64(s.index), 0))
+	result := s.machine.Apply(s.index, entry)
+	s.news.Add(s.machine.Changes(), result.News)
+	s.applyChanges(s.machine, s.news.Take())
+	s.rebalance()
+	parts, _ := s.RoutesAfter(s.table.GetIndex())
+	for _, part := range parts {
+		next, err := route.Merge(s.table, part)
+		if err != nil {
+			s.Fatal(err)
+		}
+		s.table = next
+	}
+	return result.Err
+}
+
+// settle carries out what the leader decides, until there is nothing left, and starts the processes that are wished.
+func (s *stage) settle() {
+	for range 10 {
+		sizes, outcomes := s.sizes(s.machine.Needed()), s.outcomes()
+		for _, size := range sizes {
+			err := s.apply(sizeEntry(size.PoolSize))
+			if err != nil && size.dedicated != nil {
+				err = s.apply(sizeEntry(size.dedicated))
+			}
+			if err != nil && size.failure != nil {
+				outcomes = append(outcomes, size.failure)
+			}
+		}
+		if len(outcomes) > 0 {
+			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: outcomes}}})
+		}
+		gangs, _ := s.machine.Waiting(time.Unix(int64(s.index)+1000, 0))
+		for _, gang := range gangs {
+			id := gang.Places[0].TaskID
+			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: []*weirv1.Placement{{TaskId: id, Node: "n1"}}}}})
+			s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskJoined{TaskJoined: &weirv1.TaskHello{TaskId: id, Pid: 1, Address: id, CpuClass: "avx2", Frames: true}}})
+		}
+		if len(sizes)+len(outcomes)+len(gangs) == 0 {
+			return
+		}
+	}
+	s.Fatal("the leader does not come to rest")
+}
+
+// deploy brings a version of a model that has its number as digest.
+func (s *stage) deploy(name string, version int, settings string) {
+	s.Helper()
+	before := ""
+	if r := route.Route(s.table, name); r != nil {
+		before = r.Version.Digest
+	}
+	config := fmt.Sprintf(`{"name": %q, "model": {"name": "m", "version": %d, "prefix": "m/%[2]d", "digest": "%[2]d"}, "replicas": 1%s}`, name, version, settings)
+	if err := s.apply(&weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{
+		Deployments: []*weirv1.Deploying{{Config: config, Compared: before}},
+	}}}); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// report lets a process say what became of a version.
+func (s *stage) report(task, deployment string, version, memory uint64, problem string) {
+	s.RecordStatuses(task, []*weirv1.HeldStatus{{Deployment: deployment, Version: version, Digest: fmt.Sprint(version), MemoryBytes: memory, Error: problem}})
+}
+
+const sharedTask = "pool/shared/1/serve/0/1"
+
+func TestGatewaysHearOfAVersionWhenItIsLoaded(t *testing.T) {
+	s := newStage(t, 4<<30)
+	s.deploy("a", 1, "")
+	s.settle()
+	if r := route.Route(s.table, "a"); r != nil {
+		t.Fatalf("before a process has the model, the route is %v", r)
+	}
+	orders := s.Orders(sharedTask)
+	if len(orders) != 1 || len(orders[0].GetHeld().Models) != 1 || orders[0].GetHeld().OnlyChanges {
+		t.Fatalf("the process is told %v", orders)
+	}
+	s.report(sharedTask, "a", 1, 1<<20, "")
+	s.settle()
+	target, err := route.Find(s.table, "a", "")
+	if err != nil || len(target.Pool.Processes) != 1 || target.Pool.Processes[0].TaskId != sharedTask {
+		t.Fatalf("the gateway finds %v, %v", target, err)
+	}
+	s.deploy("a", 2, "")
+	s.settle()
+	if held := s.Orders(sharedTask)[0].GetHeld(); !held.OnlyChanges || len(held.Models) != 1 || len(held.Models[0].Versions) != 2 {
+		t.Errorf("for the second version the process is told %v", held)
+	}
+	s.report(sharedTask, "a", 2, 0, "weights are damaged")
+	s.settle()
+	if r := route.Route(s.table, "a"); r.GetVersion().GetVersion() != 1 {
+		t.Errorf("after a version that cannot be loaded the route is %v", r)
+	}
+	// Files may be damaged later, when a process takes the place of another one.
+	s.report(sharedTask, "a", 1, 0, "weights are damaged")
+	d := s.machine.Deployments("a")[0]
+	if s.FillReplicas(d); len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
+		t.Errorf("people are told %q of %v", Summarize(d), d)
+	}
+	if whole, _ := s.RoutesAfter(0); len(whole) != 1 || !proto.Equal(whole[0].Routes[0], s.table.Routes[0]) {
+		t.Errorf("a new gateway is told %v, want %v", whole, s.table)
+	}
+}
+
+func TestProcessGrowsForItsModels(t *testing.T) {
+	s := newStage(t, 1<<30)
+	s.deploy("a", 1, "")
+	s.settle()
+	s.report(sharedTask, "a", 1, 300<<20, "needs 300 MiB")
+	s.settle()
+	grown := s.machine.Pool(route.Shared).Resources.MemoryBytes
+	if grown < 375<<20 || s.Orders(sharedTask)[0].GetHeld().MemoryBytes < 300<<20 {
+		t.Fatalf("the process has %d MiB", grown>>20)
+	}
+	s.report(sharedTask, "a", 1, 300<<20, "")
+	s.settle()
+
+	// What no longer fits beside others gets a process of its own, as soon as a node has room.
+	s.deploy("b", 2, "")
+	s.settle()
+	s.report(sharedTask, "b", 2, 700<<20, "needs 700 MiB")
+	for _, size := range s.sizes(1) {
+		if err := s.apply(sizeEntry(size.PoolSize)); err == nil {
+			t.Fatal("the process grows beyond its node")
+		}
+		s.apply(sizeEntry(size.dedicated))
+	}
+	gangs, _ := s.machine.Waiting(time.Unix(1000, 0))
+	if len(gangs) != 1 || gangs[0].Places[0].TaskID != "deployment/b/1/serve/0/1" || gangs[0].Places[0].Resources.MemoryBytes < 700<<20 {
+		t.Errorf("what waits for a node is %+v", gangs)
+	}
+	if route.Route(s.table, "a") == nil {
+		t.Error("the other deployment does not answer any more")
+	}
+}
+
+func TestVersionThatEndsProcessesIsGivenUp(t *testing.T) {
+	s := newStage(t, 4<<30)
+	s.deploy("good", 1, "")
+	s.settle()
+	s.report(sharedTask, "good", 1, 1<<20, "")
+	s.settle()
+	s.deploy("bad", 2, "")
+	s.settle()
+	for i := 1; i <= maxCrashes; i++ {
+		task := fmt.Sprintf("pool/shared/1/serve/0/%d", i)
+		s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
+			TaskId: task, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{OutOfMemory: true},
+		}}})
+		s.settle()
+	}
+	d := s.machine.Deployments("bad")[0]
+	if d.Next != nil || !strings.Contains(d.Problem, "3 serving processes exited while loading the model; the last one ran out of memory") {
+		t.Errorf("after three deaths: %v", d)
+	}
+	if r := route.Route(s.table, "good"); r == nil {
+		t.Error("the other deployment has no route any more")
+	}
+}
+
+// What the libraries of others take is known when they have taken it.
+func TestProcessOfItsOwnGrowsWhenItsMemoryDidNotDo(t *testing.T) {
+	s := newStage(t, 4<<30)
+	s.deploy("large", 1, `, "isolated": true`)
+	s.settle()
+	before := s.machine.Pool(route.OwnPool("large")).Resources.MemoryBytes
+	s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
+		TaskId: "deployment/large/1/serve/0/1", State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{OutOfMemory: true},
+	}}})
+	s.settle()
+	if after := s.machine.Pool(route.OwnPool("large")).Resources.MemoryBytes; after != 2*before {
+		t.Errorf("the next process has %d MiB, want twice %d", after>>20, before>>20)
+	}
+	s.report("deployment/large/1/serve/0/2", "large", 1, 1<<20, "")
+	s.settle()
+	if route.Route(s.table, "large") == nil {
+		t.Error("the deployment does not answer")
+	}
+}
+
+func TestLongTablesTravelInParts(t *testing.T) {
+	table := routeTable{changed: make(chan struct{})}
+	var merged *weirv1.Routes
+	for index := uint64(1); index <= 2; index++ {
+		change := &weirv1.Routes{Index: index, Gone: new(weirv1.RoutesGone)}
+		for i := range 5000 {
+			change.Routes = append(change.Routes, &weirv1.Route{
+				Name: fmt.Sprintf("d%05d", 3000*int(index)+i), Version: &weirv1.ServedVersion{Prefix: strings.Repeat("x", 1000)},
+			})
+		}
+		if index == 2 {
+			change.Gone.Routes = []string{"d03000"}
+		}
+		table.add(change)
+		parts, _ := table.after(merged.GetIndex())
+		for i, part := range parts {
+			next, err := route.Merge(merged, part)
+			if err != nil || next.More != (i < len(parts)-1) || proto.Size(part) > 2*maxPartBytes {
+				t.Fatalf("part %d of %d with %d bytes: %v", i, len(parts), proto.Size(part), err)
+			}
+			merged = next
+		}
+		if len(parts) < 3 {
+			t.Errorf("5 MB travel in %d parts", len(parts))
+		}
+	}
+	if len(merged.Routes) != 7999 || !slices.EqualFunc(merged.Routes, table.current.Routes, func(a, b *weirv1.Route) bool { return a == b }) {
+		t.Errorf("the parts give %d routes, want %d", len(merged.Routes), len(table.current.Routes))
+	}
+}
+
+// However processes come and go, each deployment is held by as many as it wishes, if there are so many.
+func TestWishesFollowTheProcesses(t *testing.T) {
+	s := newStage(t, 64<<30)
+	for i := range 20 {
+		s.deploy(fmt.Sprint("d", i), 1, "")
+	}
+	s.deploy("wide", 1, `, "replicas": 5`)
+	s.settle()
+	check := func(processes int) {
+		t.Helper()
+		holders := make(map[string]int)
+		for _, process := range s.machine.Pool(route.Shared).Processes {
+			for name := range s.processes[process.TaskId].desired {
+				holders[name]++
+			}
+		}
+		if got := len(s.machine.Pool(route.Shared).Processes); got != processes || holders["wide"] != processes || holders["d7"] != 1 || len(holders) != 21 {
+			t.Errorf("%d processes hold %v", got, holders)
+		}
+	}
+	check(5)
+	scale := &weirv1.DeploymentScales{Scales: []*weirv1.DeploymentScale{{Deployment: "wide", Replicas: 2}}}
+	s.apply(&weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: scale}})
+	s.settle()
+	check(2)
+	if ids := s.placed["wide"]; len(ids) != 2 || !slices.IsSorted(ids) {
+		t.Errorf("the largest deployment is placed on %v", ids)
+	}
+}

@@ -1,0 +1,199 @@
+package routing
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/serve/traffic"
+)
+
+// routeTable is the table of routes that gateways shall have, and its last changes.
+type routeTable struct {
+	current *weirv1.Routes
+	// parts are the last changes, oldest first: each one follows the table with the index that it names.
+	parts   []*weirv1.Routes
+	changed chan struct{} // closed when there is a newer table
+}
+
+const (
+	// maxParts is how many changes are kept. Whoever is further behind gets the whole table.
+	maxParts = 256
+	// maxPartBytes is how long a message gets before the next one begins.
+	maxPartBytes = 2 << 20
+)
+
+func newRouteTable() routeTable { return routeTable{changed: make(chan struct{})} }
+
+func (r *routeTable) put(part *weirv1.Routes, name string, pool *state.ServingPool) {
+	if pool == nil {
+		part.Gone.Pools = append(part.Gone.Pools, name)
+	} else {
+		part.Pools = append(part.Pools, pool.Pool)
+	}
+}
+
+func (r *routeTable) putRoute(part *weirv1.Routes, name string, now *weirv1.Route) {
+	switch before := route.Route(r.current, name); {
+	case now != nil && !proto.Equal(before, now):
+		part.Routes = append(part.Routes, now)
+	case now == nil && before != nil:
+		part.Gone.Routes = append(part.Gone.Routes, name)
+	}
+}
+
+func (r *routeTable) putModel(part *weirv1.Routes, name string, now *weirv1.ServedModel) {
+	if now != nil {
+		part.Models = append(part.Models, now)
+	} else {
+		part.Gone.Models = append(part.Gone.Models, name)
+	}
+}
+
+// add makes the next table. A part without any change is dropped.
+func (r *routeTable) add(part *weirv1.Routes) {
+	if proto.Equal(part.Doors, r.current.GetDoors()) {
+		part.Doors = nil
+	}
+	if r.current != nil && part.Doors == nil && len(part.Routes)+len(part.Pools)+len(part.Models) == 0 && proto.Size(part.Gone) == 0 {
+		return
+	}
+	slices.SortFunc(part.Routes, func(a, b *weirv1.Route) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(part.Pools, func(a, b *weirv1.Pool) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(part.Models, func(a, b *weirv1.ServedModel) int { return strings.Compare(a.Name, b.Name) })
+	slices.Sort(part.Gone.Routes)
+	slices.Sort(part.Gone.Pools)
+	slices.Sort(part.Gone.Models)
+	if r.current == nil {
+		r.current = part
+	} else {
+		part.Since = r.current.Index
+		r.current, _ = route.Merge(r.current, part) // it follows the table here
+		r.parts = append(r.parts, part)
+		r.parts = r.parts[max(0, len(r.parts)-maxParts):]
+	}
+	close(r.changed)
+	r.changed = make(chan struct{})
+}
+
+// after returns what has to be told to whoever has the table with an index, 0 for none, and a channel that is closed when there is more.
+func (r *routeTable) after(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
+	if r.current == nil || r.current.Index == index {
+		return nil, r.changed
+	}
+	if i := slices.IndexFunc(r.parts, func(part *weirv1.Routes) bool { return part.Since == index }); i >= 0 && index > 0 {
+		for _, part := range r.parts[i:] {
+			parts = append(parts, split(part)...)
+		}
+		return parts, r.changed
+	}
+	return split(r.current), r.changed
+}
+
+// split divides a table, or a change of one, into messages that follow each other. Most are short enough as they are.
+func split(table *weirv1.Routes) (parts []*weirv1.Routes) {
+	rest := &weirv1.Routes{Routes: table.Routes, Pools: table.Pools, Models: table.Models}
+	next := &weirv1.Routes{Index: table.Index, Since: table.Since, Gone: table.Gone, Doors: table.Doors}
+	for {
+		room := maxPartBytes
+		next.Pools, rest.Pools = cut(rest.Pools, &room)
+		next.Routes, rest.Routes = cut(rest.Routes, &room)
+		next.Models, rest.Models = cut(rest.Models, &room)
+		next.More = len(rest.Routes)+len(rest.Pools)+len(rest.Models) > 0
+		parts = append(parts, next)
+		if !next.More {
+			return parts
+		}
+		next = &weirv1.Routes{Index: table.Index, Since: table.Index}
+	}
+}
+
+// cut returns the first entries of a list, as far as there is room, and the others. An entry that is longer than all room goes alone.
+func cut[E proto.Message](list []E, room *int) (part, rest []E) {
+	for i, entry := range list {
+		if *room <= 0 {
+			return list[:i], list[i:]
+		}
+		*room -= proto.Size(entry)
+	}
+	return list, nil
+}
+
+// AccessRules says who may ask gateways. Tokens that are over are left out.
+func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Doors {
+	known := m.Access()
+	doors := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !state.SeveralTeams(known)}
+	if !doors.Closed {
+		return doors
+	}
+	for _, token := range known.GetTokens() {
+		if m.Token(token.Id, now) == nil {
+			continue
+		}
+		who := m.Bearer(token)
+		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: who.Governs(rbac.Viewer)}
+		if !visitor.Everywhere {
+			visitor.Teams = who.Teams()
+		}
+		if visitor.Everywhere || len(visitor.Teams) > 0 {
+			doors.Visitors = append(doors.Visitors, visitor)
+		}
+	}
+	return doors
+}
+
+// Summarize says in one sentence who answers.
+func Summarize(d *weirv1.Deployment) string {
+	version := func(v *weirv1.ServedVersion) string {
+		if v.GetPoint() != "" {
+			return "checkpoint " + v.Point
+		}
+		if v.GetModel() == d.Name {
+			return "version " + strconv.FormatUint(v.GetVersion(), 10)
+		}
+		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
+	}
+	inPlace, next, trial := state.InPlace(d), d.Next.GetVersion(), d.Trial
+	switch {
+	case inPlace == nil && next != nil:
+		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))
+	case inPlace == nil && d.Problem != "":
+		return fmt.Sprintf("%s is not serving: %s.", d.Name, strings.TrimSuffix(d.Problem, "."))
+	case inPlace == nil && d.Settings.GetTraining() != "":
+		return d.Name + " starts serving as soon as its training job has a checkpoint."
+	case inPlace == nil:
+		return d.Name + " is not serving: it has no version yet."
+	case d.Reason != "" && d.Replicas > 0 && !slices.Contains(d.ReadyVersions, d.Version):
+		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(inPlace), strings.TrimSuffix(d.Reason, "."))
+	case next != nil && (next.Model != inPlace.Model || next.Version != inPlace.Version):
+		return fmt.Sprintf("%s is serving %s until %s is loaded and replaces it.", d.Name, version(inPlace), version(next))
+	case trial == nil:
+		return fmt.Sprintf("%s is serving %s.", d.Name, version(inPlace))
+	case !trial.Ready:
+		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(inPlace), version(trial.Version))
+	}
+	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.Whole, 'f', -1, 64) + "%"
+	if trial.Shadow {
+		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(inPlace), version(trial.Version), share)
+	}
+	what := "until you promote it or roll back"
+	switch plan, _ := traffic.ParsePlan(trial.Plan); {
+	case plan.Canary != nil:
+		what = fmt.Sprintf("in canary step %d of %d", 1+plan.Canary.Step(trial.Share), len(plan.Canary.Steps))
+	case plan.Test != nil:
+		what = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
+	}
+	same := ""
+	if trial.Version.Digest != "" && trial.Version.Digest == inPlace.Digest {
+		same = " Both are the same model, so this is an A/A test."
+	}
+	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(inPlace), version(trial.Version), share, what, same)
+}

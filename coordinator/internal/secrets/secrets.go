@@ -1,0 +1,343 @@
+// Package secrets manages encrypted values on the leader: it decrypts the secrets of a task for its agent, redacts them
+// from what the task reports, and provides the keys of batch jobs. No API response contains a secret's value.
+//
+// Rotator advances a rotation of the cluster secret, and re-encrypts the stored secrets afterwards.
+package secrets
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/security/redact"
+	"github.com/weir-ml/weir/internal/security/vault"
+)
+
+// Change commits a change of stored secrets.
+func Change(ctx context.Context, t *leader.Term, requestID string, change *weirv1.SecretsChange) error {
+	_, err := t.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: change}})
+	return leader.UserError(err)
+}
+
+// CheckUsable returns an error if the named secret does not exist or was lost.
+func CheckUsable(team, name string, found *weirv1.Secret) error {
+	switch {
+	case found == nil:
+		return fmt.Errorf("team %s has no secret %s; create it with 'weir secret set %s'", team, name, name)
+	case found.Lost:
+		return fmt.Errorf("secret %s was lost when the cluster was restored without its cluster secret; set it again with 'weir secret set %s'", name, name)
+	}
+	return nil
+}
+
+// Open returns the variables that the programs of a task get. One without a value says why: then its agent does not begin the task.
+func Open(t *leader.Term, task state.Task) (opened []*weirv1.TaskSecret) {
+	sealed := make([]*weirv1.Secret, len(task.Secrets))
+	t.View(func(m *state.Machine) {
+		for i, use := range task.Secrets {
+			sealed[i] = m.Secret(task.Team, use.Name)
+		}
+	})
+	v, vaultErr := t.Keyring().Vault()
+	for i, use := range task.Secrets {
+		secret := &weirv1.TaskSecret{Variable: use.Variable}
+		err := errors.Join(vaultErr, CheckUsable(task.Team, use.Name, sealed[i]))
+		if err == nil {
+			secret.Value, err = v.Open(task.Team, use.Name, sealed[i].Sealed)
+		}
+		if err != nil {
+			secret.Problem = err.Error()
+		}
+		opened = append(opened, secret)
+	}
+	return opened
+}
+
+// Redact takes the secrets of a task out of what it says of its work, before that becomes part of the state. Agents do so for commands.
+func Redact(t *leader.Term, delivery *weirv1.TaskDelivery) {
+	if delivery.GetFailure() == nil && delivery.GetOutputs() == nil {
+		return
+	}
+	var task state.Task
+	t.View(func(m *state.Machine) { task, _ = m.Task(delivery.TaskId) }) // One that is not wanted any more is refused.
+	if len(task.Secrets) == 0 {
+		return
+	}
+	var values [][]byte
+	for _, secret := range Open(t, task) {
+		values = append(values, secret.Value)
+	}
+	hidden := redact.New(values...)
+	if failure := delivery.GetFailure(); failure != nil {
+		failure.Message = hidden.Text(failure.Message)
+	}
+	hidden.Outputs(delivery.GetOutputs().GetOutputs())
+}
+
+// EnsureJobsKey is JobsKey for a leader, which makes one for the first job.
+func EnsureJobsKey(ctx context.Context, t *leader.Term) (string, error) {
+	if key, err := t.Keyring().JobsKey(t.ViewAll); !errors.Is(err, keyring.ErrNoJobsKey) {
+		return key, err
+	}
+	leave, err := t.LockRuns(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer leave()
+	if key, err := t.Keyring().JobsKey(t.ViewAll); !errors.Is(err, keyring.ErrNoJobsKey) {
+		return key, err
+	}
+	v, err := t.Keyring().Vault()
+	if err != nil {
+		return "", err
+	}
+	secret := &weirv1.Secret{Team: rbac.Cluster, Name: state.JobsKey, Sealed: v.Seal(rbac.Cluster, state.JobsKey, []byte(rand.Text()+rand.Text()))}
+	// The entry is awaited even if the caller goes: else it might replace the key that the next one makes.
+	if err := Change(t.Context(), t.Unscoped(), "", &weirv1.SecretsChange{Set: []*weirv1.Secret{secret}}); err != nil {
+		return "", err
+	}
+	return t.Keyring().JobsKey(t.ViewAll)
+}
+
+// AddJobKeys adds the keys to what an agent is told of a job.
+func AddJobKeys(t *leader.Term, taskID string, place *weirv1.JobPlace) {
+	key, err := EnsureJobsKey(t.Context(), t)
+	if err != nil {
+		place.Problem = err.Error()
+		return
+	}
+	place.Key, place.EnvironmentKey = keyring.StepKey(key, taskID), keyring.EnvironmentKey(key, place.Spec.EnvironmentSalt)
+	t.View(func(m *state.Machine) {
+		if _, _, ok := m.JobCaller(taskID); ok {
+			place.Token = keyring.JobToken(key, taskID)
+		}
+	})
+}
+
+// Rotator advances a rotation of the cluster secret once all coordinators and nodes have completed the current step.
+type Rotator struct {
+	term     *leader.Term
+	store    *fsm.Store
+	certs    *keyring.Certificates
+	liveness *liveness.Monitor
+}
+
+// NewRotator returns the rotator for a term.
+func NewRotator(t *leader.Term, store *fsm.Store, certs *keyring.Certificates, monitor *liveness.Monitor) *Rotator {
+	return &Rotator{term: t, store: store, certs: certs, liveness: monitor}
+}
+
+// Run advances rotations and re-encrypts stored secrets until ctx ends.
+func (r *Rotator) Run(ctx context.Context) {
+	wait.All(ctx, r.rotate, r.resealLoop)
+}
+
+// CurrentRotation returns the last rotation of the cluster secret, or nil.
+func CurrentRotation(t *leader.Term) (now *weirv1.SecretRotation) {
+	t.ViewAll(func(m *state.Machine) { now = m.Rotation() })
+	return now
+}
+
+// NextSecret makes a new one, which only coordinators can read.
+func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRotation, error) {
+	if old := oldRuns(t, last); len(old) > 0 {
+		return nil, status.Errorf(codes.FailedPrecondition, "%s is still running with keys from the previous cluster secret; wait until it finishes", old[0])
+	}
+	var enters bool
+	t.View(func(m *state.Machine) { enters = m.AdminCanEnter(time.Now()) })
+	if !enters {
+		return nil, status.Error(codes.FailedPrecondition, "no admin has a token, so retiring the old secret would "+
+			"lock everyone out; create one with 'weir token create --user NAME --team everywhere --role admin' and log in with it")
+	}
+	before, err := pki.NewAuthority(t.Keyring().Current())
+	if err != nil {
+		return nil, err
+	}
+	secret := rand.Text() + rand.Text()
+	after, err := pki.NewAuthority(secret)
+	if err != nil {
+		return nil, err
+	}
+	to := string(after.Digest())
+	return &weirv1.SecretRotation{
+		From: string(before.Digest()), To: to, Step: state.LearnSecret, Sealed: vault.New(before).Seal("", to, []byte(secret)),
+	}, nil
+}
+
+// oldRuns names runs that have begun before the last change.
+func oldRuns(t *leader.Term, last *weirv1.SecretRotation) (names []string) {
+	if last == nil {
+		return nil
+	}
+	t.View(func(m *state.Machine) {
+		for _, run := range m.Runs(-1) {
+			if run.Number <= last.LastRunNumber && run.EndedAt == nil {
+				names = append(names, fmt.Sprintf("run %d", run.Number))
+			}
+		}
+	})
+	return names
+}
+
+// CommitRotation commits the next step of a rotation.
+func CommitRotation(ctx context.Context, t *leader.Term, requestID string, next *weirv1.SecretRotation) error {
+	_, err := t.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{Rotation: next}}})
+	return err
+}
+
+// rotate takes a change of the secret from step to step until ctx ends.
+func (r *Rotator) rotate(ctx context.Context) {
+	for ctx.Err() == nil {
+		var now *weirv1.SecretRotation
+		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) { now = m.Rotation() })
+		if now == nil || now.Step == state.ForgetSecret {
+			wait.Until(ctx, changed, time.Time{})
+			continue
+		}
+		if len(r.Blockers(ctx, now)) > 0 {
+			wait.Until(ctx, changed, time.Now().Add(consensus.FormatInterval))
+			continue
+		}
+		next := &weirv1.SecretRotation{From: now.From, To: now.To, Step: now.Step + 1}
+		if err := CommitRotation(ctx, r.term, "", next); err != nil {
+			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+			continue
+		}
+		r.term.ReconnectStreams() // Nodes get new certificates, and tasks new tokens.
+	}
+}
+
+// Blockers says what has to happen before the next step, in words for people.
+func (r *Rotator) Blockers(ctx context.Context, now *weirv1.SecretRotation) []string {
+	if now == nil || now.Step == state.ForgetSecret {
+		return nil
+	}
+	waits := r.LaggingCoordinators(ctx, now)
+	if now.Step == state.ShowSecret {
+		waits = append(waits, r.ResealBlockers()...)
+		var nodes []string
+		members := make(map[string]bool)
+		r.term.View(func(m *state.Machine) {
+			for _, node := range m.Nodes() {
+				nodes = append(nodes, node.Name)
+				members[node.Name] = m.Member(state.RoleNode, node.Name) != nil
+			}
+		})
+		for _, node := range nodes {
+			switch shown, here := r.liveness.Heartbeats().Authority(node); {
+			case here && shown == "":
+				waits = append(waits, fmt.Sprintf("the agent on %s uses the old secret directly; restart it with the command that 'weir node token' prints", node))
+			case here && string(shown) != now.To:
+				waits = append(waits, fmt.Sprintf("%s is getting its new certificate", node))
+			case !here && members[node]:
+				waits = append(waits, fmt.Sprintf("%s is disconnected; reconnect it, or run 'weir node rm %s'", node, node))
+			}
+		}
+	}
+	return waits
+}
+
+// ResealBlockers says so if the old secret of the cluster is still needed to open stored secrets. All coordinators seal with the new one by then.
+func (r *Rotator) ResealBlockers() []string {
+	v, err := r.term.Keyring().Vault()
+	if err != nil {
+		return []string{err.Error()}
+	}
+	var secrets []*weirv1.Secret
+	r.term.View(func(m *state.Machine) { secrets = m.Secrets("") })
+	for _, s := range secrets {
+		if _, err := v.Open(s.Team, s.Name, s.Sealed); err == nil && !v.Newest(s.Sealed) {
+			return []string{"stored secrets are being re-encrypted with the new key"}
+		}
+	}
+	return nil
+}
+
+// LaggingCoordinators names those that have not done the present step.
+func (r *Rotator) LaggingCoordinators(ctx context.Context, now *weirv1.SecretRotation) (behind []string) {
+	ctx, cancel := context.WithTimeout(ctx, wait.RPCTimeout)
+	defer cancel()
+	client, err := control.New(control.Config{Addresses: []string{r.term.Config().Address}, Keys: r.certs.Keys, Dial: r.term.Config().Dial})
+	if err != nil {
+		return []string{err.Error()}
+	}
+	defer client.Close()
+	for _, member := range r.store.Coordinators() {
+		if member.Id == r.term.Config().ID {
+			if !r.term.Keyring().HasApplied(now) {
+				behind = append(behind, "the leader has not applied the rotation yet")
+			}
+			continue
+		}
+		if done, err := client.Serves(ctx, member.Address, control.SecretService(now.To, now.Step)); err != nil || !done {
+			behind = append(behind, fmt.Sprintf("coordinator %s has not applied the rotation yet", member.Id))
+		}
+	}
+	return behind
+}
+
+// resealLoop seals secrets anew, until ctx ends, when the cluster has another secret of its own than before.
+func (r *Rotator) resealLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := r.term.Keyring().Changed()
+		if err := r.reseal(ctx); err != nil && ctx.Err() == nil {
+			r.term.Logger().Info("cannot re-encrypt secrets with the newest key yet", "error", err)
+		}
+		wait.Until(ctx, changed, time.Now().Add(resealInterval))
+	}
+}
+
+// reseal seals everything with the newest secret of the cluster that an earlier one has sealed, and names what nobody can open.
+func (r *Rotator) reseal(ctx context.Context) error {
+	var secrets []*weirv1.Secret
+	var now *weirv1.SecretRotation
+	r.term.View(func(m *state.Machine) { secrets, now = m.Secrets(""), m.Rotation() })
+	if len(secrets) == 0 || !r.term.Keyring().HasApplied(now) { // A key that this coordinator has yet to learn is not lost.
+		return nil
+	}
+	v, err := r.term.Keyring().Vault()
+	if err != nil {
+		return err
+	}
+	change := new(weirv1.SecretsChange)
+	for _, secret := range secrets {
+		if secret.Lost || v.Newest(secret.Sealed) {
+			continue
+		}
+		before := secret.Sealed
+		value, err := v.Open(secret.Team, secret.Name, before)
+		switch {
+		case errors.Is(err, vault.ErrLost):
+			secret.Lost = true
+			r.term.Logger().Warn("a secret was lost and must be set again", "team", secret.Team, "name", secret.Name)
+		case err != nil:
+			continue // It says so to whoever needs it.
+		default:
+			secret.Sealed = v.Seal(secret.Team, secret.Name, value)
+		}
+		change.Set, change.Resealed = append(change.Set, secret), append(change.Resealed, before)
+	}
+	if len(change.Set) == 0 {
+		return nil
+	}
+	return Change(ctx, r.term, "", change)
+}
+
+// resealInterval is the time between two looks whether secrets are sealed with the newest key.
+const resealInterval = time.Minute

@@ -1,0 +1,413 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const maxDrainReasonBytes = 1000
+
+// DrainNode lets a machine go out of service.
+func (h Handler) DrainNode(ctx context.Context, request *weirv1.DrainNodeRequest) (*weirv1.DrainNodeResponse, error) {
+	change := &weirv1.NodeChange{Node: request.GetNode(), Drained: true, Reason: request.GetReason(), User: auth.CallOf(ctx).User}
+	if len(change.Reason) > maxDrainReasonBytes {
+		return nil, status.Errorf(codes.InvalidArgument, "drain reason: must be at most %d bytes", maxDrainReasonBytes)
+	}
+	if request.Deadline != nil {
+		if request.Deadline.AsDuration() < 0 {
+			return nil, status.Error(codes.InvalidArgument, "drain deadline: must not be in the past")
+		}
+		change.Until = timestamppb.New(time.Now().Add(request.Deadline.AsDuration()))
+	}
+	node, err := h.newCall(ctx).changeNode(ctx, "", change)
+	return &weirv1.DrainNodeResponse{Node: node}, err
+}
+
+// UndrainNode takes it into service again.
+func (h Handler) UndrainNode(ctx context.Context, request *weirv1.UndrainNodeRequest) (*weirv1.UndrainNodeResponse, error) {
+	node, err := h.newCall(ctx).changeNode(ctx, "", &weirv1.NodeChange{Node: request.GetNode()})
+	return &weirv1.UndrainNodeResponse{Node: node}, err
+}
+
+// RemoveNode forgets a machine. One that is connected must have nothing left, or is expelled by force: its certificate is worth nothing from
+// then on, and what it had goes on elsewhere.
+func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeRequest) (*weirv1.RemoveNodeResponse, error) {
+	c, name := h.newCall(ctx), request.GetNode()
+	node := c.findNode(name)
+	if node.GetConnected() || request.GetForce() {
+		if err := c.expel(ctx, node, name, request.GetForce()); err != nil {
+			return nil, err
+		}
+	}
+	for began := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval)) {
+		_, err := c.changeNode(ctx, request.GetRequestId(), &weirv1.NodeChange{Node: name, Removed: true})
+		if errors.Is(err, state.ErrNotFound) && node != nil {
+			err = nil // the expulsion has ended its record already
+		}
+		// What it had gets successors first.
+		if !errors.Is(err, state.ErrInvalid) || !request.GetForce() || time.Since(began) > removeTime || ctx.Err() != nil {
+			return &weirv1.RemoveNodeResponse{}, err
+		}
+	}
+}
+
+// removeTime is how long the removal of a node waits until nothing refers to it.
+const removeTime = 3 * time.Second
+
+// expel ends the connection of a node for good, with all that runs there.
+func (c *call) expel(ctx context.Context, node *weirv1.Node, name string, force bool) error {
+	if !force && (node.GetTasks() > 0 || node.GetDrainedAt() == nil) {
+		return status.Errorf(codes.FailedPrecondition, "node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
+	}
+	if node.GetConnected() || c.member(name) != nil {
+		if _, err := c.changeNode(ctx, "", &weirv1.NodeChange{Node: name, Expelled: true}); err != nil {
+			return err
+		}
+	}
+	c.liveness.Heartbeats().Expel(name, status.Errorf(codes.PermissionDenied, "node %s was removed from the cluster", name))
+	if node == nil {
+		return nil
+	}
+	return liveness.RecordAgentExit(ctx, c.Term, name, nil)
+}
+
+// findNode returns a node as the state has it, or nil.
+func (c *call) findNode(name string) (found *weirv1.Node) {
+	c.View(func(m *state.Machine) {
+		for _, node := range m.Nodes() {
+			if node.Name == name {
+				found = node
+			}
+		}
+	})
+	return found
+}
+
+// LabelNode gives one labels, or takes them away.
+func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest) (*weirv1.LabelNodeResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RulePlacing); err != nil {
+		return nil, err
+	}
+	if len(request.GetLabels()) == 0 {
+		return nil, status.Error(codes.InvalidArgument, "no labels specified; use NAME=VALUE to set a label, or NAME- to remove one")
+	}
+	for name, value := range request.Labels {
+		if err := workflow.CheckLabel(name, cmp.Or(value, "none")); err != nil { // an empty value takes the label away
+			return nil, status.Error(codes.InvalidArgument, err.Error())
+		}
+	}
+	node, err := c.changeNode(ctx, "", &weirv1.NodeChange{Node: request.GetNode(), Labels: request.Labels})
+	return &weirv1.LabelNodeResponse{Node: node}, err
+}
+
+// changeNode returns the node as it is then, nil if it was removed.
+func (c *call) changeNode(ctx context.Context, requestID string, change *weirv1.NodeChange) (node *weirv1.Node, err error) {
+	rule := state.RuleDrain
+	if change.Expelled { // Earlier rules would take it for the end of a drain.
+		rule = state.RuleAccess
+	}
+	if err := c.RequireRule(ctx, rule); err != nil {
+		return nil, err
+	}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
+		return nil, err
+	}
+	return c.findNode(change.Node), nil
+}
+
+func (h Handler) ListNodes(ctx context.Context, _ *weirv1.ListNodesRequest) (*weirv1.ListNodesResponse, error) {
+	response := new(weirv1.ListNodesResponse)
+	c := h.newCall(ctx)
+	err := c.Read(ctx, func(m *state.Machine) { response.Nodes, response.Closed = m.Nodes(), m.Access().GetTlsOnly() })
+	for _, node := range response.Nodes {
+		node.AwaySince = liveness.AwaySince(node, c.liveness.Heartbeats().Silence(node.Name), time.Now())
+	}
+	return response, err
+}
+
+// MachineHandler implements weirv1.MachineServiceServer. Examine needs no term, because every coordinator serves it.
+type MachineHandler struct {
+	weirv1.UnimplementedMachineServiceServer
+	Control Handler
+	Config  leader.Config
+	Blobs   *blob.Watched
+}
+
+// How long a token lets machines in, unless somebody says otherwise. That for coordinators counts once, since it gives away the secret.
+const (
+	nodeTokenTime        = 24 * time.Hour
+	coordinatorTokenTime = time.Hour
+)
+
+// CreateJoinToken makes a token with which machines join.
+func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoinTokenRequest) (*weirv1.CreateJoinTokenResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	kept := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), state.RoleNode), CreatedBy: auth.CallOf(ctx).User}
+	ttl := nodeTokenTime
+	switch kept.Role {
+	case state.RoleNode:
+	case state.RoleCoordinator:
+		ttl, kept.Uses = coordinatorTokenTime, 1
+	default:
+		return nil, status.Errorf(codes.InvalidArgument, "invalid join role %q; use 'node' or 'coordinator'", kept.Role)
+	}
+	if request.Ttl != nil {
+		ttl = request.Ttl.AsDuration()
+	}
+	if ttl <= 0 {
+		return nil, status.Error(codes.InvalidArgument, "token lifetime: must be positive")
+	}
+	authority, err := pki.NewAuthority(c.Keyring().Current())
+	if err != nil {
+		return nil, err
+	}
+	token := pki.NewToken(authority.Digest())
+	kept.Id, kept.Hash, kept.ExpiresAt = token.ID, token.Hash(), timestamppb.New(time.Now().Add(ttl))
+	if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: kept}}); err != nil {
+		return nil, err
+	}
+	return &weirv1.CreateJoinTokenResponse{Token: token.String(), Coordinators: c.coordinatorsFrom(c.Config().Address), ExpiresAt: kept.ExpiresAt}, nil
+}
+
+// coordinatorsFrom returns the addresses of all coordinators, and this one first.
+func (c *call) coordinatorsFrom(first string) []string {
+	var addresses []string
+	c.ViewAll(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
+	addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == first })
+	return append([]string{first}, addresses...)
+}
+
+// Enter lets a machine in that has a token, and greets a node that has joined.
+func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
+	c, caller := h.Control.newCall(ctx), auth.CallOf(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.JoinToken.GetId()}
+	isNew := caller.Role == auth.RoleJoining
+	clock := enroll.LookAtClock(time.Now(), request.GetClock().AsTime())
+	switch {
+	case isNew && caller.JoinToken.GetRole() != request.GetRole():
+		return nil, status.Errorf(codes.FailedPrecondition, "this token is for joining as a %s, not as a %s; create the right token with %s",
+			caller.JoinToken.GetRole(), request.GetRole(), tokenCommand(request.GetRole()))
+	case !isNew && (request.GetRole() != state.RoleNode || caller.Node != request.GetName()):
+		return nil, status.Errorf(codes.PermissionDenied, "node %q can rejoin only as itself, not as %s %s", caller.Node, request.GetRole(), request.GetName())
+	case isNew && clock.State == enroll.Error:
+		return nil, status.Error(codes.FailedPrecondition, "this machine's clock is wrong: "+clock.Text)
+	}
+	key, digest, err := pki.ParseKey(request.GetPublicKey())
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	machine.Key = string(digest)
+	if request.GetRole() == state.RoleCoordinator {
+		return c.enterCoordinator(ctx, request, machine)
+	}
+	if problem := nodeNameProblem(machine.Name); problem != "" {
+		return nil, status.Error(codes.InvalidArgument, problem)
+	}
+	if isNew && c.liveness.Heartbeats().IsConnected(machine.Name) {
+		return nil, status.Errorf(codes.AlreadyExists, "node %s already exists and is connected; choose another name with --name", machine.Name)
+	}
+	response := &weirv1.EnterResponse{Name: machine.Name}
+	if clock.State != enroll.OK {
+		response.Problems = append(response.Problems, "this machine's clock: "+clock.Text)
+	}
+	host, problem := c.reachableHost(ctx, request)
+	if problem != "" && isNew {
+		return nil, status.Error(codes.FailedPrecondition, problem)
+	} else if problem != "" {
+		response.Problems = append(response.Problems, problem)
+	}
+	if isNew {
+		if err := c.admitMachine(ctx, machine); err != nil {
+			return nil, err
+		}
+	} else if known := c.member(machine.Name); known.GetKey() != machine.Key {
+		return nil, status.Errorf(codes.PermissionDenied, "node %s is registered with a different key", machine.Name)
+	}
+	authority, err := pki.NewAuthority(c.Keyring().Current())
+	if err != nil {
+		return nil, err
+	}
+	who := pki.Identity{Role: pki.Node, Name: machine.Name}
+	if response.Certificates, err = authority.Issue(key, who, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
+		return nil, err
+	}
+	earlier, err := keyring.AuthoritiesOf(c.Keyring().Known())
+	if err != nil {
+		return nil, err
+	}
+	// People with a token from before the last change of the secret ask gateways, too.
+	if response.Certificates, err = authority.Vouch(response.Certificates, earlier); err != nil {
+		return nil, err
+	}
+	c.liveness.Heartbeats().SetAuthority(machine.Name, authority.Digest())
+	response.Host = host
+	c.describeCluster(response)
+	c.Logger().Info("node admitted", "node", machine.Name, "host", host, "new", isNew)
+	return response, nil
+}
+
+// enterCoordinator gives the secret of the cluster away. A certificate is not needed then: whoever has the secret makes his own.
+func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterRequest, machine *weirv1.JoinedMachine) (*weirv1.EnterResponse, error) {
+	if request.GetFormat() < c.Format() {
+		return nil, status.Error(codes.FailedPrecondition, "this machine's release of Weir is too old for the cluster; install the release that the coordinators run")
+	}
+	host, problem := c.reachableHost(ctx, request)
+	if problem != "" {
+		return nil, status.Error(codes.FailedPrecondition, problem)
+	}
+	if err := c.admitMachine(ctx, machine); err != nil {
+		return nil, err
+	}
+	response := &weirv1.EnterResponse{Host: host, Secret: c.Keyring().Current(), Profile: c.Config().Profile}
+	c.View(func(m *state.Machine) { response.Name = m.JoinedWith(machine.Token).GetName() })
+	c.describeCluster(response)
+	c.Logger().Info("coordinator admitted", "coordinator", response.Name, "host", host)
+	return response, nil
+}
+
+// member returns what the state has of a node with a certificate, or nil.
+func (c *call) member(node string) (known *weirv1.JoinedMachine) {
+	c.View(func(m *state.Machine) { known = m.Member(state.RoleNode, node) })
+	return known
+}
+
+func (c *call) admitMachine(ctx context.Context, machine *weirv1.JoinedMachine) error {
+	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: machine}}})
+	return err
+}
+
+func (c *call) describeCluster(response *weirv1.EnterResponse) {
+	for _, pin := range c.certs.Pins() {
+		response.Authorities = append(response.Authorities, string(pin))
+	}
+	response.Coordinators = c.coordinatorsFrom(c.Config().Address)
+	response.Storage, response.Credentials = c.Config().Storage, c.Config().Credentials
+}
+
+func tokenCommand(role string) string {
+	if role == state.RoleCoordinator {
+		return "'weir node token --coordinator'"
+	}
+	return "'weir node token'"
+}
+
+// maxNodeName is more than names of hosts may have.
+const maxNodeName = 253
+
+func nodeNameProblem(name string) string {
+	if name == "" || len(name) > maxNodeName || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
+		return fmt.Sprintf("invalid node name %q; set --name to letters, digits, dots and dashes", name)
+	}
+	return ""
+}
+
+// reachableHost returns the host at which others reach a machine that enters, or says why there is none. The leader tries it, and one other node.
+func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) (host, problem string) {
+	if len(request.GetHosts()) == 0 {
+		return "", "this machine did not report an address"
+	}
+	if len(request.GetDoors()) == 0 {
+		return request.Hosts[0], ""
+	}
+	failures := make([]string, len(request.Hosts)) // by host; "" for one that works
+	var trying sync.WaitGroup
+	for i, host := range request.Hosts {
+		trying.Go(func() {
+			doors := addressesAt(host, request.GetDoors())
+			failures[i] = firstUnreachable(doors, enroll.KnockAll(ctx, c.Config().Dial, doors), request.GetNumber())
+		})
+	}
+	trying.Wait()
+	i := slices.Index(failures, "")
+	if i < 0 {
+		return "", c.advice(fmt.Sprintf("coordinator %s cannot reach this machine %s", c.Config().ID, failures[0]), request)
+	}
+	host = request.Hosts[i]
+	other := c.neighbor(request.GetName())
+	if other == "" || net.ParseIP(host).IsLoopback() {
+		return host, ""
+	}
+	asking, cancel := context.WithTimeout(ctx, neighborTimeout)
+	defer cancel()
+	doors := addressesAt(host, request.GetDoors())
+	answer := c.diagnostics.Examine(asking, other, &weirv1.Examination{Knock: doors})
+	if len(answer.GetKnocks()) != len(doors) {
+		return host, "" // it has no time, which is not the fault of the one that enters
+	}
+	if failure := firstUnreachable(doors, answer.Knocks, request.GetNumber()); failure != "" {
+		return host, c.advice(fmt.Sprintf("coordinator %s can reach this machine, but node %s cannot reach it %s", c.Config().ID, other, failure), request)
+	}
+	return host, ""
+}
+
+// neighborTimeout is how long another node may take to try the doors of one that enters.
+const neighborTimeout = 1800 * time.Millisecond
+
+func addressesAt(host string, ports []uint32) []string {
+	doors := make([]string, len(ports))
+	for i, port := range ports {
+		doors[i] = net.JoinHostPort(host, fmt.Sprint(port))
+	}
+	return doors
+}
+
+// firstUnreachable names the first door where the number was not read, and why; "" if there is none.
+func firstUnreachable(doors []string, knocks []*weirv1.Knock, number uint64) string {
+	for i, knock := range knocks {
+		if knock.GetProblem() != "" {
+			return fmt.Sprintf("at %s: %s", doors[i], knock.Problem)
+		} else if knock.GetNumber() != number {
+			return fmt.Sprintf("at %s: a different machine responded", doors[i])
+		}
+	}
+	return ""
+}
+
+func (c *call) advice(what string, request *weirv1.EnterRequest) string {
+	return fmt.Sprintf("%s; allow the rest of the cluster to connect to ports %s on this machine, or set a reachable address with --host", what, request.GetPorts())
+}
+
+// neighbor returns a node that can try the ways to a machine: one that is not on the machine of this coordinator, if there is any.
+func (c *call) neighbor(except string) (name string) {
+	here, _, _ := net.SplitHostPort(c.Config().Address)
+	able := c.diagnostics.Nodes()
+	c.View(func(m *state.Machine) {
+		for _, node := range m.Nodes() {
+			if node.Name != except && slices.Contains(able, node.Name) && (name == "" || node.Host != here) {
+				name = node.Name
+			}
+		}
+	})
+	return name
+}

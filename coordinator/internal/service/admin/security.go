@@ -1,0 +1,152 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/secrets"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/security/redact"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// RequireTLS ends calls in clear from other machines. Whoever talks so now is cut off; agents keep their tasks.
+func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSRequest) (*weirv1.RequireTLSResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
+		return nil, err
+	}
+	if c.store.RequiresTLS() {
+		return &weirv1.RequireTLSResponse{Unchanged: true}, nil
+	}
+	if nodes := c.liveness.Heartbeats().PlaintextNodes(); len(nodes) > 0 && !request.GetForce() {
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"the agents on %s do not use TLS; upgrade them to this release and restart them, or disconnect them with --force", strings.Join(nodes, ", "))
+	}
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}
+	if _, err := c.Execute(ctx, entry); err != nil {
+		return nil, err
+	}
+	c.ReconnectStreams() // Agents and tasks come back as they have to from now on, and gateways hear of it.
+	return &weirv1.RequireTLSResponse{}, nil
+}
+
+// RotateSecret begins to replace the secret of the cluster, unless that goes on already, and says what it waits for.
+func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretRequest) (*weirv1.RotateSecretResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
+		return nil, err
+	}
+	now := secrets.CurrentRotation(c.Term)
+	over := now != nil && now.Step == state.ForgetSecret
+	if now == nil || over && !request.GetFinish() && time.Since(now.BeganAt.AsTime()) > minRotationInterval {
+		next, err := secrets.NextSecret(c.Term, now)
+		if err == nil {
+			err = secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), next)
+		}
+		if err != nil {
+			return nil, err
+		}
+	} else if request.GetFinish() && now.Step == state.ShowSecret {
+		if waits := append(c.rotator.LaggingCoordinators(ctx, now), c.rotator.ResealBlockers()...); len(waits) > 0 {
+			return nil, status.Error(codes.FailedPrecondition, strings.Join(waits, "; "))
+		}
+		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: now.From, To: now.To, Step: state.ForgetSecret}); err != nil {
+			return nil, err
+		}
+	}
+	now = secrets.CurrentRotation(c.Term)
+	return &weirv1.RotateSecretResponse{Authority: now.GetTo(), Step: now.GetStep(), Waiting: c.rotator.Blockers(ctx, now)}, nil
+}
+
+// minRotationInterval is the least time between two changes: whoever asks again wants to know what became of the last one.
+const minRotationInterval = time.Hour
+
+func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest) (*weirv1.SetSecretResponse, error) {
+	c, team := h.newCall(ctx), auth.CallerTeam(ctx)
+	value := request.GetValue()
+	switch {
+	case !workflow.IsSecretName(request.GetName()):
+		return nil, status.Errorf(codes.InvalidArgument, "invalid secret name %q; use letters, digits and _, such as HF_TOKEN", request.GetName())
+	case len(value) < redact.Shortest:
+		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at least %d characters, so that it can be redacted from logs", redact.Shortest)
+	case len(value) > maxSecretBytes:
+		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at most %d bytes, got %d", maxSecretBytes, len(value))
+	case strings.ContainsRune(string(value), 0):
+		return nil, status.Error(codes.InvalidArgument, "a secret becomes an environment variable and cannot contain a NUL byte; encode it, for example in base64")
+	}
+	if err := c.RequireRule(ctx, state.RuleSecrets); err != nil {
+		return nil, err
+	}
+	v, err := c.Keyring().Vault()
+	if err != nil {
+		return nil, err
+	}
+	response := new(weirv1.SetSecretResponse)
+	c.View(func(m *state.Machine) { response.Replaced = m.Secret(team, request.Name) != nil })
+	change := &weirv1.SecretsChange{Set: []*weirv1.Secret{{
+		Team: team, Name: request.Name, Sealed: v.Seal(team, request.Name, value), ChangedBy: auth.CallOf(ctx).User,
+	}}}
+	return response, secrets.Change(ctx, c.Term, request.GetRequestId(), change)
+}
+
+func (h Handler) ListSecrets(ctx context.Context, _ *weirv1.ListSecretsRequest) (*weirv1.ListSecretsResponse, error) {
+	response := new(weirv1.ListSecretsResponse)
+	c := h.newCall(ctx)
+	err := c.Read(ctx, func(m *state.Machine) { response.Secrets = m.Secrets(auth.CallerTeam(ctx)) })
+	for _, secret := range response.Secrets {
+		secret.Sealed = nil
+	}
+	return response, err
+}
+
+func (h Handler) RemoveSecret(ctx context.Context, request *weirv1.RemoveSecretRequest) (*weirv1.RemoveSecretResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleSecrets); err != nil {
+		return nil, err
+	}
+	return &weirv1.RemoveSecretResponse{}, secrets.Change(ctx, c.Term, request.GetRequestId(), &weirv1.SecretsChange{
+		Removed: []*weirv1.Secret{{Team: auth.CallerTeam(ctx), Name: request.GetName()}},
+	})
+}
+
+// Secrets are sealed by the leader before they reach the log, and opened when an agent needs them for a task. No answer has a value.
+
+// maxSecretBytes bounds a value: it becomes a variable of a process.
+const maxSecretBytes = 64 << 10
+
+func (h Handler) GetBucketAccess(ctx context.Context, _ *weirv1.GetBucketAccessRequest) (*weirv1.GetBucketAccessResponse, error) {
+	c := h.newCall(ctx)
+	response := new(weirv1.GetBucketAccessResponse)
+	return response, c.Read(ctx, func(m *state.Machine) { response.Access, response.Inherited = ownership.BucketAccess(c.Term, m) })
+}
+
+func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeBucketAccessRequest) (*weirv1.ChangeBucketAccessResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleScopes); err != nil {
+		return nil, err
+	}
+	if mode := request.GetMode(); mode < 0 || mode > weirv1.BucketMode_BUCKET_MODE_OPEN {
+		return nil, status.Errorf(codes.InvalidArgument, "invalid mode %v; use 'restricted' or 'open'", mode)
+	}
+	for _, grant := range slices.Concat(request.GetAdd(), request.GetRemove()) {
+		canonical, err := bucket.Grant(grant.GetUrl(), c.Config().Storage)
+		if err != nil {
+			return nil, status.Error(codes.InvalidArgument, err.Error())
+		}
+		grant.Url = canonical
+	}
+	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}
+	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
+	return new(weirv1.ChangeBucketAccessResponse), leader.UserError(err)
+}

@@ -1,0 +1,306 @@
+// Package admin serves the API methods that administer the cluster: coordinators, nodes and their enrollment, users, teams
+// and logins, secrets, storage, backups and diagnostics.
+//
+// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
+// shows only the caller's teams.
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/relay"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/scheduler"
+	"github.com/weir-ml/weir/coordinator/internal/secrets"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/explain/health"
+)
+
+// Handler implements this package's methods of weirv1.ControlServer.
+type Handler struct {
+	// ServiceOf returns the Service of the term in which a call was admitted.
+	ServiceOf func(context.Context) *Service
+}
+
+// Service holds the dependencies and in-memory state of the handlers for one term.
+type Service struct {
+	node        *consensus.Node
+	leadership  *consensus.Leadership
+	store       *fsm.Store
+	certs       *keyring.Certificates
+	auditor     *auth.Auditor
+	rotator     *secrets.Rotator
+	liveness    *liveness.Monitor
+	scheduler   *scheduler.Scheduler
+	obstacles   *progress.Obstacles
+	retention   *retention.Manager
+	diagnostics *relay.Diagnostics
+
+	logins       *logins
+	terminals    *terminals
+	clusterViews *coalescer[clusterViewKey, *weirv1.ShowClusterResponse]
+}
+
+// New returns the service for a term.
+func New(
+	node *consensus.Node, leadership *consensus.Leadership, store *fsm.Store, certs *keyring.Certificates, auditor *auth.Auditor,
+	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, obstacles *progress.Obstacles,
+	cleanup *retention.Manager, diagnostics *relay.Diagnostics,
+) *Service {
+	return &Service{
+		node: node, leadership: leadership, store: store, certs: certs, auditor: auditor, rotator: rotator, liveness: monitor,
+		scheduler: queue, obstacles: obstacles, retention: cleanup, diagnostics: diagnostics, logins: newLogins(),
+		terminals: newTerminals(), clusterViews: newCoalescer[clusterViewKey, *weirv1.ShowClusterResponse](),
+	}
+}
+
+// call is the service as one caller sees it.
+type call struct {
+	*leader.Term
+	*Service
+}
+
+func (h Handler) newCall(ctx context.Context) *call {
+	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
+}
+
+// clusterViewKey tells answers apart: by their limit, and by the teams of whoever gets them.
+type clusterViewKey struct {
+	limit int
+	all   bool
+	teams string
+}
+
+// ShowCluster tells what the cluster does, and whether anything is amiss. All browsers ask at the same moment: when something has changed.
+func (h Handler) ShowCluster(ctx context.Context, request *weirv1.ShowClusterRequest) (*weirv1.ShowClusterResponse, error) {
+	limit := cmp.Or(int(min(request.GetLimit(), 10*scheduler.DefaultLimit)), scheduler.DefaultLimit)
+	c := h.newCall(ctx)
+	return c.clusterViews.get(ctx, clusterViewKey{limit, c.Teams() == nil, strings.Join(c.Teams(), " ")}, func(now time.Time) (*weirv1.ShowClusterResponse, error) { return h.showCluster(ctx, limit, now) })
+}
+
+func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*weirv1.ShowClusterResponse, error) {
+	c := h.newCall(ctx)
+	cluster, err := h.GetCluster(ctx, &weirv1.GetClusterRequest{})
+	if err != nil {
+		return nil, err
+	}
+	response := &weirv1.ShowClusterResponse{
+		Coordinators: cluster.Coordinators, Term: cluster.Term, Version: cluster.Version, Store: c.storeStatus(),
+		TakesClear: !c.store.RequiresTLS(),
+	}
+	obstacles := c.obstacles.Current()
+	var nodes []*weirv1.Node
+	var last map[string]int
+	plan := c.scheduler.LastFullPlan()
+	runs := 0
+	c.View(func(m *state.Machine) {
+		nodes = m.Nodes()
+		for _, count := range m.Census().Runs {
+			runs += count
+		}
+		var total int
+		response.Queue, total, last = m.Queue(plan, obstacles, limit)
+		response.TotalWaiting = uint32(total)
+	})
+	for _, node := range nodes {
+		node.AwaySince = liveness.AwaySince(node, c.liveness.Heartbeats().Silence(node.Name), now)
+	}
+	slices.SortStableFunc(nodes, func(a, b *weirv1.Node) int {
+		works := func(n *weirv1.Node) int {
+			if health.Describe(n, now) != "" {
+				return 0
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(works(a), works(b)), cmp.Compare(a.Name, b.Name))
+	})
+	response.TotalNodes = uint32(len(nodes))
+	c.View(func(m *state.Machine) {
+		for _, node := range nodes[:min(limit, len(nodes))] {
+			word, _, _ := strings.Cut(health.NodeState(node, now), " ")
+			response.Nodes = append(response.Nodes, &weirv1.NodeWork{Node: node, State: word, Text: health.Describe(node, now), Work: m.Work(node.Name)})
+		}
+	})
+	c.addExpectedStarts(response.Queue, plan, last, now)
+	response.Findings = health.Judge(response, nodes, now)
+	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
+	return response, nil
+}
+
+// addExpectedStarts says when there will probably be room for what waits. last has the index of the last gang of each in the plan.
+func (c *call) addExpectedStarts(queue []*weirv1.WaitingWork, plan *schedule.Plan, last map[string]int, now time.Time) {
+	if len(last) == 0 {
+		return
+	}
+	expected := plan.Expect(min(slices.Max(slices.Collect(maps.Values(last)))+1, scheduler.MaxExpected), c.scheduler.ProbableEnd(now))
+	for _, w := range queue {
+		if i, waits := last[w.Name]; waits && i < len(expected) && !expected[i].IsZero() {
+			w.Expected = timestamppb.New(expected[i])
+		}
+	}
+}
+
+// storeStatus says how the leader finds the blob store.
+func (c *call) storeStatus() *weirv1.StoreStatus {
+	s := &weirv1.StoreStatus{Address: c.Config().Storage, Problem: c.Blobs().Obstacle()}
+	archive := c.LogArchiveStatus()
+	s.LogArchiveLagSeconds, s.LogArchiveProblem = archive.Lag.Seconds(), archive.Problem
+	var disk unix.Statfs_t
+	if u, err := url.Parse(c.Config().Storage); err == nil && u.Scheme == "file" && unix.Statfs(u.Path, &disk) == nil {
+		s.FreeBytes, s.TotalBytes = disk.Bavail*uint64(disk.Bsize), disk.Blocks*uint64(disk.Bsize)
+	}
+	return s
+}
+
+// coalescer is an answer that takes a while to make, and that many ask for at the same time. Whoever had to wait takes one that was begun after
+// the question, so no answer is older than its question.
+type coalescer[K comparable, T any] struct {
+	mu     wait.Mutex // guards the fields below
+	begun  time.Time
+	key    K
+	answer T
+}
+
+func newCoalescer[K comparable, T any]() *coalescer[K, T] {
+	return &coalescer[K, T]{mu: make(wait.Mutex, 1)}
+}
+
+// get returns the answer to a question. Nobody may change it.
+func (s *coalescer[K, T]) get(ctx context.Context, key K, makeAnswer func(now time.Time) (T, error)) (answer T, err error) {
+	asked := time.Now()
+	leave, err := s.mu.Lock(ctx)
+	if err != nil {
+		return answer, err
+	}
+	defer leave()
+	if s.key == key && s.begun.After(asked) {
+		return s.answer, nil
+	}
+	begun := time.Now()
+	if answer, err = makeAnswer(begun); err == nil {
+		s.begun, s.key, s.answer = begun, key, answer
+	}
+	return answer, err
+}
+
+func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*weirv1.GetClusterResponse, error) {
+	c := h.newCall(ctx)
+	var members []*weirv1.Coordinator
+	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
+		return nil, err
+	}
+	silent := c.leadership.Unreachable()
+	for _, member := range members {
+		member.Leader, member.Silent = member.Id == c.Config().ID, silent[member.Id]
+	}
+	return &weirv1.GetClusterResponse{
+		Coordinators: members,
+		Term:         c.node.Raft().CurrentTerm(), CommitIndex: c.node.Raft().CommitIndex(), Version: c.Config().Version, Storage: c.Config().Storage,
+	}, nil
+}
+
+// JoinCluster takes a coordinator one step further: to receive the log, to count for the majority once it has read it, or to
+// be known at its new address.
+func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterRequest) (*weirv1.JoinClusterResponse, error) {
+	c := h.newCall(ctx)
+	next := request.GetCoordinator()
+	if next.GetId() == "" {
+		return nil, status.Error(codes.InvalidArgument, "a joining coordinator must have an id")
+	}
+	done, err := c.leadership.LockMembers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	var known *weirv1.Coordinator
+	if err := c.Read(ctx, func(m *state.Machine) { known = m.Coordinator(next.GetId()) }); err != nil {
+		return nil, err
+	}
+	switch {
+	case max(request.GetFormat(), 1) < c.Format():
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"coordinator %s runs a release of Weir that is too old for this cluster; install the release that the other coordinators run", next.GetId())
+	case known == nil && c.node.HasServer(next.GetId()):
+		return nil, status.Errorf(codes.Unavailable, "coordinator %s is being removed", next.GetId())
+	case known == nil && !request.GetNewcomer():
+		return nil, status.Errorf(codes.FailedPrecondition, "coordinator %s was removed from this cluster", next.GetId())
+	case request.GetNewcomer() && known.GetVoter():
+		// A coordinator that has forgotten how it voted must not vote again.
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"coordinator %s already exists; if it has lost its data directory, remove it first with 'weir coordinator remove %s'", next.GetId(), next.GetId())
+	}
+	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
+	next.Voter = known.GetVoter() || caughtUp
+	next.Leader, next.Silent = false, false
+	answer := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers()}
+	if proto.Equal(known, next) {
+		return answer, nil
+	}
+	entry := &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: []*weirv1.Coordinator{next}}}}
+	_, err = c.Execute(ctx, entry)
+	return answer, err
+}
+
+// RemoveCoordinator answers when the member counts for nothing any more. If it leads, the next leader answers.
+func (h Handler) RemoveCoordinator(
+	ctx context.Context, request *weirv1.RemoveCoordinatorRequest,
+) (*weirv1.RemoveCoordinatorResponse, error) {
+	c := h.newCall(ctx)
+	var members []*weirv1.Coordinator
+	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
+		return nil, err
+	}
+	if problem := majorityWithout(members, c.leadership.Unreachable(), request.GetId()); problem != "" {
+		return nil, status.Error(codes.FailedPrecondition, problem)
+	}
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: request.GetId()}}
+	if _, err := c.Execute(ctx, entry); err != nil {
+		return nil, err
+	}
+	for c.node.HasServer(request.GetId()) && ctx.Err() == nil {
+		wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+	}
+	return &weirv1.RemoveCoordinatorResponse{}, context.Cause(ctx)
+}
+
+// majorityWithout says why a member cannot be spared, or "": those that stay must be able to decide without it.
+func majorityWithout(members []*weirv1.Coordinator, silent map[string]bool, id string) (problem string) {
+	voters, answering, mute := 0, 0, ""
+	for _, member := range members {
+		if !member.Voter || member.Id == id {
+			continue
+		}
+		voters++
+		if silent[member.Id] {
+			mute = member.Id
+		} else {
+			answering++
+		}
+	}
+	if silent[id] || voters == 0 || answering > voters/2 {
+		return "" // the state machine knows the rest
+	}
+	return "removing " + id + " would lose quorum, because " + mute + " is not responding; remove " + mute + " first"
+}

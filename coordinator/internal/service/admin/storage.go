@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"bufio"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/backup"
+	"github.com/weir-ml/weir/coordinator/internal/gc"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+// partBytes is how much of a backup is sent at once.
+const partBytes = 1 << 20
+
+// BackUp sends the state as it is now, while entries are applied to it.
+func (h Handler) BackUp(request *weirv1.BackUpRequest, stream weirv1.Control_BackUpServer) error {
+	ctx := stream.Context()
+	c := h.newCall(ctx)
+	if err := c.Read(ctx, func(*state.Machine) {}); err != nil { // It still leads, so this is the newest state.
+		return err
+	}
+	frozen, err := c.store.Freeze()
+	if err != nil {
+		return err
+	}
+	authority, err := pki.NewAuthority(c.Keyring().Current())
+	if err != nil {
+		return err
+	}
+	secret := ""
+	if request.GetWithSecret() {
+		secret = c.Keyring().Current()
+	}
+	parts := bufio.NewWriterSize(partWriter{stream}, partBytes)
+	about := backup.About{
+		Made: time.Now().UTC(), Version: c.Config().Version, Cluster: string(authority.Digest()), Storage: c.Config().Storage, Term: c.node.Raft().CurrentTerm(),
+	}
+	if err := backup.Write(parts, about, secret, frozen); err != nil {
+		return err
+	}
+	if err := parts.Flush(); err != nil {
+		return err
+	}
+	return context.Cause(ctx)
+}
+
+// partWriter sends what is written as parts of a backup.
+type partWriter struct{ stream weirv1.Control_BackUpServer }
+
+func (w partWriter) Write(p []byte) (int, error) {
+	return len(p), w.stream.Send(&weirv1.BackUpResponse{Part: p})
+}
+
+// ShowStore reports what the store holds, by owner and by team, and what PruneStore would delete.
+func (h Handler) ShowStore(ctx context.Context, _ *weirv1.ShowStoreRequest) (*weirv1.ShowStoreResponse, error) {
+	c := h.newCall(ctx)
+	report, err := c.retention.Collector().Do(ctx, gc.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	response := &weirv1.ShowStoreResponse{
+		Shares: report.Shares, Doomed: report.Garbage, GarbageObjects: report.GarbageObjects, GarbageBytes: report.GarbageBytes,
+	}
+	var quotas map[string]uint64
+	c.ViewAll(func(m *state.Machine) { quotas = m.StoreQuotas() })
+	names := slices.AppendSeq(slices.Collect(maps.Keys(report.Teams)), maps.Keys(quotas))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		team := &weirv1.TeamStoreUsage{Team: name, QuotaBytes: quotas[name]}
+		if usage := report.Teams[name]; usage != nil {
+			team.Objects, team.Bytes = usage.Objects, usage.Bytes
+		}
+		response.Teams = append(response.Teams, team)
+	}
+	return response, nil
+}
+
+// PruneStore collects garbage now.
+func (h Handler) PruneStore(ctx context.Context, _ *weirv1.PruneStoreRequest) (*weirv1.PruneStoreResponse, error) {
+	c := h.newCall(ctx)
+	report, err := c.retention.Collector().Do(ctx, gc.Prune)
+	if err != nil {
+		return nil, err
+	}
+	if report.Incomplete != nil {
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"nothing was deleted, because the run archive cannot be read: %v; restore the missing file to the blob store", report.Incomplete)
+	}
+	return &weirv1.PruneStoreResponse{Deleted: report.Garbage, DeletedObjects: report.GarbageObjects, DeletedBytes: report.GarbageBytes}, nil
+}
+
+// SetStoreQuota limits a team's share of the store.
+func (h Handler) SetStoreQuota(ctx context.Context, request *weirv1.SetStoreQuotaRequest) (*weirv1.SetStoreQuotaResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
+		return nil, err
+	}
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetStoreQuota{SetStoreQuota: request}}
+	if _, err := c.Execute(ctx, entry); err != nil {
+		return nil, leader.UserError(err)
+	}
+	return new(weirv1.SetStoreQuotaResponse), nil
+}

@@ -1,0 +1,422 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"math/big"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/audit"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// tokenLife is how long a token is good if nobody says it.
+const tokenLife = 90 * 24 * time.Hour
+
+func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*weirv1.GetCallerResponse, error) {
+	who := auth.CallOf(ctx)
+	response := &weirv1.GetCallerResponse{
+		User: who.User, Team: who.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(who.Caller.Everywhere), Token: who.Token,
+	}
+	for _, team := range who.Caller.Teams() {
+		response.Rights[team] = weirv1.Right(who.Caller.Rights[team])
+	}
+	h.newCall(ctx).View(func(m *state.Machine) { response.ExpiresAt = m.Token(who.Token, time.Now()).GetExpiresAt() })
+	return response, nil
+}
+
+// boundsOf returns those of a token; one that does not exist, such as the secret of the cluster, has none.
+func boundsOf(token *weirv1.PersonToken) rbac.Token {
+	return rbac.Token{AtMost: rbac.Right(token.GetAtMost()), Team: token.GetTeam()}
+}
+
+func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
+	who := auth.CallOf(ctx)
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	person := cmp.Or(request.GetPerson(), who.Caller.Name)
+	if person == "" {
+		return nil, status.Error(codes.InvalidArgument, "no user specified for the token; specify --user NAME")
+	}
+	lifetime := tokenLife
+	if request.GetLifetime() != nil {
+		lifetime = request.Lifetime.AsDuration()
+	}
+	if lifetime < 0 {
+		return nil, status.Error(codes.InvalidArgument, "token lifetime: must not be negative")
+	}
+	var known bool
+	var held rbac.Token
+	c.View(func(m *state.Machine) { known, held = m.KnowsPerson(person), boundsOf(m.Token(who.Token, time.Now())) })
+	wanted := rbac.Token{AtMost: rbac.Right(request.GetRight()), Team: request.GetTeam()}
+	bounds, err := who.Caller.Make(person, wanted, held)
+	if err != nil {
+		return nil, status.Error(codes.PermissionDenied, err.Error())
+	}
+	grant := &weirv1.TokenGrant{}
+	if !known {
+		// Somebody new has these rights for good, and a token without bounds, unless it comes from the admin of a team.
+		grant.Person = &weirv1.Person{Name: person}
+		grant.Team, grant.Right = cmp.Or(bounds.Team, who.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
+		if bounds = (rbac.Token{}); !who.Caller.Governs(rbac.Admin) {
+			bounds.Team = grant.Team
+		}
+	}
+	if bounds.Team == rbac.Cluster {
+		bounds.Team = ""
+	}
+	secret := pki.NewToken(c.certs.Pins()[0])
+	grant.Token = &weirv1.PersonToken{
+		Id: secret.ID, Hash: secret.Hash(), Person: person, Note: request.GetNote(), AtMost: weirv1.Right(bounds.AtMost), Team: bounds.Team, CreatedBy: who.User,
+	}
+	if lifetime > 0 {
+		grant.Token.ExpiresAt = timestamppb.New(time.Now().Add(lifetime))
+	}
+	if err := auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: grant}}); err != nil {
+		return nil, err
+	}
+	grant.Token.Hash = nil
+	return &weirv1.CreateTokenResponse{Token: secret.String(), About: grant.Token}, nil
+}
+
+func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensRequest) (*weirv1.ListTokensResponse, error) {
+	who := auth.CallOf(ctx)
+	response := new(weirv1.ListTokensResponse)
+	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Tokens(time.Now()) })
+	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
+		return request.GetPerson() != "" && token.Person != request.GetPerson() || !who.Caller.MayEnd(token.Person, boundsOf(token))
+	})
+	slices.SortStableFunc(response.Tokens, func(a, b *weirv1.PersonToken) int { return b.CreatedAt.AsTime().Compare(a.CreatedAt.AsTime()) })
+	return response, err
+}
+
+func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenRequest) (*weirv1.RemoveTokenResponse, error) {
+	c := h.newCall(ctx)
+	who := auth.CallOf(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	var mine bool
+	c.View(func(m *state.Machine) {
+		token := m.Token(request.GetId(), time.Now())
+		mine = token != nil && who.Caller.MayEnd(token.Person, boundsOf(token))
+	})
+	if !mine {
+		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
+	}
+	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}})
+}
+
+func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*weirv1.ListTeamsResponse, error) {
+	who := auth.CallOf(ctx)
+	response := new(weirv1.ListTeamsResponse)
+	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
+		for _, team := range m.Teams() {
+			if who.Caller.Governs(rbac.Viewer) || team.Name != rbac.Cluster && who.Caller.Sees(team.Name) {
+				response.Teams = append(response.Teams, team)
+			}
+		}
+		if who.Caller.Governs(rbac.Admin) {
+			response.People = m.People()
+		}
+	})
+	// First what holds everywhere.
+	if i := slices.IndexFunc(response.Teams, func(t *weirv1.Team) bool { return t.Name == rbac.Cluster }); i > 0 {
+		everywhere := response.Teams[i]
+		response.Teams = slices.Insert(slices.Delete(response.Teams, i, i+1), 0, everywhere)
+	}
+	return response, err
+}
+
+func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamRequest) (*weirv1.ChangeTeamResponse, error) {
+	who := auth.CallOf(ctx)
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	// Teams themselves, and rights that hold everywhere, are the cluster's.
+	lacks := who.Caller.Lacks(rbac.Admin, request.GetTeam())
+	if request.GetMember() == "" || request.GetTeam() == rbac.Cluster {
+		lacks = who.Caller.LacksOverCluster(rbac.Admin)
+	}
+	if lacks != nil {
+		return nil, status.Error(codes.PermissionDenied, lacks.Error())
+	}
+	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: request}})
+	if err != nil {
+		return nil, err
+	}
+	response := &weirv1.ChangeTeamResponse{SuspendedSchedules: suspended}
+	c.View(func(m *state.Machine) {
+		for _, team := range m.Teams() {
+			if team.Name == request.Team {
+				response.Team = team
+			}
+		}
+	})
+	return response, nil
+}
+
+func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonRequest) (*weirv1.RemovePersonResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: request.GetPerson()}})
+	return &weirv1.RemovePersonResponse{SuspendedSchedules: suspended}, err
+}
+
+// changeRoles commits a change of users or teams, and returns the schedules that it has suspended.
+func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (suspended []string, err error) {
+	var before []string
+	c.View(func(m *state.Machine) { before = m.SuspendedSchedules() })
+	if err := auth.ChangeAccess(ctx, c.Term, change); err != nil {
+		return nil, err
+	}
+	c.View(func(m *state.Machine) { suspended = m.SuspendedSchedules() })
+	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(before, name) }), nil
+}
+
+// ReadAudit tells who did what, to admins of the cluster all of it and to those of a team what concerns that.
+func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
+	who := auth.CallOf(ctx)
+	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Sees: func(record *weirv1.AuditRecord) bool {
+		return who.Caller.Governs(rbac.Admin) || record.Team != "" && who.Caller.May(rbac.Admin, record.Team)
+	}})
+}
+
+const (
+	// loginTime is how long a code opens the console: long enough for whoever starts a cluster and reads on first.
+	loginTime = time.Hour
+	// maxLogins bounds the codes that wait. The oldest goes first.
+	maxLogins = 1000
+)
+
+// logins are codes that let browsers in. Only the leader has them, so each is good for one browser in the whole cluster.
+type logins struct {
+	mu    sync.Mutex // guards the fields below
+	codes map[string]login
+	order []string // codes by age
+}
+
+type login struct {
+	user  string
+	token string // of whoever has made the code; empty for the secret of the cluster
+	until time.Time
+}
+
+func newLogins() *logins { return &logins{codes: make(map[string]login)} }
+
+// add makes a code for a user.
+func (l *logins) add(user, token string, now time.Time) (code string, until time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	code, until = rand.Text(), now.Add(loginTime)
+	l.codes[code] = login{user, token, until}
+	l.order = append(l.order, code)
+	for len(l.order) > maxLogins || now.After(l.codes[l.order[0]].until) { // also codes that were used
+		delete(l.codes, l.order[0])
+		l.order = l.order[1:]
+	}
+	return code, until
+}
+
+// use takes a code out.
+func (l *logins) use(code string, now time.Time) (found login, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	found, ok = l.codes[code]
+	delete(l.codes, code)
+	return found, ok && now.Before(found.until)
+}
+
+func (h Handler) CreateLogin(ctx context.Context, _ *weirv1.CreateLoginRequest) (*weirv1.CreateLoginResponse, error) {
+	caller := auth.CallOf(ctx)
+	code, until := h.newCall(ctx).logins.add(caller.User, caller.Token, time.Now())
+	return &weirv1.CreateLoginResponse{Code: code, ExpiresAt: timestamppb.New(until)}, nil
+}
+
+func (h Handler) UseLogin(ctx context.Context, request *weirv1.UseLoginRequest) (*weirv1.UseLoginResponse, error) {
+	c := h.newCall(ctx)
+	found, ok := c.logins.use(request.GetCode(), time.Now())
+	if !ok {
+		return nil, status.Error(codes.NotFound, "invalid login code: it was already used, is more than an hour old, or belongs to another cluster")
+	}
+	response := &weirv1.UseLoginResponse{User: found.user, Token: found.token}
+	c.View(func(m *state.Machine) { response.ExpiresAt = m.Token(found.token, time.Now()).GetExpiresAt() })
+	return response, nil
+}
+
+const (
+	// terminalTime is how long a terminal waits for a browser to let it in.
+	terminalTime = 10 * time.Minute
+	// signInTime is how long a token of somebody who signs in is good.
+	signInTime = 12 * time.Hour
+)
+
+// terminals wait for a token: a command shows a code, and whoever is signed in with a browser confirms it. Only the leader has them.
+type terminals struct {
+	mu     sync.Mutex // guards the fields below
+	byCode map[string]*terminal
+	order  []string // codes by age
+}
+
+type terminal struct {
+	host, key, token string
+	until            time.Time
+}
+
+func newTerminals() *terminals { return &terminals{byCode: make(map[string]*terminal)} }
+
+// newTerminalCode returns eight letters that nobody mistakes for others, and that make no words.
+func newTerminalCode() string {
+	const letters = "BCDFGHJKLMNPQRSTVWXZ"
+	code := make([]byte, 0, 9)
+	for len(code) < cap(code) {
+		if len(code) == 4 {
+			code = append(code, '-')
+			continue
+		}
+		i, err := rand.Int(rand.Reader, big.NewInt(int64(len(letters))))
+		if err != nil {
+			panic("coordinator: generate random bytes: " + err.Error())
+		}
+		code = append(code, letters[i.Int64()])
+	}
+	return string(code)
+}
+
+func (l *terminals) open(host string, now time.Time) (code string, opened terminal) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	opened = terminal{host: host, key: rand.Text(), until: now.Add(terminalTime)}
+	for code == "" || l.byCode[code] != nil {
+		code = newTerminalCode()
+	}
+	l.byCode[code] = &opened
+	l.order = append(l.order, code)
+	for len(l.order) > maxLogins || !now.Before(l.at(l.order[0]).until) {
+		delete(l.byCode, l.order[0])
+		l.order = l.order[1:]
+	}
+	return code, opened
+}
+
+// at returns a terminal that waits, or one whose time has long been over. The caller holds mu.
+func (l *terminals) at(code string) *terminal {
+	if found := l.byCode[code]; found != nil {
+		return found
+	}
+	return new(terminal)
+}
+
+// find returns where the terminal with a code is.
+func (l *terminals) find(code string, now time.Time) (host string, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	found := l.at(code)
+	return found.host, now.Before(found.until) && found.token == ""
+}
+
+// admit gives a terminal its token.
+func (l *terminals) admit(code, token string, now time.Time) (ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	found := l.at(code)
+	if !now.Before(found.until) || found.token != "" {
+		return false
+	}
+	found.token = token
+	return true
+}
+
+// take returns the token of the terminal with a key, once, or "" if it has none yet.
+func (l *terminals) take(key string, now time.Time) (token string, waits bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for code, found := range l.byCode {
+		if found.key == key && now.Before(found.until) {
+			if found.token != "" {
+				delete(l.byCode, code)
+			}
+			return found.token, true
+		}
+	}
+	return "", false
+}
+
+func (h Handler) OpenTerminal(ctx context.Context, request *weirv1.OpenTerminalRequest) (*weirv1.OpenTerminalResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	code, opened := c.terminals.open(auth.Truncate(request.GetHost()), time.Now())
+	return &weirv1.OpenTerminalResponse{Code: code, Key: opened.key, ExpiresAt: timestamppb.New(opened.until)}, nil
+}
+
+const noTerminal = "no pending login has this code; codes expire after ten minutes"
+
+func (h Handler) AdmitTerminal(ctx context.Context, request *weirv1.AdmitTerminalRequest) (*weirv1.AdmitTerminalResponse, error) {
+	c := h.newCall(ctx)
+	who := auth.CallOf(ctx)
+	host, ok := c.terminals.find(request.GetCode(), time.Now())
+	if !ok {
+		return nil, status.Error(codes.NotFound, noTerminal)
+	}
+	if who.Caller.Name == "" {
+		return nil, status.Error(codes.FailedPrecondition, "this browser logged in with the cluster secret, which does not identify a user; create a user token with 'weir token create --user NAME'")
+	}
+	if request.GetAsk() {
+		return &weirv1.AdmitTerminalResponse{Host: host}, nil
+	}
+	made, err := h.CreateToken(ctx, &weirv1.CreateTokenRequest{Lifetime: durationpb.New(signInTime), Note: "weir login on " + host})
+	if err != nil {
+		return nil, err
+	}
+	if !c.terminals.admit(request.GetCode(), made.Token, time.Now()) {
+		return nil, status.Error(codes.NotFound, noTerminal)
+	}
+	return &weirv1.AdmitTerminalResponse{Host: host}, nil
+}
+
+func (h Handler) TakeTerminal(ctx context.Context, request *weirv1.TakeTerminalRequest) (*weirv1.TakeTerminalResponse, error) {
+	token, waits := h.newCall(ctx).terminals.take(request.GetKey(), time.Now())
+	if !waits {
+		return nil, status.Error(codes.NotFound, "the login timed out or the leader changed; log in again")
+	}
+	return &weirv1.TakeTerminalResponse{Token: token}, nil
+}
+
+// SignIn gives a token to somebody whom the provider of identities knows. No secret belongs to it: a coordinator writes the cookie of the browser.
+func (h Handler) SignIn(ctx context.Context, request *weirv1.SignInRequest) (*weirv1.SignInResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+		return nil, err
+	}
+	person := request.GetPerson()
+	c.View(func(m *state.Machine) { person.Claims = m.KnownClaims(request.GetClaims()) })
+	until := timestamppb.New(time.Now().Add(signInTime))
+	token := &weirv1.PersonToken{
+		Id: strings.ToLower(rand.Text()[:8]), Person: person.GetName(), Note: "signed in with a browser", ExpiresAt: until, CreatedBy: person.GetName(),
+	}
+	grant := &weirv1.TokenGrant{Token: token, Person: person}
+	if err := auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: grant}}); err != nil {
+		return nil, err
+	}
+	return &weirv1.SignInResponse{Token: token.Id, ExpiresAt: until}, nil
+}

@@ -1,0 +1,263 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const (
+	// targetsAtOnce is how many jobs one entry changes.
+	targetsAtOnce = 500
+	// maxChangedJobs bounds the ids of a request.
+	maxChangedJobs = 1000
+)
+
+// refusalMessages are Slurm's.
+var refusalMessages = map[weirv1.JobRefusal_Cause]string{
+	weirv1.JobRefusal_CAUSE_UNKNOWN_JOB:   "Invalid job id specified",
+	weirv1.JobRefusal_CAUSE_DENIED:        "Access/permission denied",
+	weirv1.JobRefusal_CAUSE_ENDED:         "Job has already finished",
+	weirv1.JobRefusal_CAUSE_PENDING:       "Job is pending execution",
+	weirv1.JobRefusal_CAUSE_NOT_PENDING:   "Job is no longer pending execution",
+	weirv1.JobRefusal_CAUSE_NOT_SUSPENDED: "Job is not suspended",
+	weirv1.JobRefusal_CAUSE_SUSPENDED:     "Job is current suspended, requested operation disabled",
+	weirv1.JobRefusal_CAUSE_DISABLED:      "Requested operation is presently disabled",
+	weirv1.JobRefusal_CAUSE_DEPENDENCY:    batch.BadDependency,
+}
+
+// jobChanges turns a request into entries and refusals.
+type jobChanges struct {
+	*call
+	change *weirv1.JobChange
+	// targets are by team, since an entry is made for one.
+	targets  map[string][]*weirv1.JobTarget
+	refusals []*weirv1.JobRefusal
+}
+
+// ChangeJobs changes the jobs that the change fits, and says why the others stay.
+func (h Handler) ChangeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest) (*weirv1.ChangeJobsResponse, error) {
+	refusals, err := h.newCall(ctx).changeJobs(ctx, request)
+	return &weirv1.ChangeJobsResponse{Refusals: refusals}, err
+}
+
+func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest) ([]*weirv1.JobRefusal, error) {
+	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+		return nil, err
+	}
+	if err := checkJobChange(request.GetChange()); err != nil {
+		return nil, rejected(err)
+	}
+	if len(request.GetJobs()) > maxChangedJobs {
+		return nil, status.Errorf(codes.InvalidArgument, "at most %d jobs can be changed per request; split the request", maxChangedJobs)
+	}
+	if err := c.Read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, err
+	}
+	changes := &jobChanges{call: c, change: request.Change, targets: make(map[string][]*weirv1.JobTarget)}
+	whole := make(map[uint64]bool) // An id without indices may stand for many tasks, so it counts once.
+	for _, id := range request.GetJobs() {
+		if whole[id.GetId()] {
+			continue
+		}
+		whole[id.GetId()] = len(id.GetIndices()) == 0
+		if err := changes.find(ctx, id); err != nil {
+			return nil, err
+		}
+	}
+	for team, targets := range changes.targets {
+		entry := &weirv1.JobsChange{Change: changes.change, User: auth.CallOf(ctx).User}
+		var err error
+		if entry.Dependencies, entry.AnyDependency, err = c.readDependency(ctx, changes.change.GetDependency(), team); err != nil {
+			return nil, err
+		}
+		for i, some := range slices.Collect(slices.Chunk(targets, targetsAtOnce)) {
+			requestID := ""
+			if entry.Targets = some; request.GetRequestId() != "" {
+				requestID = fmt.Sprintf("%s/%s/%d", request.RequestId, some[0].RunId, i) // An array may be the first of several chunks.
+			}
+			if err := c.commitJobs(ctx, requestID, entry); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return changes.refusals, nil
+}
+
+func checkJobChange(change *weirv1.JobChange) error {
+	switch most := maxJobTime.Milliseconds(); {
+	case weirv1.JobChange_Verb_name[int32(change.GetVerb())] == "" || change.GetVerb() == 0:
+		return errors.New("the 'verb' field of the job change is missing or invalid")
+	case change.Verb == weirv1.JobChange_VERB_SIGNAL && slurm.SignalNumber(change.Signal.GetName()) == 0:
+		return fmt.Errorf("invalid signal %q; use a name such as SIGUSR1", change.Signal.GetName())
+	case change.GetTimeLimitMs() > uint64(most) || change.MoreTimeMs > most || change.MoreTimeMs < -most:
+		return errors.New("the time limit must be at most 100 years")
+	case change.Name != nil && (*change.Name == "" || len(*change.Name) > maxJobNameBytes):
+		return fmt.Errorf("the job name must be 1 to %d bytes long", maxJobNameBytes)
+	case change.Begin != nil && !change.Begin.IsValid():
+		return errors.New("the begin time is out of range")
+	case change.Priority != nil:
+		if _, err := workflow.ParsePriority(*change.Priority); err != nil {
+			return batch.Rejection{Reason: batch.BadQOS, Detail: err.Error()}
+		}
+	}
+	return state.CheckLabels(nil, change.GetComment())
+}
+
+func (c *jobChanges) refuse(id *weirv1.JobID, cause weirv1.JobRefusal_Cause) {
+	c.refusals = append(c.refusals, &weirv1.JobRefusal{Job: id, Cause: cause, Message: refusalMessages[cause]})
+}
+
+func (c *jobChanges) requeues() bool {
+	return c.change.Verb == weirv1.JobChange_VERB_REQUEUE || c.change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
+}
+
+// find notes what an id stands for.
+func (c *jobChanges) find(ctx context.Context, id *weirv1.JobID) error {
+	var arrayID, team string
+	var indices []uint32 // of the tasks that are changed one by one
+	var waiting batch.Indices
+	found, err := c.runs().VisitNumber(ctx, id.GetId(), func(m *state.Machine, run *weirv1.Run) {
+		array := run.Job.GetArray()
+		if array == nil && len(id.Indices) > 0 {
+			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
+			return
+		}
+		if array == nil || len(id.Indices) == 0 && !c.requeues() || !c.Caller().MayChange(run.Team, run.User) || state.Refusal(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+			c.consider(m, id, run)
+			return
+		}
+		arrayID, team, waiting = run.Id, cmp.Or(run.Team, rbac.DefaultTeam), slices.Clone(array.Waiting)
+		indices = slices.DeleteFunc(slices.Clone(id.Indices), func(index uint32) bool { return !batch.HasTask(array, index) })
+		if len(id.Indices) == 0 {
+			indices = slices.DeleteFunc(batch.TasksOf(array), func(index uint32) bool { return waiting.Has(index) || batch.Indices(array.Queued).Has(index) })
+		} else if len(indices) == 0 {
+			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
+		}
+	})
+	if !found && err == nil {
+		c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
+	}
+	if err != nil || len(indices) == 0 {
+		return err
+	}
+	return c.findTasks(ctx, id.Id, arrayID, team, indices, waiting)
+}
+
+// findTasks notes single tasks of an array. Those without a run are changed in the array.
+func (c *jobChanges) findTasks(ctx context.Context, number uint64, arrayID, team string, indices []uint32, waiting batch.Indices) error {
+	var ids []string
+	for _, index := range indices {
+		if !waiting.Has(index) {
+			ids = append(ids, state.ArrayTaskID(arrayID, index))
+		}
+	}
+	var withRun batch.Indices
+	if err := c.runs().Visit(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
+		index := run.Job.GetTask().GetIndex()
+		withRun = withRun.With(index)
+		c.consider(m, &weirv1.JobID{Id: number, Indices: []uint32{index}}, run)
+	}); err != nil {
+		return err
+	}
+	var runless []uint32
+	for _, index := range slices.DeleteFunc(indices, withRun.Has) {
+		id, verb := &weirv1.JobID{Id: number, Indices: []uint32{index}}, c.change.Verb
+		switch {
+		case !waiting.Has(index) && verb != weirv1.JobChange_VERB_REQUEUE:
+			c.refuse(id, weirv1.JobRefusal_CAUSE_ENDED)
+		case waiting.Has(index) && (c.requeues() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
+			c.refuse(id, weirv1.JobRefusal_CAUSE_PENDING)
+		default:
+			runless = append(runless, index)
+		}
+	}
+	if len(runless) > 0 {
+		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: arrayID, Indices: runless})
+	}
+	return nil
+}
+
+// consider makes a run a target, or refuses it.
+func (c *jobChanges) consider(m *state.Machine, id *weirv1.JobID, run *weirv1.Run) {
+	cause := state.Refusal(run, c.change)
+	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A mistake in it ends the whole call.
+	switch {
+	case !c.Caller().MayChange(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().May(rbac.Operator, run.Team):
+		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
+	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && state.IsRequeuing(run):
+		// Already done. A preempted job requeues itself from its signal handler, and must not take that for a failure.
+	case cause != 0:
+		c.refuse(id, cause)
+	case m.WaitsFor(dependencies, run.Number):
+		c.refuse(id, weirv1.JobRefusal_CAUSE_DEPENDENCY)
+	default:
+		team := cmp.Or(run.Team, rbac.DefaultTeam)
+		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: run.Id})
+	}
+}
+
+// delaysOthers reports whether a change lets a job keep its nodes for longer than the queue was told. As in Slurm, that takes an operator.
+func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
+	before, after := state.TimeLimit(run), state.LimitAfter(run, change)
+	longer := before > 0 && (after == 0 || after > before)
+	stays := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (longer || stays)
+}
+
+// commitJobs commits a change. Jobs that have left the state come back to be requeued, and so do their arrays.
+func (c *call) commitJobs(ctx context.Context, requestID string, change *weirv1.JobsChange) error {
+	entry := &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeJobs{ChangeJobs: change}}
+	if verb := change.Change.Verb; verb != weirv1.JobChange_VERB_REQUEUE && verb != weirv1.JobChange_VERB_REQUEUE_HOLD {
+		_, err := c.Execute(ctx, entry)
+		return err
+	}
+	ids := make([]string, len(change.Targets))
+	for i, target := range change.Targets {
+		ids[i] = target.RunId
+	}
+	_, err := c.runs().ChangeAll(ctx, ids, entry, true)
+	return err
+}
+
+// RetryJob is RetryRun for a batch job: it is requeued. Of an array, the tasks are that have not succeeded.
+func (h Handler) RetryJob(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest) (*weirv1.RetryRunResponse, error) {
+	c := h.newCall(ctx)
+	id, array := &weirv1.JobID{Id: run.Number}, run.Job.Array
+	switch {
+	case len(request.GetInputs())+len(request.GetSettings()) > 0:
+		return nil, status.Errorf(codes.InvalidArgument, "run %d is a batch job, which has no inputs or settings; resubmit its script", run.Number)
+	case !workflow.RunEnded(run.State):
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has not finished; restart it with 'scontrol requeue %[1]d'", run.Number)
+	case run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && request.GetStep() == "":
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has succeeded; run it again with 'scontrol requeue %[1]d'", run.Number)
+	case array != nil && request.GetStep() == "":
+		id.Indices = slices.DeleteFunc(batch.TasksOf(array), batch.Indices(array.Succeeded).Has)
+	}
+	refusals, err := c.changeJobs(ctx, &weirv1.ChangeJobsRequest{
+		RequestId: request.GetRequestId(), Jobs: []*weirv1.JobID{id}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_REQUEUE},
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(refusals) > 0 && refusals[0].Cause == weirv1.JobRefusal_CAUSE_DENIED:
+		return nil, status.Errorf(codes.PermissionDenied, "this run belongs to %s; changing it requires the operator role in its team", cmp.Or(run.User, "another user"))
+	case len(refusals) > 0:
+		return nil, status.Errorf(codes.FailedPrecondition, "run %d cannot be requeued: it was started by srun or salloc, or submitted with --no-requeue", run.Number)
+	}
+	run, err = c.runs().Reload(run.Id)
+	return &weirv1.RetryRunResponse{Run: run}, err
+}

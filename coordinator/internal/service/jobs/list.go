@@ -1,0 +1,278 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+)
+
+const (
+	// maxJobUsers bounds those of a request.
+	maxJobUsers = 1000
+	// maxListedJobs bounds the ids of a request. No argument of a command has room for so many.
+	maxListedJobs = 100_000
+)
+
+// jobPage collects the answer to a request for jobs.
+type jobPage struct {
+	*weirv1.ListJobsRequest
+	now time.Time
+	// byRun has the lines of each run, by its number.
+	byRun map[uint64][]*weirv1.Job
+	// complete is the number up to which no run is missing.
+	complete uint64
+}
+
+func (p *jobPage) add(m *state.Machine, run *weirv1.Run) {
+	if _, known := p.byRun[run.Number]; !known && p.allows(run) {
+		p.byRun[run.Number] = m.JobsOf(run, p.now, p.GetSteps())
+	}
+}
+
+func (p *jobPage) allows(run *weirv1.Run) bool {
+	return run.Number > p.GetAfter() && (len(p.GetUsers()) == 0 || slices.Contains(p.Users, run.User)) &&
+		(p.GetSubmittedUntil() == nil || !run.SubmittedAt.AsTime().After(p.SubmittedUntil.AsTime()))
+}
+
+// ListJobs shows runs as jobs.
+func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) (*weirv1.ListJobsResponse, error) {
+	c := h.newCall(ctx)
+	if len(request.GetUsers()) > maxJobUsers {
+		return nil, status.Errorf(codes.InvalidArgument, "at most %d users can be specified per request", maxJobUsers)
+	}
+	if len(request.GetJobs()) > maxListedJobs {
+		return nil, status.Errorf(codes.InvalidArgument, "at most %d job ids can be specified per request; split the request", maxListedJobs)
+	}
+	if err := c.Read(ctx, func(*state.Machine) {}); err != nil {
+		return nil, err
+	}
+	page := &jobPage{ListJobsRequest: request, now: time.Now(), byRun: make(map[uint64][]*weirv1.Job), complete: math.MaxUint64}
+	collect := c.collectJobs
+	if len(request.GetJobs()) > 0 {
+		collect = c.collectNamedJobs
+	}
+	if err := collect(ctx, page); err != nil {
+		return nil, err
+	}
+	response := new(weirv1.ListJobsResponse)
+	if page.complete != math.MaxUint64 {
+		response.Next = page.complete
+	}
+	bytes := 0
+	for _, number := range slices.Sorted(maps.Keys(page.byRun)) {
+		if number > page.complete {
+			break
+		}
+		if bytes > lookup.PageBytes {
+			response.Next = number - 1
+			break
+		}
+		for _, job := range page.byRun[number] {
+			if err := c.withScript(ctx, job.Spec, request.GetScripts()); err != nil {
+				return nil, err
+			}
+			response.Jobs, bytes = append(response.Jobs, job), bytes+proto.Size(job)
+		}
+	}
+	h.addQueue(ctx, response.Jobs)
+	return response, nil
+}
+
+// withScript gives a spec its script, or takes it away.
+func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool) (err error) {
+	if !wanted {
+		spec.Script = nil
+	} else if spec.ScriptDigest != "" {
+		if spec.Script, err = cas.In(c.Blobs()).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
+			return fmt.Errorf("read the script of job %s: %w", spec.Name, err)
+		}
+	}
+	return nil
+}
+
+// collectJobs finds the runs that are not over, and those that have ended in the time that is asked for.
+func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
+	since := page.GetEndedSince()
+	var head runs.Head
+	c.View(func(m *state.Machine) {
+		head = lookup.ArchiveHead(m)
+		m.EachRun(page.GetAfter(), func(run *weirv1.Run) bool {
+			if !state.IsOver(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
+				page.add(m, run)
+			}
+			if len(page.byRun) == lookup.VisitBatch {
+				page.complete = run.Number
+			}
+			return len(page.byRun) < lookup.VisitBatch
+		})
+	})
+	if since == nil {
+		for number, jobs := range page.byRun { // The tasks that an array has dropped have ended.
+			page.byRun[number] = slices.DeleteFunc(jobs, func(job *weirv1.Job) bool { return job.State == weirv1.JobState_JOB_STATE_CANCELLED })
+		}
+	}
+	if since == nil || head.Number == 0 {
+		return nil
+	}
+	if err := c.runs().AwaitIndex(ctx, head); err != nil {
+		return err
+	}
+	window := runs.Window{After: page.GetAfter(), EndedSince: since.AsTime(), SubmittedUntil: page.now, Users: page.GetUsers()}
+	if until := page.GetSubmittedUntil(); until != nil {
+		window.SubmittedUntil = until.AsTime()
+	}
+	ids, err := c.Archive().Within(ctx, window, lookup.VisitBatch)
+	if err != nil {
+		return err
+	}
+	return c.runs().Visit(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
+		if page.add(m, run); len(ids) == lookup.VisitBatch && run.Id == ids[len(ids)-1] {
+			page.complete = min(page.complete, run.Number)
+		}
+	})
+}
+
+// collectNamedJobs finds the jobs that a request names, and the tasks of those that are arrays.
+func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
+	wanted := make(map[uint64][]uint32) // empty for all tasks
+	for _, id := range page.Jobs {
+		before, named := wanted[id.GetId()]
+		if wanted[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!named || len(before) > 0) {
+			wanted[id.Id] = append(before, id.Indices...)
+		}
+	}
+	var tasks []string
+	for number, indices := range wanted {
+		slices.Sort(indices)
+		unwanted := func(index uint32) bool {
+			_, named := slices.BinarySearch(indices, index)
+			return len(indices) > 0 && !named
+		}
+		if _, err := c.runs().VisitNumber(ctx, number, func(m *state.Machine, run *weirv1.Run) {
+			array := run.Job.GetArray()
+			if array == nil && len(indices) > 0 {
+				return
+			}
+			if page.add(m, run); array == nil {
+				return
+			}
+			page.byRun[number] = slices.DeleteFunc(page.byRun[number], func(job *weirv1.Job) bool {
+				job.ArrayIndices = slices.DeleteFunc(job.ArrayIndices, unwanted)
+				return len(job.ArrayIndices) == 0
+			})
+			for _, set := range []batch.Indices{array.Going, array.Succeeded, array.Failed} {
+				for index := range set.All() {
+					if !unwanted(index) {
+						tasks = append(tasks, state.ArrayTaskID(run.Id, index))
+					}
+				}
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	return c.runs().Visit(ctx, tasks, page.add)
+}
+
+// waitReasons are Slurm's for the causes of the queue.
+var waitReasons = map[weirv1.WaitCause]string{
+	weirv1.WaitCause_WAIT_CAUSE_RESERVATION: "Resources", weirv1.WaitCause_WAIT_CAUSE_PREEMPTION: "Resources",
+	weirv1.WaitCause_WAIT_CAUSE_ROOM: "Priority", weirv1.WaitCause_WAIT_CAUSE_TURN: "Priority",
+	weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT: "AssocMaxJobsLimit", weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT: "AssocGrpJobsLimit",
+	weirv1.WaitCause_WAIT_CAUSE_QUOTA: "QOSResourceLimit", weirv1.WaitCause_WAIT_CAUSE_NODES: "ReqNodeNotAvail",
+	weirv1.WaitCause_WAIT_CAUSE_PAUSE: "BeginTime",
+}
+
+// queueDepth is for how many gangs a list of jobs has the words of the queue. Those behind them wait for their turn.
+const queueDepth = 5000
+
+// addQueue says of jobs that wait in the queue why they do, and until when.
+func (h Handler) addQueue(ctx context.Context, jobs []*weirv1.Job) {
+	queued := make(map[uint64]*weirv1.Job)
+	h.newCall(ctx).View(func(m *state.Machine) {
+		for _, job := range jobs {
+			if job.State == weirv1.JobState_JOB_STATE_PENDING && job.Reason == state.NoReason {
+				queued[cmp.Or(m.RunNumber(job.RunId), job.Id)] = job
+			}
+		}
+	})
+	if len(queued) == 0 {
+		return
+	}
+	queue, _ := h.ListQueue(ctx, &weirv1.ListQueueRequest{Limit: queueDepth}) // Without it, the jobs have no reasons.
+	for _, gang := range queue.GetGangs() {
+		if job := queued[gang.Run]; job != nil {
+			job.Reason, job.Detail, job.ExpectedAt, job.Position = cmp.Or(waitReasons[gang.Cause], job.Reason), gang.Reason, gang.Expected, gang.Position
+			delete(queued, gang.Run)
+		}
+	}
+	for _, job := range queued {
+		if int(queue.GetMatching()) > len(queue.GetGangs()) {
+			job.Reason = "Priority"
+		}
+	}
+}
+
+// WatchJob sends a job whenever its state changes. Its owner also learns how to reach its nodes.
+func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control_WatchJobServer) error {
+	ctx := stream.Context()
+	c := h.newCall(ctx)
+	if err := c.Read(ctx, func(*state.Machine) {}); err != nil {
+		return err
+	}
+	var id string
+	if found, err := c.runs().VisitNumber(ctx, request.GetId(), func(_ *state.Machine, run *weirv1.Run) { id = run.Id }); err != nil || !found {
+		return cmp.Or(err, status.Error(codes.NotFound, refusalMessages[weirv1.JobRefusal_CAUSE_UNKNOWN_JOB]))
+	}
+	for told := new(weirv1.WatchJobResponse); ; {
+		var now *weirv1.WatchJobResponse
+		over, task := false, ""
+		changed := c.Watch(fsm.RunTopic(id), func(*state.Machine) {})
+		if err := c.runs().Visit(ctx, []string{id}, func(_ *state.Machine, run *weirv1.Run) {
+			now, over = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsOver(run)
+			if who := auth.CallOf(ctx); (who.HasClusterSecret || who.User == run.User) && who.Caller.MayChange(run.Team, run.User) {
+				task, now.Address = state.JobDoor(run)
+			}
+		}); err != nil || now == nil {
+			return cmp.Or(err, fmt.Errorf("%w: job %d", state.ErrNotFound, request.GetId()))
+		}
+		if now.Address != "" {
+			key, err := c.Keyring().JobsKey(c.ViewAll)
+			if err != nil {
+				return err
+			}
+			now.Key = keyring.StepKey(key, task)
+		}
+		if now.Job.State != told.Job.GetState() || now.Job.Reason != told.Job.GetReason() || now.Address != told.Address {
+			if err := stream.Send(now); err != nil {
+				return err
+			}
+		}
+		if told = now; over {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,204 @@
+// Package jobs serves the API methods for Slurm-compatible batch jobs and for the scheduling queue.
+//
+// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
+// shows only the caller's teams.
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/scheduler"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// Handler implements this package's methods of weirv1.ControlServer.
+type Handler struct {
+	// ServiceOf returns the Service of the term in which a call was admitted.
+	ServiceOf func(context.Context) *Service
+}
+
+// Service holds the dependencies and in-memory state of the handlers for one term.
+type Service struct {
+	finder    *lookup.Finder
+	owners    *ownership.Registry
+	retention *retention.Manager
+	scheduler *scheduler.Scheduler
+
+	jobFiles jobFiles
+}
+
+// New returns the service for a term.
+func New(
+	finder *lookup.Finder, owners *ownership.Registry, cleanup *retention.Manager, queue *scheduler.Scheduler,
+) *Service {
+	return &Service{finder: finder, owners: owners, retention: cleanup, scheduler: queue}
+}
+
+// call is the service as one caller sees it.
+type call struct {
+	*leader.Term
+	*Service
+}
+
+func (h Handler) newCall(ctx context.Context) *call {
+	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
+}
+
+func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
+
+func (c *call) content() ownership.View { return c.owners.For(c.Term) }
+
+const (
+	// maxListed is how many gangs an answer has at most.
+	maxListed = 5000
+	// maxGrounded is the number of gangs of a run whose queue position is explained.
+	maxGrounded = 5
+)
+
+// ListQueue tells what waits, in order.
+func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest) (*weirv1.ListQueueResponse, error) {
+	c := h.newCall(ctx)
+	var run *weirv1.Run
+	if request.GetRun() != "" {
+		var err error
+		if run, err = c.runs().Find(ctx, request.Run); err != nil {
+			return nil, err
+		}
+	}
+	view, err := c.scheduler.FreshSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	plan, limit := view.Whole.Plan, cmp.Or(int(min(request.GetLimit(), maxListed)), scheduler.DefaultLimit)
+	if c.Teams() == nil {
+		plan = plan.Unveiled()
+	}
+	response := &weirv1.ListQueueResponse{Total: uint32(len(plan.Waiting))}
+	c.View(func(m *state.Machine) {
+		for i := range plan.Waiting {
+			w := &plan.Waiting[i]
+			if w.Team != "" && !c.Teams().Has(w.Team) || request.GetPerson() != "" && w.Person != request.Person ||
+				request.GetTeam() != "" && w.Team != request.Team || run != nil && !m.IsPartOf(w.Key, run.Id) {
+				continue
+			}
+			if response.Matching++; len(response.Gangs) < limit {
+				if gang := m.QueuedGang(w); gang != nil {
+					gang.Position = uint32(i + 1)
+					response.Gangs = append(response.Gangs, gang)
+				} else {
+					response.Matching--
+				}
+			}
+		}
+	})
+	if len(response.Gangs) == 0 {
+		return response, nil
+	}
+	expected := plan.Expect(min(int(response.Gangs[len(response.Gangs)-1].Position), scheduler.MaxExpected), c.scheduler.ProbableEnd(time.Now()))
+	for n, gang := range response.Gangs {
+		i := int(gang.Position) - 1
+		gang.Reason = plan.Reason(&plan.Waiting[i])
+		if i < len(expected) && !expected[i].IsZero() {
+			gang.Expected = timestamppb.New(expected[i])
+		}
+		if run != nil && n < maxGrounded {
+			gang.Grounds, gang.Advice = plan.Grounds(i, view.Shares), plan.Advice(&plan.Waiting[i])
+		}
+	}
+	return response, nil
+}
+
+// ShowShares tells what teams and people may have, and what they use.
+func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*weirv1.ShowSharesResponse, error) {
+	c := h.newCall(ctx)
+	view, err := c.scheduler.FreshSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	response := &weirv1.ShowSharesResponse{Settings: new(weirv1.QueueSettings)}
+	c.View(func(m *state.Machine) { proto.Merge(response.Settings, m.QueueSettings()) })
+	people := map[string]bool{schedule.Everybody: true, c.Caller().Name: true}
+	for _, share := range view.Shares {
+		if c.Teams().Has(share.Team) {
+			response.Shares, people[share.Person] = append(response.Shares, share), true
+		}
+	}
+	if c.Teams() != nil {
+		maps.DeleteFunc(response.Settings.Teams, func(name string, _ *weirv1.Allowance) bool {
+			return name != schedule.Everybody && !c.Teams().Has(name)
+		})
+		maps.DeleteFunc(response.Settings.People, func(name string, _ *weirv1.Allowance) bool { return !people[name] })
+	}
+	return response, nil
+}
+
+// SetQueueSettings says how the cluster is shared.
+func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueSettingsRequest) (*weirv1.SetQueueSettingsResponse, error) {
+	c, settings := h.newCall(ctx), cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
+	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {
+		return nil, err
+	}
+	if settings.CrossTeamPreemption != 0 {
+		if err := c.RequireRule(ctx, state.RuleCrossTeamPreemption); err != nil {
+			return nil, err
+		}
+	}
+	if err := schedule.CheckSettings(settings); err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}); err != nil {
+		return nil, leader.UserError(err)
+	}
+	response := new(weirv1.SetQueueSettingsResponse)
+	c.ViewAll(func(m *state.Machine) {
+		response.Warnings = schedule.Overcommitted(settings, m.Room())
+		for _, name := range slices.Sorted(maps.Keys(settings.Teams)) {
+			exists := slices.ContainsFunc(m.Access().GetTeams(), func(team *weirv1.Team) bool { return team.Name == name })
+			if !exists && name != schedule.Everybody && name != rbac.DefaultTeam {
+				unknown := &state.UnknownTeamError{Name: name, Nearest: m.NearestTeam(name, *c.Caller())}
+				response.Warnings = append(response.Warnings, unknown.Error())
+			}
+		}
+	})
+	return response, nil
+}
+
+// SetPriority moves a run in the queue.
+func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityRequest) (*weirv1.SetPriorityResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {
+		return nil, err
+	}
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	if p := request.GetPriority(); p < weirv1.Priority_PRIORITY_LOW || p > weirv1.Priority_PRIORITY_HIGH {
+		return nil, status.Error(codes.InvalidArgument, "priority: missing or invalid; use low, normal or high")
+	}
+	wanted := &weirv1.SetPriorityRequest{Run: run.Id, Priority: request.Priority}
+	if _, err = c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: wanted}}); err != nil {
+		return nil, err
+	}
+	if run, err = c.runs().Reload(run.Id); err != nil {
+		return nil, err
+	}
+	return &weirv1.SetPriorityResponse{Run: run, Granted: scheduler.GrantedPriority(c.Term, run)}, nil
+}

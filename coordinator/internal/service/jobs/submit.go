@@ -1,0 +1,343 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/secrets"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const (
+	// maxJobSpecBytes bounds a job without its script: each of its tasks that runs has a copy in the state.
+	maxJobSpecBytes = 256 << 10
+	// maxEnvironmentBytes is as much as Linux lets a program start with.
+	maxEnvironmentBytes = 2 << 20
+	maxJobNameBytes     = 1024
+	// maxJobTime bounds time limits, so that sums of them fit a Duration.
+	maxJobTime = 100 * 365 * 24 * time.Hour
+)
+
+// rejected is the error for a job that the cluster does not take.
+func rejected(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
+
+func rejectedFor(reason, format string, args ...any) error {
+	return rejected(batch.Rejection{Reason: reason, Detail: fmt.Sprintf(format, args...)})
+}
+
+// SubmitJob makes a run of a batch script or an allocation. It takes one entry, and stores nothing if the job is like the one before.
+func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest) (*weirv1.SubmitJobResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+		return nil, err
+	}
+	run, err := c.runs().ByRequestID(ctx, request.GetRequestId())
+	if run != nil || err != nil {
+		return &weirv1.SubmitJobResponse{Job: wholeJob(run)}, err
+	}
+	response := new(weirv1.SubmitJobResponse)
+	if run, response.Warnings, err = c.jobRun(ctx, request); err != nil {
+		return nil, err
+	}
+	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
+		return nil, err
+	}
+	if request.GetTestOnly() {
+		response.Job = c.tryJob(run)
+		return response, nil
+	}
+	if err := c.storeJob(ctx, run.Steps[0].Job, request.GetEnvironment()); err != nil {
+		return nil, err
+	}
+	result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Submit{Submit: run}})
+	if err != nil {
+		return nil, err
+	}
+	c.View(func(m *state.Machine) { response.Job = wholeJob(m.Identified(result.RunID)) })
+	if response.Job == nil { // A repeated request, whose run has just left the state.
+		run, err = c.runs().Reload(result.RunID)
+		response.Job = wholeJob(run)
+	}
+	return response, err
+}
+
+// wholeJob returns a run as one job, without its script; nil for none.
+func wholeJob(run *weirv1.Run) *weirv1.Job {
+	if run == nil {
+		return nil
+	}
+	job := state.WholeJob(run, time.Now())
+	job.Spec.Script = nil
+	return job
+}
+
+// jobRun returns the run that a request asks for.
+func (c *call) jobRun(ctx context.Context, request *weirv1.SubmitJobRequest) (run *weirv1.Run, warnings []string, err error) {
+	spec, who := proto.CloneOf(request.GetSpec()), auth.CallOf(ctx)
+	if err := checkJob(spec, request.GetEnvironment()); err != nil {
+		return nil, nil, rejected(err)
+	}
+	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, who.HasClusterSecret || who.Vouched
+	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
+	known := false
+	if c.View(func(m *state.Machine) { known = m.HasTeam(c.Team()) }); !known && c.Team() != "" {
+		return nil, nil, rejectedFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
+	}
+	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: who.User, Note: spec.Comment, RequestId: request.GetRequestId()}
+	if request.GetPriority() != "" {
+		if run.Priority, err = workflow.ParsePriority(request.Priority); err != nil {
+			return nil, nil, rejectedFor(batch.BadQOS, "%v", err)
+		}
+	}
+	if run.Job, err = c.jobControl(ctx, spec.Kind, request.GetTerms()); err != nil {
+		return nil, nil, err
+	}
+	if request.GetArray() != "" {
+		if run.Job.Array, err = batch.ParseArray(request.Array); err != nil || spec.Kind != weirv1.JobKind_JOB_KIND_BATCH {
+			return nil, nil, rejected(cmp.Or(err, error(batch.Rejection{Reason: batch.BadArray})))
+		}
+	}
+	var step *weirv1.Step
+	if c.View(func(m *state.Machine) { step, warnings, err = fitJob(spec, m.KnownNodes()) }); err != nil {
+		return nil, nil, rejected(err)
+	}
+	run.Steps = []*weirv1.Step{step}
+	run.Id, err = lookup.NewRunID()
+	return run, warnings, err
+}
+
+// checkJob refuses a spec that no node could run, or that is too large to be kept.
+func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
+	bytes := 0
+	for _, variable := range environment {
+		bytes += len(variable) + 1
+	}
+	switch kind := spec.GetKind(); {
+	case kind != weirv1.JobKind_JOB_KIND_BATCH && kind != weirv1.JobKind_JOB_KIND_INTERACTIVE:
+		return errors.New("the job kind must be BATCH or INTERACTIVE")
+	case spec.Name == "" || len(spec.Name) > maxJobNameBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the job name must be 1 to %d bytes long", maxJobNameBytes)}
+	case proto.Size(spec)-len(spec.Script) > maxJobSpecBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the job's options and arguments exceed %d bytes", maxJobSpecBytes)}
+	case bytes > maxEnvironmentBytes:
+		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the environment exceeds %d bytes; pass fewer variables with --export", maxEnvironmentBytes)}
+	case max(spec.TimeLimitMs, spec.WarningMs) > uint64(maxJobTime.Milliseconds()):
+		return errors.New("the time limit must be at most 100 years")
+	case spec.Directory != "" && !path.IsAbs(spec.Directory):
+		return fmt.Errorf("the directory %s is not an absolute path", spec.Directory)
+	case spec.Warning != nil && slurm.SignalNumber(spec.Warning.Name) == 0:
+		return fmt.Errorf("invalid signal %q; use a name such as SIGUSR1", spec.Warning.Name)
+	case kind == weirv1.JobKind_JOB_KIND_INTERACTIVE:
+		spec.Script = nil
+		return nil
+	}
+	if err := state.CheckLabels(nil, spec.Comment); err != nil {
+		return fmt.Errorf("--comment: %w", err)
+	}
+	return batch.CheckScript(spec.Script)
+}
+
+// fitJob returns the step that runs a job on some of these nodes.
+func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warnings []string, err error) {
+	labels := []map[string]string{}
+	if spec.Partition != "" || spec.Constraint != "" || len(spec.RequiredNodes)+len(spec.ExcludedNodes) > 0 {
+		for _, node := range nodes {
+			labels = append(labels, schedule.Labels(node))
+		}
+	}
+	where, err := batch.Where(spec, labels)
+	if err != nil {
+		return nil, nil, err
+	}
+	var capacities []*weirv1.Resources
+	up, older := 0, 0
+	for _, node := range nodes {
+		if schedule.Meets(node, where) && schedule.Meets(node, notOnlyServing) {
+			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
+			if node.Labels[slurm.JobsLabel] == "" {
+				older++
+			} else if node.Connected && node.DrainedAt == nil {
+				up++
+			}
+		}
+	}
+	if len(capacities) == 0 && len(where) > 0 {
+		return nil, nil, batch.Rejection{Reason: batch.NotAvailable, Detail: "no node has the labels " + schedule.DescribeWhere(where)}
+	}
+	shape, err := batch.Fit(spec, capacities)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(capacities) > 0 && len(capacities)-older < int(shape.Nodes) {
+		warnings = append(warnings, "the job is waiting for nodes whose agents do not support batch jobs; upgrade those agents")
+	} else if up < int(shape.Nodes) {
+		warnings = append(warnings, "the job is waiting for nodes that are down or drained")
+	}
+	return workflow.JobStep(spec, shape, where), warnings, nil
+}
+
+var notOnlyServing = []*weirv1.Where{{Label: "only", Values: []string{"serving"}, Not: true}}
+
+// tryJob returns a job as it would be, on the nodes that have room for it now.
+func (c *call) tryJob(run *weirv1.Run) (job *weirv1.Job) {
+	step := run.Steps[0]
+	where := schedule.WhereOf(step)
+	c.View(func(m *state.Machine) {
+		run.Number, run.Team = m.LastRunNumber()+1, c.Team()
+		job = wholeJob(run)
+		for _, node := range m.Room() {
+			if len(job.Nodes) < int(job.NodeCount) && schedule.Meets(node.Record, where) && node.Free.Hold(schedule.FromProto(step.Groups[0].Resources)) {
+				job.Nodes = append(job.Nodes, node.Name)
+			}
+		}
+	})
+	if len(job.Nodes) < int(job.NodeCount) {
+		job.Nodes = nil
+	} else if job.ExpectedAt = timestamppb.Now(); run.Job.Begin.AsTime().After(time.Now()) {
+		job.ExpectedAt = run.Job.Begin
+	}
+	return job
+}
+
+// JobControl returns what the state keeps of the terms of a new job.
+func (h Handler) JobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
+	return h.newCall(ctx).jobControl(ctx, kind, terms)
+}
+
+func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
+	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+		return nil, err
+	}
+	if len(terms.GetName()) > maxJobNameBytes || terms.GetBegin() != nil && !terms.Begin.IsValid() {
+		return nil, rejectedFor(batch.TooLong, "the job name is too long, or the begin time is out of range")
+	}
+	control := &weirv1.JobControl{Kind: kind, Held: terms.GetHeld(), Begin: terms.GetBegin(), KillOnInvalidDependency: terms.GetKillOnInvalidDependency()}
+	if kind == weirv1.JobKind_JOB_KIND_WORKFLOW {
+		control.Name = terms.GetName()
+	}
+	var err error
+	control.Dependencies, control.AnyDependency, err = c.readDependency(ctx, terms.GetDependency(), c.Team())
+	return control, err
+}
+
+// readDependency returns the dependencies of a job of a team. Those on jobs that are over are judged here: these may leave the state before
+// the entry comes.
+func (c *call) readDependency(ctx context.Context, text, team string) (list []*weirv1.JobDependency, oneIsEnough bool, err error) {
+	if list, oneIsEnough, err = batch.ParseDependency(text); err != nil {
+		return nil, false, rejected(err)
+	}
+	for _, d := range list {
+		if d.Kind == batch.Singleton {
+			continue
+		}
+		problem := fmt.Sprintf("job %d not found in team %s", d.Job, team)
+		if _, err := c.finder.For(c.ForTeam(team)).VisitNumber(ctx, d.Job, func(_ *state.Machine, target *weirv1.Run) {
+			if problem = ""; d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
+				problem = fmt.Sprintf("job %d has no task %d", d.Job, *d.Index)
+			} else if state.IsOver(target) {
+				state.Judge(d, target)
+			}
+		}); err != nil {
+			return nil, false, err
+		}
+		if problem != "" {
+			return nil, false, rejectedFor(batch.BadDependency, "%s", problem)
+		}
+	}
+	return list, oneIsEnough, nil
+}
+
+// All keys of jobs follow from one secret, which the state has sealed like those of teams. So they outlast a change of the cluster's own.
+
+const (
+	// inlineScriptBytes is the longest script that stays in the state, as for other values.
+	inlineScriptBytes = 4 << 10
+	// A leader remembers maxJobFiles objects that it has stored, for rememberedFor. That is far less than the collector leaves them alone.
+	maxJobFiles, rememberedFor = 4096, time.Hour
+)
+
+// jobFiles remembers what a leader has stored for jobs: most of them come with the variables and the script of the one before. The zero value
+// knows nothing.
+type jobFiles struct {
+	mu     sync.Mutex // guards stored
+	stored map[string]time.Time
+}
+
+// keep stores content, and returns its digest.
+func (f *jobFiles) keep(ctx context.Context, objects cas.Store, content []byte) (string, error) {
+	digest := cas.Digest(content)
+	f.mu.Lock()
+	at := f.stored[digest]
+	f.mu.Unlock()
+	if time.Since(at) < rememberedFor {
+		return digest, nil
+	}
+	if _, err := objects.Put(ctx, content); err != nil {
+		return "", err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stored == nil || len(f.stored) >= maxJobFiles {
+		f.stored = make(map[string]time.Time)
+	}
+	f.stored[digest] = time.Now()
+	return digest, nil
+}
+
+// storeJob puts the variables of a job into the blob store, encrypted, and its script if that is long.
+func (c *call) storeJob(ctx context.Context, spec *weirv1.JobSpec, variables [][]byte) (err error) {
+	key, err := secrets.EnsureJobsKey(ctx, c.Term)
+	if err != nil {
+		return err
+	}
+	objects := cas.In(c.Blobs())
+	if content := strings.Join(batch.ParseEnvironment(variables).Portable().List(), "\x00"); content != "" {
+		spec.EnvironmentSalt = keyring.MAC(key, "salt:"+auth.CallerTeam(ctx)+"/"+auth.CallOf(ctx).User+"\x00"+content)
+		wrapped, err := vault.Wrap(keyring.EnvironmentKey(key, spec.EnvironmentSalt), []byte(content))
+		if err == nil {
+			spec.EnvironmentDigest, err = c.jobFiles.keep(ctx, objects, wrapped)
+		}
+		if err != nil {
+			return fmt.Errorf("store the job's environment: %w", err)
+		}
+	}
+	if len(spec.Script) > inlineScriptBytes {
+		if spec.ScriptDigest, err = c.storeScript(ctx, spec.Script); err != nil {
+			return fmt.Errorf("store the script: %w", err)
+		}
+		spec.Script = nil
+	}
+	return nil
+}
+
+// storeScript stores a script as content that the team of the caller has brought, and returns its digest.
+func (c *call) storeScript(ctx context.Context, script []byte) (string, error) {
+	if ownership.HasSeveralTeams(c.Term) && !c.owners.IsKnownOwner(cas.Digest(script), auth.CallerTeam(ctx)) {
+		if err := c.content().StoreOwned(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{script}}); err != nil {
+			return "", err
+		}
+	}
+	return c.jobFiles.keep(ctx, cas.In(c.Blobs()), script)
+}

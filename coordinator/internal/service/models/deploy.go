@@ -1,0 +1,245 @@
+package models
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/rollout"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// deployAttempts is how often a deploy is compared anew when others deploy to the same names.
+const deployAttempts = 5
+
+// Deploy lets registered versions answer, without a run.
+func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*weirv1.DeployResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
+		return nil, err
+	}
+	for attempt := 1; ; attempt++ {
+		deploys, names, err := c.compileDeployments(ctx, request.GetDeployments())
+		if err != nil {
+			return nil, err
+		}
+		deploys.User = auth.CallOf(ctx).User
+		result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Deploys{Deploys: deploys}})
+		if errors.Is(err, state.ErrStale) && attempt < deployAttempts {
+			continue // Another version has taken the place of the one that was compared.
+		}
+		if err != nil {
+			return nil, leader.UserError(err)
+		}
+		return &weirv1.DeployResponse{Names: names, Change: changeOf(result)}, nil
+	}
+}
+
+// changeOf returns the number of a change of deployments.
+func changeOf(result state.Result) uint64 {
+	number, _ := strconv.ParseUint(result.RunID, 10, 64) // The state wrote it.
+	return number
+}
+
+// compileDeployments checks settings of the operator deploy, and compares each version with the one whose place it takes.
+func (c *call) compileDeployments(ctx context.Context, settings []string) (deploys *weirv1.Deploys, names []string, err error) {
+	if len(settings) == 0 {
+		return nil, nil, status.Error(codes.InvalidArgument, `deployments: specify what to deploy, such as {"deployments": [{"model": "digits@3"}]}`)
+	}
+	deploys = new(weirv1.Deploys)
+	var problems []string
+	var questions []state.Question
+	known := make(map[string]int)
+	trainings := make([]string, len(settings))
+	settings = slices.Clone(settings)
+	for i := range settings {
+		if settings[i], trainings[i], err = c.followedTraining(ctx, settings[i]); err != nil {
+			return nil, nil, status.Error(codes.InvalidArgument, messagePrefix(i, len(settings), "")+err.Error())
+		}
+	}
+	var keeps bool
+	c.View(func(m *state.Machine) {
+		keeps = m.Has(state.RuleKeptSettings)
+		for i, text := range settings {
+			alias := ""
+			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
+				if trainings[i] != "" {
+					return freshest(m, trainings[i], name.Base)
+				}
+				if name.Number() == 0 {
+					alias = name.Version
+				}
+				use, err := m.Find(state.KindModel, name)
+				if err != nil {
+					return "", errors.New(strings.TrimPrefix(strings.TrimPrefix(err.Error(), state.ErrNotFound.Error()+": "), "model "))
+				}
+				return use.Value, nil
+			})
+			q := state.Question{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
+			if err == nil {
+				err = json.Unmarshal([]byte(config), &q.Config)
+			}
+			if err != nil {
+				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
+				continue
+			}
+			q.Config.Training, q.Config.Keep = trainings[i], workflow.UnnamedSettings(config)
+			m.KeepSettings(&q.Config)
+			name := cmp.Or(q.Config.Name, q.Config.Model.Name)
+			if other, twice := known[name]; twice {
+				problems = append(problems, fmt.Sprintf("%sdeployment %d has the same name; rename one of them", messagePrefix(i, len(settings), name), other+1))
+				continue
+			}
+			known[name] = i
+			q.Before = m.Replaces(&q.Config)
+			questions, names = append(questions, q), append(names, name)
+			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Alias: alias})
+		}
+	})
+	if len(problems) == 0 {
+		rollout.CheckDeployments(ctx, c.Term, questions, deploys.Deployments)
+		for i, d := range deploys.Deployments {
+			if !keeps { // The entry has the values that were read above. Otherwise they are read again when it is applied.
+				questions[i].Config.Keep = nil
+			}
+			d.Config = rollout.EncodeConfig(questions[i].Config)
+			if d.Problem != "" {
+				problems = append(problems, messagePrefix(i, len(settings), names[i])+d.Problem)
+			}
+		}
+	}
+	if most := 10; len(problems) > most {
+		problems = append(problems[:most], fmt.Sprintf("and %d more", len(problems)-most))
+	}
+	if len(problems) > 0 {
+		return nil, nil, status.Error(codes.InvalidArgument, strings.Join(problems, "\n"))
+	}
+	return deploys, names, nil
+}
+
+// messagePrefix begins a message about one of several deployments.
+func messagePrefix(i, of int, name string) string {
+	switch {
+	case of == 1:
+		return ""
+	case name != "":
+		return fmt.Sprintf("deployment %d, %s: ", i+1, name)
+	}
+	return fmt.Sprintf("deployment %d: ", i+1)
+}
+
+// ChangeDeployment carries out what people decide about a deployment.
+func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDeploymentRequest) (*weirv1.ChangeDeploymentResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
+		return nil, err
+	}
+	entry, err := changeEntry(request, auth.CallOf(ctx).User)
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	result, err := c.Execute(ctx, entry)
+	if err != nil {
+		return nil, leader.UserError(err)
+	}
+	response := &weirv1.ChangeDeploymentResponse{Change: changeOf(result)}
+	c.View(func(m *state.Machine) {
+		if found := m.Deployments(request.GetName()); len(found) > 0 {
+			response.Deployment = found[0]
+		}
+	})
+	if response.Deployment != nil {
+		c.fillDeployments(response.Deployment)
+	}
+	return response, nil
+}
+
+func changeEntry(request *weirv1.ChangeDeploymentRequest, user string) (*weirv1.Entry, error) {
+	entry := &weirv1.Entry{RequestId: request.GetRequestId()}
+	if request.GetAction() != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
+		request.RequestId = ""
+		entry.Command = &weirv1.Entry_ChangeDeployments{ChangeDeployments: &weirv1.DeploymentChanges{Changes: []*weirv1.ChangeDeploymentRequest{request}, User: user}}
+		return entry, nil
+	}
+	replicas, err := workflow.ParseReplicas(strings.Trim(request.GetReplicas(), `"`)) // It may be JSON: a number, or a text.
+	if err != nil {
+		return nil, fmt.Errorf("replicas must be %w, got %q", err, request.GetReplicas())
+	}
+	scale := &weirv1.DeploymentScale{Deployment: request.GetName(), Replicas: uint32(replicas.Least), Range: &weirv1.ReplicaRange{Least: uint32(replicas.Least), Most: uint32(replicas.Most)}}
+	entry.Command = &weirv1.Entry_ScaleDeployments{ScaleDeployments: &weirv1.DeploymentScales{Scales: []*weirv1.DeploymentScale{scale}}}
+	return entry, nil
+}
+
+// settingFollowRun names a run whose training a deployment follows: 17, "last", or "17/train" if it has several trainings.
+const settingFollowRun = "follow_run"
+
+// followedTraining finds the training that a deployment shall follow, "<run>/<step>", and returns the settings as if it were a model. Those of
+// other deployments stay as they are.
+func (c *call) followedTraining(ctx context.Context, text string) (settings, training string, err error) {
+	var given map[string]json.RawMessage
+	if !strings.Contains(text, settingFollowRun) || json.Unmarshal([]byte(text), &given) != nil || given[settingFollowRun] == nil {
+		return text, "", nil
+	}
+	if given["model"] != nil || given["follow"] != nil {
+		return "", "", errors.New("'follow_run' cannot be combined with 'model' or 'follow', because 'follow_run' already selects the model")
+	}
+	wanted, step, _ := strings.Cut(strings.Trim(string(given[settingFollowRun]), `"`), "/")
+	run, err := c.runs().Find(ctx, wanted)
+	if err != nil {
+		return "", "", fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
+	}
+	var steps, customLoops []string
+	for _, s := range run.Steps {
+		switch traits := workflow.TraitsOf(s.Operator); {
+		case step != "" && s.Name != step:
+		case traits.CustomLoop:
+			customLoops = append(customLoops, s.Name)
+		case traits.Trains:
+			steps = append(steps, s.Name)
+		}
+	}
+	switch {
+	case len(steps) == 0 && len(customLoops) > 0:
+		return "", "", fmt.Errorf("follow_run: step %s of run %d has a custom training loop, whose checkpoints hold parameters "+
+			"but no network to serve; write an ONNX file in the script, register it in an export step, and deploy it with 'follow'",
+			customLoops[0], run.Number)
+	case len(steps) == 0 && step != "":
+		return "", "", fmt.Errorf("follow_run: run %d has no training job %q", run.Number, step)
+	case len(steps) == 0:
+		return "", "", fmt.Errorf("follow_run: run %d has no training job", run.Number)
+	case len(steps) > 1:
+		return "", "", fmt.Errorf("follow_run: run %d has several training jobs; specify one, such as %[1]d/%s", run.Number, steps[0])
+	}
+	name := run.Workflow
+	if given["name"] != nil && json.Unmarshal(given["name"], &name) != nil {
+		return "", "", errors.New("'name' must be a string")
+	}
+	delete(given, settingFollowRun)
+	if given["model"], err = json.Marshal(workflow.Name{Base: name, Version: workflow.Latest}.String()); err != nil {
+		return "", "", err
+	}
+	content, err := json.Marshal(given)
+	return string(content), run.Id + "/" + steps[0], err
+}
+
+// freshest returns the newest checkpoint of a training as a model.
+func freshest(m *state.Machine, training, name string) (value string, err error) {
+	found, ok := m.Freshest(training, name)
+	if !ok {
+		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; deploy its exported model, or specify a checkpoint by name in each prediction request")
+	}
+	content, err := json.Marshal(found)
+	return string(content), err
+}

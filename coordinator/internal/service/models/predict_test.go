@@ -1,0 +1,75 @@
+package models
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/test/memnet"
+)
+
+// TestWhyAGatewayDoesNotAnswer: a caller that hears Unavailable asks other coordinators, unless this one is named as the leader.
+func TestWhyAGatewayDoesNotAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		store := fsm.New(changefeed.New(), nil)
+		cfg := leader.Config{ID: "c1", Address: "c1:1", Dial: network.Dial}
+		c := &call{Term: leader.New(t.Context(), cfg, leader.Deps{Store: store, Keyring: keyring.New("s")})}
+		ask := func() (*gatewayResponse, error) {
+			return c.callGateway(t.Context(), http.MethodPost, "/v2/models/digits/infer", nil, nil)
+		}
+		if _, err := ask(); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("without a gateway: %v", err)
+		}
+		node := &weirv1.Node{Name: "n1", Gateway: "n1:8000", Capacity: &weirv1.Resources{CpuMillis: 1000}}
+		store.Exclusive(func(m *state.Machine) {
+			if err := m.Apply(1, &weirv1.Entry{Format: state.Format, Time: timestamppb.Now(), Command: &weirv1.Entry_NodeJoined{NodeJoined: node}}).Err; err != nil {
+				t.Fatal(err)
+			}
+		})
+		comesBack := func(err error, want string) {
+			t.Helper()
+			details := status.Convert(err).Details()
+			if len(details) != 1 || details[0].(*weirv1.LeaderHint).Address != "c1:1" || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v with %v, want %q", err, details, want)
+			}
+		}
+		_, err := ask()
+		comesBack(err, "no gateway is reachable")
+
+		listener, err := network.Listen("n1:8000")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ready := time.Now().Add(10 * time.Second)
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			select {
+			case <-r.Context().Done():
+			case <-time.After(time.Until(ready)):
+				_, _ = io.WriteString(w, r.URL.Path)
+			}
+		})}
+		go server.Serve(listener)
+		defer server.Shutdown(context.WithoutCancel(t.Context()))
+		_, err = ask()
+		comesBack(err, "must be loaded first")
+		time.Sleep(time.Until(ready))
+		if a, err := ask(); err != nil || string(a.body) != "/v2/models/digits/infer" {
+			t.Errorf("a model that is loaded: %v, %v", a, err)
+		}
+	})
+}

@@ -1,0 +1,342 @@
+package models
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// ListModels lists the versions of models, or a line about each model.
+func (h Handler) ListModels(ctx context.Context, request *weirv1.ListModelsRequest) (*weirv1.ListModelsResponse, error) {
+	c := h.newCall(ctx)
+	response := new(weirv1.ListModelsResponse)
+	if !request.GetSummaries() {
+		err := c.Read(ctx, func(m *state.Machine) { response.Versions = m.Models(request.GetModel()) })
+		hideForeignUses(ctx, c, response.Versions...)
+		if err == nil && request.GetModel() != "" {
+			c.addScores(ctx, response.Versions)
+		}
+		return response, err
+	}
+	err := c.Read(ctx, func(m *state.Machine) { response.Summaries, response.Total = m.SummarizeModels(request) })
+	newest := make([]*weirv1.ModelVersion, len(response.Summaries))
+	for i, model := range response.Summaries {
+		newest[i] = model.Newest
+	}
+	hideForeignUses(ctx, c, newest...)
+	c.addScores(ctx, newest)
+	return response, err
+}
+
+// scores are what is known of the runs that have made models, by id. A run that has ended keeps its score.
+type scores struct {
+	mu    sync.Mutex // guards byRun
+	byRun map[string]*score
+}
+
+type score struct {
+	run       uint64
+	main      string // the metric by which the run is judged
+	metrics   map[string]float64
+	direction summary.Direction // of main
+}
+
+const (
+	// maxScores is how many runs are remembered, and mostScored how many versions get a score in one answer, the newest ones.
+	maxScores  = 10_000
+	mostScored = 500
+)
+
+// of returns the scores that are known, and the runs that have none yet.
+func (s *scores) of(versions []*weirv1.ModelVersion) (known map[string]*score, others []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known = make(map[string]*score)
+	for _, v := range versions {
+		if found := s.byRun[v.RunId]; found != nil {
+			known[v.RunId] = found
+		} else if v.RunId != "" && !slices.Contains(others, v.RunId) {
+			others = append(others, v.RunId)
+		}
+	}
+	return known, others
+}
+
+func (s *scores) keep(id string, of *score) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byRun == nil || len(s.byRun) >= maxScores {
+		s.byRun = make(map[string]*score)
+	}
+	s.byRun[id] = of
+}
+
+// addScores tells by which metric the runs of versions are judged. Of those that cannot be read it tells nothing.
+func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
+	versions = versions[max(len(versions)-mostScored, 0):]
+	known, others := c.scores.of(versions)
+	var runs []*weirv1.Run
+	var ended []string
+	c.View(func(m *state.Machine) {
+		for _, id := range others {
+			if run, err := m.FindRun(id); err == nil {
+				runs = append(runs, run)
+			} else {
+				ended = append(ended, id)
+			}
+		}
+	})
+	records, err := c.Archive().Records(ctx, ended)
+	if err != nil {
+		c.Logger().Debug("cannot read run metrics for the model list", "error", err)
+	}
+	for _, record := range records {
+		runs = append(runs, record.Run)
+	}
+	for _, run := range runs {
+		s := summary.Of(run)
+		known[run.Id] = &score{s.Number, s.MainMetric, s.Metrics, summary.DirectionOf(run, s.MainMetric)}
+		if workflow.RunEnded(run.State) {
+			c.scores.keep(run.Id, known[run.Id])
+		}
+	}
+	// Versions of one model are compared by what the run of the newest one is judged by, as far as the others have it.
+	common := make(map[string]string)
+	for _, v := range versions {
+		if of := known[v.RunId]; of != nil && of.main != "" {
+			common[v.Model] = of.main
+		}
+	}
+	for _, v := range versions {
+		of := known[v.RunId]
+		if of == nil {
+			continue
+		}
+		v.Run, v.Metric = of.run, of.main
+		if _, has := of.metrics[common[v.Model]]; has {
+			v.Metric = common[v.Model]
+		}
+		direction := of.direction
+		if v.Metric != of.main {
+			direction = summary.DirectionOf(nil, v.Metric)
+		}
+		v.Score, v.LowerIsBetter = of.metrics[v.Metric], direction == summary.Lowest
+		v.DirectionUnknown = v.Metric != "" && direction == summary.Unknown
+	}
+}
+
+// hideForeignUses removes the runs of other teams from the lineage of versions, which must be copies. The state cannot
+// do that alone, because only the archive knows the team of an ended run. A run that cannot be found is hidden too.
+func hideForeignUses[V interface {
+	GetLineage() *weirv1.Lineage
+	GetTeam() string
+}](ctx context.Context, c *call, versions ...V) {
+	several := false
+	c.ViewAll(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
+	if c.Teams() == nil || !several {
+		return
+	}
+	hidden := make(map[uint64]bool)
+	isHidden := func(number uint64) bool {
+		if _, known := hidden[number]; !known {
+			hidden[number] = !c.seesRunNumber(ctx, number)
+		}
+		return hidden[number]
+	}
+	for _, version := range versions {
+		lineage := version.GetLineage()
+		if lineage == nil {
+			continue
+		}
+		listed := len(lineage.UsedBy)
+		lineage.UsedBy = slices.DeleteFunc(lineage.UsedBy, isHidden)
+		if len(lineage.UsedBy) < listed || !c.Teams().Has(version.GetTeam()) {
+			lineage.Uses = uint64(len(lineage.UsedBy)) // The teams of the earlier uses are not recorded.
+		}
+	}
+}
+
+// seesRunNumber reports whether a live or archived run is visible to the caller.
+func (c *call) seesRunNumber(ctx context.Context, number uint64) (seen bool) {
+	c.View(func(m *state.Machine) {
+		run, err := m.FindRun(strconv.FormatUint(number, 10))
+		seen = err == nil && run.Number == number
+	})
+	if seen || c.Archive() == nil {
+		return seen
+	}
+	_, err := c.Archive().ID(ctx, number)
+	return err == nil
+}
+
+func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionRequest) (*weirv1.AddVersionResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+		return nil, err
+	}
+	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
+		return nil, err
+	}
+	added := request.GetVersion()
+	if added == nil {
+		return nil, status.Error(codes.InvalidArgument, "the 'version' field is missing; set it to an object with 'kind', 'name' and 'value'")
+	}
+	if added.GetKind() == state.KindModel {
+		return c.addImported(ctx, request)
+	}
+	err := c.checkReadable(ctx, added.GetValue())
+	if err != nil {
+		return nil, err
+	}
+	if added.GetDigest() == "" {
+		added.Digest = cas.Digest([]byte(added.GetValue()))
+	}
+	if added.Value, err = cas.In(c.Blobs()).Pack(ctx, added.GetValue()); err != nil {
+		return nil, err
+	}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+		return nil, err
+	}
+	response := new(weirv1.AddVersionResponse)
+	c.View(func(m *state.Machine) {
+		for _, version := range m.Versions(added.GetKind(), added.GetName()) {
+			if version.Digest == added.GetDigest() {
+				response.Version = version
+			}
+		}
+	})
+	hideForeignUses(ctx, c, response.Version)
+	return response, nil
+}
+
+// addImported registers a version of a model that Weir has not trained. Its value is a foreign.Description, whose files are stored.
+func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionRequest) (*weirv1.AddVersionResponse, error) {
+	name := request.GetVersion().GetName()
+	if problem := workflow.CheckBase(name); problem != "" { // before it becomes a key of the store
+		return nil, status.Errorf(codes.InvalidArgument, "%q: %s", name, problem)
+	}
+	description, err := foreign.Parse([]byte(request.GetVersion().GetValue()))
+	if err != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "%v", err)
+	}
+	exported, err := foreign.Register(ctx, c.Blobs(), name, description)
+	if err != nil {
+		return nil, err
+	}
+	value, err := json.Marshal(exported)
+	if err != nil {
+		return nil, err
+	}
+	added := &weirv1.NamedVersion{Kind: state.KindModel, Name: name, Value: string(value), Digest: exported.Digest, Bytes: uint64(description.Bytes())}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+		return nil, err
+	}
+	c.View(func(m *state.Machine) {
+		for _, version := range m.Models(name) {
+			if version.Digest == exported.Digest {
+				added.Version, added.CreatedAt = version.Version, version.CreatedAt
+			}
+		}
+	})
+	return &weirv1.AddVersionResponse{Version: added}, nil
+}
+
+// checkReadable refuses the value of a version that no run could read: text that is no JSON, and files that nobody has stored.
+func (c *call) checkReadable(ctx context.Context, value string) error {
+	if value == "" {
+		return nil // The state says what is missing.
+	}
+	digests, err := cas.References(value)
+	if !json.Valid([]byte(value)) || err != nil {
+		return status.Errorf(codes.InvalidArgument, "the version's 'value' must be JSON, got %.80q; to upload a file, use PUT /api/v1/data/NAME/FILE", value)
+	}
+	missing, err := cas.In(c.Blobs()).Missing(ctx, digests)
+	if err == nil && len(missing) > 0 {
+		err = status.Errorf(codes.InvalidArgument, "digest %s not found; upload the file first", missing[0])
+	}
+	return err
+}
+
+func (h Handler) ListVersions(ctx context.Context, request *weirv1.ListVersionsRequest) (*weirv1.ListVersionsResponse, error) {
+	response := new(weirv1.ListVersionsResponse)
+	c := h.newCall(ctx)
+	err := c.Read(ctx, func(m *state.Machine) { response.Versions = m.Versions(request.GetKind(), request.GetName()) })
+	hideForeignUses(ctx, c, response.Versions...)
+	return response, err
+}
+
+func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersionRequest) (*weirv1.RemoveVersionResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+		return nil, err
+	}
+	inUse := ""
+	err := c.Read(ctx, func(m *state.Machine) { inUse = m.InUse(request.GetKind(), request.GetName(), request.GetVersion()) })
+	if err != nil {
+		return nil, err
+	}
+	if inUse != "" {
+		return nil, status.Error(codes.FailedPrecondition, inUse)
+	}
+	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}})
+	return &weirv1.RemoveVersionResponse{}, err
+}
+
+func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) (*weirv1.SetAliasResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+		return nil, err
+	}
+	response := new(weirv1.SetAliasResponse)
+	var err error
+	known := c.Read(ctx, func(m *state.Machine) {
+		response.Previous = m.Alias(request.GetKind(), request.GetName(), request.GetAlias())
+		if request.GetVersion() > 0 { // for a message that says what there is instead
+			_, err = m.Find(request.GetKind(), workflow.Name{Base: request.GetName(), Version: fmt.Sprint(request.GetVersion())})
+		}
+	})
+	if err = errors.Join(known, err); err != nil {
+		return nil, err
+	}
+	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetAlias{SetAlias: request}})
+	return response, err
+}
+
+// ShareName lets another team use a name.
+func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest) (*weirv1.ShareNameResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleTeams); err != nil {
+		return nil, err
+	}
+	known := request.GetTeam() == rbac.DefaultTeam
+	c.ViewAll(func(m *state.Machine) {
+		for _, team := range m.Access().GetTeams() {
+			known = known || team.Name == request.GetTeam()
+		}
+	})
+	if !known && !request.GetEnded() {
+		return nil, leader.UserError(c.SuggestTeam(&state.UnknownTeamError{Name: request.GetTeam()}))
+	}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ShareName{ShareName: request}}); err != nil {
+		return nil, leader.UserError(err)
+	}
+	response := new(weirv1.ShareNameResponse)
+	c.View(func(m *state.Machine) { response.Teams = m.SharedWith(request.GetKind(), request.GetName()) })
+	return response, nil
+}

@@ -1,0 +1,143 @@
+// Package models serves the API methods for the registry of models, datasets and workflows, for deployments, and for
+// predictions, which it forwards to a gateway.
+//
+// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
+// shows only the caller's teams.
+package models
+
+import (
+	"context"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/rollout"
+	"github.com/weir-ml/weir/coordinator/internal/routing"
+	"github.com/weir-ml/weir/coordinator/state"
+)
+
+// Handler implements this package's methods of weirv1.ControlServer.
+type Handler struct {
+	// ServiceOf returns the Service of the term in which a call was admitted.
+	ServiceOf func(context.Context) *Service
+}
+
+// Service holds the dependencies and in-memory state of the handlers for one term.
+type Service struct {
+	finder    *lookup.Finder
+	retention *retention.Manager
+	routing   *routing.Manager
+	rollout   *rollout.Controller
+	liveness  *liveness.Monitor
+	obstacles *progress.Obstacles
+
+	scores scores
+}
+
+// New returns the service for a term.
+func New(
+	finder *lookup.Finder, cleanup *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
+	monitor *liveness.Monitor, obstacles *progress.Obstacles,
+) *Service {
+	return &Service{
+		finder: finder, retention: cleanup, routing: routes, rollout: rollouts, liveness: monitor, obstacles: obstacles,
+	}
+}
+
+// call is the service as one caller sees it.
+type call struct {
+	*leader.Term
+	*Service
+}
+
+func (h Handler) newCall(ctx context.Context) *call {
+	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
+}
+
+func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
+
+func (h Handler) ListDeployments(
+	ctx context.Context, request *weirv1.ListDeploymentsRequest,
+) (*weirv1.ListDeploymentsResponse, error) {
+	response := new(weirv1.ListDeploymentsResponse)
+	c := h.newCall(ctx)
+	if request.GetShown() && (request.GetLimit() == 0 || request.GetLimit() > maxShownDeployments) {
+		request.Limit = maxShownDeployments
+	}
+	var index uint64
+	err := c.Read(ctx, func(m *state.Machine) {
+		response.Deployments, response.Total = m.ListDeployments(request)
+		index = m.Index()
+	})
+	if err == nil && request.GetChange() != 0 && request.GetWhat() == "deploying" && response.Total == 0 {
+		response.LaggingGateways = c.routing.AwaitGateways(ctx, index)
+	}
+	c.fillDeployments(response.Deployments...)
+	if request.GetShown() {
+		now := time.Now()
+		for _, d := range response.Deployments {
+			response.Shown = append(response.Shown, c.rollout.Describe(ctx, d, now))
+		}
+		response.Deployments = nil
+	}
+	return response, err
+}
+
+// maxShownDeployments is how many deployments are told about at once, with all that is known of their trials.
+const maxShownDeployments = 100
+
+func (h Handler) DeleteDeployment(
+	ctx context.Context, request *weirv1.DeleteDeploymentRequest,
+) (*weirv1.DeleteDeploymentResponse, error) {
+	_, err := h.newCall(ctx).Execute(ctx, &weirv1.Entry{
+		RequestId: request.GetRequestId(), Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: request.GetName()},
+	})
+	return &weirv1.DeleteDeploymentResponse{}, leader.UserError(err)
+}
+
+// ShowDeployment tells how a deployment goes.
+func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploymentRequest) (*weirv1.ShowDeploymentResponse, error) {
+	c := h.newCall(ctx)
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
+	if err != nil {
+		return nil, leader.UserError(err)
+	}
+	c.fillDeployments(d)
+	return c.rollout.Describe(ctx, d, time.Now()), nil
+}
+
+// shownGateways is how many addresses are shown: one is enough to ask, and others are there if it is not.
+const shownGateways = 3
+
+// fillDeployments adds to deployments what the state does not have.
+func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
+	obstacles := c.obstacles.Current()
+	c.View(func(m *state.Machine) {
+		gateways := m.Gateways(shownGateways)
+		for _, d := range deployments {
+			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), m.ExplainDeployment(d, obstacles)
+		}
+	})
+	for _, d := range deployments {
+		c.routing.FillReplicas(d)
+		c.liveness.Sessions().MarkUnreachable(d)
+		if d.Trial != nil {
+			d.Trial.Secret = nil // It would let anybody sign feedback.
+		}
+	}
+}
+
+// ListLoad returns the curves of a deployment.
+func (h Handler) ListLoad(ctx context.Context, request *weirv1.ListLoadRequest) (*weirv1.ListLoadResponse, error) {
+	c := h.newCall(ctx)
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
+	if err != nil {
+		return nil, leader.UserError(err)
+	}
+	return c.rollout.LoadHistory(d, request.GetSeconds()), nil
+}

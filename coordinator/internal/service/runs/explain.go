@@ -1,0 +1,282 @@
+package runs
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/mlflow"
+	"github.com/weir-ml/weir/coordinator/runlog"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// ExplainRun collects what package cause needs. What cannot be had, such as a log that was deleted, is left out.
+func (h Handler) ExplainRun(ctx context.Context, request *weirv1.ExplainRunRequest) (*weirv1.ExplainRunResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	explained, _ := c.explain(ctx, run, request.GetBrief()) // What cannot be read is left out.
+	return explained, nil
+}
+
+// explain says in a sentence how a run is; unless that is to be brief, also with what tells it. Its error is about a log that could not be
+// read: without that the sentence says less.
+func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (response *weirv1.ExplainRunResponse, err error) {
+	facts := explain.Facts{Run: run, Guilty: -1, Now: time.Now()}
+	facts.Progress = c.progress.Reports(run.Id)
+	if run.State == weirv1.RunState_RUN_STATE_FAILED {
+		facts.Failed, facts.Path = c.originOfFailure(ctx, run)
+		err = c.addLog(ctx, &facts, brief)
+	}
+	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+		facts.Models = c.madeModels(run)
+	}
+	if !brief {
+		c.addEarlier(ctx, &facts)
+	}
+	response = explain.Explain(facts)
+	if brief && response.Cause != nil {
+		response.Cause.Lines, response.Cause.Guilty = nil, -1
+	}
+	return response, err
+}
+
+// originOfFailure returns the run in which it went wrong first: this one, or one that its steps have started, and the steps on the way there.
+func (c *call) originOfFailure(ctx context.Context, run *weirv1.Run) (failed *weirv1.Run, path []string) {
+	for {
+		child := explain.Child(run)
+		if child == nil {
+			return run, path
+		}
+		next, err := c.runs().Load(ctx, child.RunId)
+		if err != nil || next.Failure == nil {
+			return run, path // It was tried again meanwhile, or is gone.
+		}
+		path = append(path, run.Failure.Step)
+		run = next
+	}
+}
+
+// addLog adds the last lines of the process that tells why the run failed. Without their numbers it does not look at the whole log.
+func (c *call) addLog(ctx context.Context, facts *explain.Facts, brief bool) error {
+	task := explain.Speaker(facts.Failed)
+	if task == nil {
+		return nil
+	}
+	if brief {
+		lines, err := runlog.Last(ctx, c.Blobs(), task.Id, excerptLines)
+		if err == nil {
+			addExcerpt(facts, excerptOf(task, lines, 0), func(int) uint64 { return 0 })
+		}
+		return err
+	}
+	return c.withLog(ctx, &weirv1.ReadLogLinesRequest{Run: facts.Run.Id}, func(l *runLog) error {
+		g, err := l.failureExcerpt(ctx, facts.Failed)
+		if err == nil {
+			addExcerpt(facts, g, func(i int) uint64 { return l.PositionIn(task.Id, g.first+uint64(i)) })
+		}
+		return err
+	})
+}
+
+func addExcerpt(facts *explain.Facts, g failureExcerpt, number func(i int) uint64) {
+	facts.Place = g.Place
+	for _, i := range g.Lines {
+		line := numbered(g.lines[i])
+		line.Number, line.TaskId = number(i), g.task
+		facts.Lines = append(facts.Lines, line)
+	}
+	facts.Guilty = g.Guilty
+}
+
+// addEarlier looks for the last run before this one that is like it and has succeeded.
+func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
+	run := facts.Run
+	if run.Number <= 1 {
+		return
+	}
+	if _, err := c.runs().SyncIndex(ctx); err != nil {
+		return
+	}
+	page, err := c.Archive().List(ctx, runs.Query{
+		Filter: filter.Filter{
+			Conditions: []filter.Condition{filter.Is(filter.Workflow, run.Workflow), filter.Is(filter.State, "succeeded")},
+			Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}, Descending: true}},
+		},
+		Newest: run.Number - 1, Limit: 1, Bytes: lookup.PageBytes, Children: run.Parent != "",
+	})
+	if err != nil || len(page.Runs) == 0 {
+		return
+	}
+	facts.Earlier = page.Runs[0]
+	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		return
+	}
+	if earlier, err := c.runs().Load(ctx, facts.Earlier.Id); err == nil {
+		comparison, err := summary.Compare([]*weirv1.Run{earlier, run}, summary.Options{})
+		facts.Rivals = err == nil && len(comparison.Warnings) == 0
+	}
+}
+
+// madeModels returns the versions that a run has registered.
+func (c *call) madeModels(run *weirv1.Run) (made []*weirv1.MadeModel) {
+	for _, step := range run.Steps {
+		var model struct {
+			Name    string
+			Version uint64
+		}
+		if !workflow.TraitsOf(step.Operator).Exports || json.Unmarshal([]byte(step.Outputs["model"]), &model) != nil || model.Name == "" {
+			continue
+		}
+		if given, ok := workflow.AliasedVersion(step.Config); ok && given.Version == model.Version {
+			continue // The step only moved an alias.
+		}
+		c.View(func(m *state.Machine) {
+			for _, version := range m.Models(model.Name) {
+				if version.Version == model.Version {
+					made = append(made, &weirv1.MadeModel{Model: model.Name, Version: model.Version, Aliases: version.Aliases, Deployments: version.Deployments})
+				}
+			}
+		})
+	}
+	return made
+}
+
+// maxCompared is how many runs may be compared at once.
+const maxCompared = 1000
+
+// CompareRuns says in what runs differ, and what came of it.
+func (h Handler) CompareRuns(ctx context.Context, request *weirv1.CompareRunsRequest) (*weirv1.CompareRunsResponse, error) {
+	if len(request.GetRuns()) == 0 {
+		return nil, status.Error(codes.InvalidArgument, "no runs specified; specify the runs to compare")
+	}
+	c := h.newCall(ctx)
+	runs, err := c.compared(ctx, request.GetRuns())
+	if err != nil {
+		return nil, err
+	}
+	parents, err := c.parentsOf(ctx, runs)
+	if err != nil {
+		return nil, err
+	}
+	c.addPackages(ctx, runs...)
+	comparison, err := summary.Compare(runs, summary.Options{
+		All: request.GetAll(), Metric: request.GetMetric(), Best: summary.Direction(request.GetBest()), Parents: parents,
+	})
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	return comparison, nil
+}
+
+// parentsOf returns the runs that started the given ones. A parent that cannot be found is left out.
+func (c *call) parentsOf(ctx context.Context, runs []*weirv1.Run) ([]*weirv1.Run, error) {
+	var ids []string
+	for _, run := range runs {
+		if id, _, _ := strings.Cut(run.GetParent(), "/"); id != "" && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	parents, _, err := c.runs().FindAll(ctx, ids)
+	return slices.DeleteFunc(parents, func(run *weirv1.Run) bool { return run == nil }), err
+}
+
+// compared returns the runs that are meant: one that has started others by a loop, or whose program has nested others in it, stands for those if
+// it is alone or has nothing to compare by itself.
+func (c *call) compared(ctx context.Context, names []string) ([]*weirv1.Run, error) {
+	named, err := c.allRuns(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	var runs []*weirv1.Run
+	for _, run := range named {
+		children, err := c.nested(ctx, run)
+		if err != nil {
+			return nil, err
+		}
+		for _, step := range run.GetSteps() {
+			for _, child := range step.GetChildren().GetList() {
+				if step.GetChildren().GetLoop() && child.GetRunId() != "" {
+					children = append(children, child.GetRunId())
+				}
+			}
+		}
+		if len(children) == 0 || len(named) > 1 && summary.Of(run).GetMainMetric() != "" && !summary.OfLoop(run) {
+			runs = append(runs, run)
+			continue
+		}
+		if len(runs)+len(children) > maxCompared {
+			return nil, tooManyCompared(len(runs) + len(children))
+		}
+		started, err := c.allRuns(ctx, children)
+		if err != nil {
+			return nil, err
+		}
+		runs = append(runs, started...)
+	}
+	return runs, nil
+}
+
+// nested returns the runs that a program has logged as parts of another one, in the order of their start.
+func (c *call) nested(ctx context.Context, run *weirv1.Run) ([]string, error) {
+	if run.GetLogged() == nil {
+		return nil, nil
+	}
+	if _, err := c.runs().SyncIndex(ctx); err != nil {
+		return nil, err
+	}
+	within := filter.Filter{
+		Conditions: []filter.Condition{filter.Begins(filter.Parent, run.GetId()+"/"+mlflow.NestedStep)},
+		Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}}},
+	}
+	page, err := c.Archive().List(ctx, runs.Query{Filter: within, Limit: maxCompared + 1, Bytes: lookup.PageBytes})
+	if err != nil {
+		return nil, err
+	}
+	if page.Total > maxCompared {
+		return nil, tooManyCompared(page.Total)
+	}
+	ids := make([]string, len(page.Runs))
+	for i, child := range page.Runs {
+		ids[i] = child.GetId()
+	}
+	return ids, nil
+}
+
+func tooManyCompared(runs int) error {
+	return status.Errorf(codes.InvalidArgument, "at most %d runs can be compared, got %d or more; select fewer runs", maxCompared, runs)
+}
+
+// allRuns is FindAll for callers who need all of them.
+func (c *call) allRuns(ctx context.Context, names []string) ([]*weirv1.Run, error) {
+	if len(names) > maxCompared {
+		return nil, tooManyCompared(len(names))
+	}
+	runs, errs, err := c.runs().FindAll(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	for _, err := range errs {
+		if err != nil {
+			return nil, err
+		}
+	}
+	return runs, nil
+}

@@ -1,0 +1,311 @@
+package runs
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/mlflow"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// sentAtOnce is how much of a file travels in one message.
+const sentAtOnce = 1 << 20
+
+// ReadFile sends what a step has handed on. People have no key to the blob store.
+func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control_ReadFileServer) error {
+	ctx := stream.Context()
+	if request.GetModel() != "" {
+		return h.readModel(request.GetModel(), stream)
+	}
+	if request.GetDeployment() != "" {
+		return h.readRequests(request.GetDeployment(), request.GetSince().AsTime(), stream)
+	}
+	file, content, err := h.openOutput(ctx, request)
+	if err != nil {
+		return err
+	}
+	defer content.Close() // was only read
+	message := &weirv1.ReadFileResponse{Name: file.Name, Bytes: uint64(file.Bytes), Folder: file.Folder, Executable: file.Executable}
+	for buffer := make([]byte, sentAtOnce); ; {
+		if err := stream.Send(message); err != nil {
+			return err
+		}
+		n, err := io.ReadFull(content, buffer)
+		if n == 0 && errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return err
+		}
+		message = &weirv1.ReadFileResponse{Content: buffer[:n]}
+	}
+}
+
+// openOutput opens a file of a run, or else an output that is a value, as JSON.
+func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, io.ReadCloser, error) {
+	c := h.newCall(ctx)
+	file, notFound := h.findFile(ctx, request)
+	if notFound == nil {
+		content, err := cas.In(c.Blobs()).Open(ctx, file.Digest)
+		return file, content, err
+	}
+	if status.Code(notFound) != codes.NotFound || request.GetArtifact() != "" {
+		return file, nil, notFound
+	}
+	run, err := c.runs().Find(ctx, request.GetRun())
+	value := valueOfOutput(run, request.GetOutput())
+	if err != nil || value == "" {
+		return file, nil, notFound
+	}
+	content, err := cas.In(ownership.StoreOfRun(c.Term, run)).Splice(ctx, value)
+	if err != nil {
+		return file, nil, fmt.Errorf("read output %s of run %d: %w", request.GetOutput(), run.Number, err)
+	}
+	return cas.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
+}
+
+// valueOfOutput returns an output of the workflow or of a command, or one in the blob store; "" if there is none. Other
+// operators are left out: a user who fetches train.model expects the model, and not its description.
+func valueOfOutput(run *weirv1.Run, name string) string {
+	for _, step := range run.GetSteps() {
+		output, ok := strings.CutPrefix(name, step.Name+".")
+		if value := step.Outputs[output]; ok && value != "" && (workflow.TraitsOf(step.Operator).RunsCommand || workflow.IsStored(value)) {
+			return value
+		}
+	}
+	return run.GetOutputs()[name]
+}
+
+// findFile finds what a step has handed on, or a program has logged.
+func (h Handler) findFile(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, error) {
+	c := h.newCall(ctx)
+	if owner, name, logged := strings.Cut(request.GetArtifact(), "/"); logged {
+		if err := c.tracker.CheckFileAccess(ctx, owner); err != nil {
+			return cas.File{}, err
+		}
+		found, err := mlflow.Find(ctx, c.Blobs(), owner, name)
+		return cas.File{Name: name, Digest: found.Digest, Bytes: found.Bytes}, err
+	}
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return cas.File{}, err
+	}
+	file, err := fileOf(run, request.GetOutput())
+	if err != nil && run.GetLogged() != nil {
+		if found, logged := mlflow.Find(ctx, c.Blobs(), run.Id, request.GetOutput()); logged == nil {
+			return cas.File{Name: path.Base(found.Path), Digest: found.Digest, Bytes: found.Bytes}, nil
+		}
+	}
+	if err == nil { // A command can write any digest into its outputs.
+		err = cas.In(ownership.StoreOfRun(c.Term, run)).CheckRead(ctx, file.Digest)
+	}
+	return file, err
+}
+
+// fileOf finds an output that is a file: of a step, such as clean.table, or of the workflow, such as table. Where a loop has made a list of
+// them, table[0] is the first one.
+func fileOf(run *weirv1.Run, name string) (cas.File, error) {
+	files := make(map[string]cas.File)
+	add := func(name, value string) {
+		var file cas.File
+		var list []cas.File
+		if json.Unmarshal([]byte(value), &file) == nil && file.Name != "" {
+			files[name] = file
+		} else if json.Unmarshal([]byte(value), &list) == nil {
+			for i, file := range list {
+				if file.Name != "" {
+					files[fmt.Sprintf("%s[%d]", name, i)] = file
+				}
+			}
+		}
+	}
+	for _, step := range run.GetSteps() {
+		for output, value := range step.GetOutputs() {
+			add(step.GetName()+"."+output, value)
+		}
+	}
+	for output, value := range run.GetOutputs() {
+		add(output, value)
+	}
+	if file, known := files[name]; known {
+		return file, nil
+	}
+	if len(files) == 0 {
+		return cas.File{}, status.Errorf(codes.NotFound, "run %d has no output files; a command step declares them with the 'files' setting", run.GetNumber())
+	}
+	return cas.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; available files: %s", run.GetNumber(), name, strings.Join(slices.Sorted(maps.Keys(files)), ", "))
+}
+
+// readModel sends the files of a model version as a folder.
+func (h Handler) readModel(written string, stream weirv1.Control_ReadFileServer) error {
+	ctx := stream.Context()
+	name, ok := workflow.ParseName(written)
+	if !ok {
+		return status.Errorf(codes.InvalidArgument, "invalid model version %q; use a form such as digits@3, digits@latest or digits@champion", written)
+	}
+	var use *weirv1.NameUse
+	var version *weirv1.ModelVersion
+	var missing error
+	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
+		if use, missing = m.Find(state.KindModel, name); missing != nil {
+			return
+		}
+		for _, v := range m.Models(name.Base) {
+			if v.GetVersion() == use.GetVersion() {
+				version = v
+			}
+		}
+	})
+	if err = errors.Join(err, missing); err != nil {
+		return err
+	}
+	folder := fmt.Sprintf("%s-%d", version.GetModel(), version.GetVersion())
+	if err := stream.Send(&weirv1.ReadFileResponse{Name: folder, Folder: true}); err != nil {
+		return err
+	}
+	archive := tar.NewWriter(sentContent{stream})
+	if err := writeModel(ctx, h.newCall(ctx).Blobs(), version, archive); err != nil {
+		return fmt.Errorf("read %s: %w", version.GetPrefix(), err)
+	}
+	return archive.Close()
+}
+
+// writeModel writes the files of a version: those in its folder, and those that the description of a model from elsewhere lists.
+func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
+	add := func(name string, size int64, content io.Reader) error {
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		_, err := io.Copy(archive, content)
+		return err
+	}
+	objects, err := store.List(ctx, version.GetPrefix()+"/")
+	if err != nil {
+		return err
+	}
+	for _, found := range objects {
+		content, err := store.Get(ctx, found.Key, model.MaxWeightsBytes)
+		if err != nil {
+			return err
+		}
+		if err := add(strings.TrimPrefix(found.Key, version.GetPrefix()+"/"), int64(len(content)), bytes.NewReader(content)); err != nil {
+			return err
+		}
+	}
+	if version.GetRuntime() == "" {
+		return nil
+	}
+	d, err := foreign.Read(ctx, store, version.GetPrefix())
+	if err != nil {
+		return err
+	}
+	for name, file := range d.Files {
+		content, err := cas.In(store).Open(ctx, file.Digest)
+		if err != nil {
+			return err
+		}
+		if err := add(name, content.Size(), content); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sentContent sends what is written to it, some of it at a time.
+type sentContent struct{ stream weirv1.Control_ReadFileServer }
+
+func (s sentContent) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		n := min(len(rest), sentAtOnce)
+		if err := s.stream.Send(&weirv1.ReadFileResponse{Content: rest[:n]}); err != nil {
+			return 0, err
+		}
+		rest = rest[n:]
+	}
+	return len(p), nil
+}
+
+// maxKeptFileBytes is more than a table of kept requests has.
+const maxKeptFileBytes = 1 << 30
+
+// readRequests sends the tables of requests that a deployment has kept, as a folder. Those of one that was removed are still there.
+func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.Control_ReadFileServer) error {
+	ctx := stream.Context()
+	folder := route.KeptRequests(deployment) + "/"
+	if err := blob.CheckPrefix(folder); err != nil {
+		return status.Errorf(codes.InvalidArgument, "invalid deployment name %q", deployment)
+	}
+	if c := h.newCall(ctx); c.Teams() != nil { // Another team may have had the name before.
+		var d *weirv1.Deployment
+		var missing error
+		if err := c.Read(ctx, func(m *state.Machine) { d, missing = m.FindDeployment(deployment) }); err != nil || missing != nil {
+			return errors.Join(err, missing)
+		}
+		since = wait.Later(since, d.CreatedAt.AsTime())
+	}
+	objects, err := h.newCall(ctx).Blobs().List(ctx, folder)
+	if err != nil {
+		return err
+	}
+	sent := false
+	archive := tar.NewWriter(sentContent{stream})
+	for _, found := range objects {
+		if found.Modified.Before(since) {
+			continue
+		}
+		if !sent {
+			if err := stream.Send(&weirv1.ReadFileResponse{Name: deployment + "-requests", Folder: true}); err != nil {
+				return err
+			}
+			sent = true
+		}
+		content, err := h.newCall(ctx).Blobs().Get(ctx, found.Key, maxKeptFileBytes)
+		if err != nil {
+			return err
+		}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: path.Base(found.Key), Size: int64(len(content)), Mode: 0o644, ModTime: cas.ArchiveTime, Format: tar.FormatPAX}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := archive.Write(content); err != nil {
+			return err
+		}
+	}
+	if !sent {
+		return status.Errorf(codes.NotFound, "no logged requests for %s in that period: %s", deployment, whyNoRequests(h.newCall(ctx), deployment))
+	}
+	return archive.Close()
+}
+
+// whyNoRequests explains an empty request log.
+func whyNoRequests(c *call, deployment string) string {
+	var d *weirv1.Deployment
+	c.View(func(m *state.Machine) { d, _ = m.FindDeployment(deployment) }) // It may have been removed.
+	if d.GetSettings().GetLog() > 0 {
+		return "the request log is enabled and is written once a minute; send requests and try again after a minute"
+	}
+	return "enable the request log by setting a sampling rate such as 'log: 0.1', then wait a minute"
+}

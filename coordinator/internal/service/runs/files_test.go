@@ -1,0 +1,101 @@
+package runs
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/serve/route"
+)
+
+func TestFilesAreFoundByTheirOutputs(t *testing.T) {
+	file := func(name string) string {
+		return `{"$file": "` + name + `", "object": "` + strings.Repeat("a", 64) + `"}`
+	}
+	run := &weirv1.Run{
+		Steps:   []*weirv1.Step{{Name: "clean", Outputs: map[string]string{"table": file("clean.csv"), "records": "3"}}},
+		Outputs: map[string]string{"best": file("best.csv"), "all": "[" + file("0.csv") + ", null, " + file("2.csv") + "]"},
+	}
+	for name, want := range map[string]string{"clean.table": "clean.csv", "best": "best.csv", "all[0]": "0.csv", "all[2]": "2.csv"} {
+		if got, err := fileOf(run, name); err != nil || got.Name != want {
+			t.Errorf("%s is %q, %v", name, got.Name, err)
+		}
+	}
+	if _, err := fileOf(run, "all[1]"); err == nil || !strings.Contains(err.Error(), "available files: all[0], all[2], best, clean.table") {
+		t.Errorf("what is not there: %v", err)
+	}
+}
+
+// receiver takes what a stream sends.
+type receiver struct {
+	grpc.ServerStream
+	ctx     context.Context
+	name    string
+	content bytes.Buffer
+}
+
+func (r *receiver) Context() context.Context { return r.ctx }
+
+func (r *receiver) Send(m *weirv1.ReadFileResponse) error {
+	if m.GetFolder() {
+		r.name = m.GetName()
+	}
+	r.content.Write(m.GetContent())
+	return nil
+}
+
+func TestKeptRequestsAreSentAndForgotten(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{route.KeptRequests("flats") + "/a.parquet", route.KeptRequests("flats") + "/b.parquet", route.KeptRequests("flats2") + "/c.parquet"} {
+		if err := store.Put(t.Context(), key, []byte(key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	deps := leader.Deps{Store: fsm.New(changefeed.New(), nil), Blobs: &blob.Watched{Store: store}}
+	ctx := auth.WithCall(t.Context(), auth.Call{Term: leader.New(t.Context(), leader.Config{}, deps)})
+	s := Handler{ServiceOf: func(context.Context) *Service { return new(Service) }}
+	read := func(deployment string, since time.Time) (names []string, err error) {
+		r := &receiver{ctx: ctx}
+		if err := s.readRequests(deployment, since, r); err != nil {
+			return nil, err
+		}
+		for archive := tar.NewReader(&r.content); ; {
+			header, err := archive.Next()
+			if errors.Is(err, io.EOF) {
+				return append([]string{r.name}, names...), nil
+			}
+			if err != nil {
+				return nil, err
+			}
+			names = append(names, header.Name)
+		}
+	}
+	if got, err := read("flats", time.Time{}); err != nil || !slices.Equal(got, []string{"flats-requests", "a.parquet", "b.parquet"}) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	if _, err := read("flats", time.Now().Add(time.Hour)); status.Code(err) != codes.NotFound {
+		t.Errorf("requests of the future: %v", err)
+	}
+	if _, err := read("../models", time.Time{}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("another folder: %v", err)
+	}
+}

@@ -1,0 +1,382 @@
+// Package runs serves the API methods that inspect and control existing runs: lists, logs, metrics, output files,
+// explanations and comparisons; canceling, scaling, labeling and removing; and the change feed and MLflow endpoints.
+// Package workflows creates runs.
+//
+// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
+// shows only the caller's teams.
+package runs
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/relay"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/tracking"
+	"github.com/weir-ml/weir/coordinator/mlflow"
+	"github.com/weir-ml/weir/coordinator/runlog"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/explain/timeline"
+	"github.com/weir-ml/weir/internal/host/software"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/training/ledger"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Handler implements this package's methods of weirv1.ControlServer.
+type Handler struct {
+	// ServiceOf returns the Service of the term in which a call was admitted.
+	ServiceOf func(context.Context) *Service
+}
+
+// Service holds the dependencies and in-memory state of the handlers for one term.
+type Service struct {
+	finder    *lookup.Finder
+	progress  *progress.Tracker
+	feed      *changefeed.Feed
+	tracker   *tracking.Tracker
+	retention *retention.Manager
+	faults    *relay.FaultInjector
+	logs      *runlog.Logs
+	statusOf  func(context.Context, error) error
+
+	explanations explanationCache
+}
+
+// New returns the service for a term.
+func New(
+	finder *lookup.Finder, jobProgress *progress.Tracker, feed *changefeed.Feed, tracker *tracking.Tracker,
+	cleanup *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, statusOf func(context.Context, error) error,
+) *Service {
+	return &Service{
+		finder: finder, progress: jobProgress, feed: feed, tracker: tracker, retention: cleanup, faults: faults, logs: logs,
+		statusOf: statusOf,
+	}
+}
+
+// call is the service as one caller sees it.
+type call struct {
+	*leader.Term
+	*Service
+}
+
+func (h Handler) newCall(ctx context.Context) *call {
+	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
+}
+
+func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
+
+func (h Handler) GetRun(ctx context.Context, request *weirv1.GetRunRequest) (*weirv1.GetRunResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	if run.Parent != "" {
+		origin, err := c.runs().Root(run)
+		if err != nil {
+			return nil, err
+		}
+		fillSpec(run, origin)
+	}
+	response := &weirv1.GetRunResponse{Run: run, Progress: c.progress.Reports(run.Id)}
+	c.addTimeBreakdowns(ctx, run, response.Progress)
+	c.addPackages(ctx, run)
+	return response, c.addLoggedFiles(ctx, response)
+}
+
+// progressInterval bounds how often a watcher hears of progress. Changes of state are told at once.
+const progressInterval = 100 * time.Millisecond
+
+func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control_WatchRunServer) error {
+	ctx := stream.Context()
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return err
+	}
+	id := run.Id
+	for {
+		steps, progressed := c.progress.Watch(id) // first, so that nothing comes in between unnoticed
+		changed := c.Watch(fsm.RunTopic(id), func(m *state.Machine) { run, err = c.runs().WithReasons(m, id) })
+		if errors.Is(err, state.ErrNotFound) { // it has ended and left the state
+			run, err = c.runs().Load(ctx, id)
+		}
+		if err == nil {
+			err = c.runs().AddLatestMetrics(ctx, run)
+		}
+		if err != nil {
+			return err
+		}
+		if err := stream.Send(&weirv1.WatchRunResponse{Run: run, Progress: steps}); err != nil {
+			return err
+		}
+		if workflow.RunEnded(run.State) {
+			return nil
+		}
+		if err := awaitUpdate(ctx, changed, progressed); err != nil {
+			return err
+		}
+	}
+}
+
+// awaitUpdate returns when the run has changed, or, after a pause, when there is progress.
+func awaitUpdate(ctx context.Context, changed, progressed <-chan struct{}) error {
+	pause := time.NewTimer(progressInterval)
+	defer pause.Stop()
+	paused := false
+	for {
+		told := progressed
+		if !paused {
+			told = nil
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-pause.C:
+			paused = true
+		case <-told:
+			return nil
+		case <-changed:
+			return nil
+		}
+	}
+}
+
+func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest) (*weirv1.CancelRunResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	if workflow.RunEnded(run.State) {
+		return &weirv1.CancelRunResponse{Run: run}, nil // the wish is fulfilled
+	}
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Cancel{Cancel: run.Id}}
+	if _, err := c.Execute(ctx, entry); err != nil {
+		return nil, err
+	}
+	run, err = c.runs().Reload(run.Id)
+	return &weirv1.CancelRunResponse{Run: run}, err
+}
+
+// ShowTimes says where the time of a run went.
+func (h Handler) ShowTimes(ctx context.Context, request *weirv1.ShowTimesRequest) (*weirv1.ShowTimesResponse, error) {
+	run, err := h.newCall(ctx).runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	return timeline.Of(run, time.Now()), nil
+}
+
+// ScaleRun gives a training of the run more or fewer processes.
+func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) (*weirv1.ScaleRunResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
+	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(state.RulePreempt) {
+		return nil, status.Error(codes.FailedPrecondition, "a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
+	}
+	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Scale{Scale: scale}}); err != nil {
+		return nil, err
+	}
+	run, err = c.runs().Find(ctx, run.Id)
+	return &weirv1.ScaleRunResponse{Run: run}, err
+}
+
+// LabelRun changes tags and the note of a run.
+func (h Handler) LabelRun(ctx context.Context, request *weirv1.LabelRunRequest) (*weirv1.LabelRunResponse, error) {
+	c := h.newCall(ctx)
+	if !c.Has(state.RuleArchive) {
+		return nil, status.Error(codes.FailedPrecondition, "tags and notes require a newer release on all coordinators; see 'weir coordinator ls'")
+	}
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	labels := &weirv1.RunLabels{RunId: run.Id, Tags: request.GetTags(), Note: request.Note}
+	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Labels{Labels: labels}}); err != nil {
+		return nil, err
+	}
+	run, err = c.runs().Reload(run.Id)
+	return &weirv1.LabelRunResponse{Run: summary.Of(run)}, err
+}
+
+// addTimeBreakdowns says where the time of the trainings of a run went: by what their workers have just told, or have stored last.
+func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, told []*weirv1.Progress) {
+	for _, step := range run.GetSteps() {
+		if !workflow.TraitsOf(step.GetOperator()).Trains || step.GetStartedAt() == nil || step.GetReusedFrom() != "" {
+			continue
+		}
+		for _, p := range told {
+			if p.GetStep() == step.GetName() && (step.GetEndedAt() == nil || p.GetVersion() == p.GetTotalVersions()) {
+				step.Ledger = p.GetLedger()
+			}
+		}
+		if step.Ledger == nil {
+			content, err := series.Ledger(ctx, c.Blobs(), run.GetId(), step.GetName())
+			if err == nil && content != nil {
+				var stored *ledger.Ledger
+				if stored, err = ledger.Decode(content); err == nil {
+					step.Ledger = stored.Report()
+				}
+			}
+			if err != nil && ctx.Err() == nil {
+				c.Logger().Warn("cannot read the time breakdown of a training job", "run", run.GetNumber(), "step", step.GetName(), "error", err)
+			}
+		}
+		if step.Ledger != nil {
+			ledger.Explain(step.Ledger, run.GetEvents())
+		}
+	}
+}
+
+// packagesTimeout bounds the delay of a response by a blob store that does not respond.
+const packagesTimeout = 2 * time.Second
+
+// addPackages fills in the package versions of the steps of runs, which must be copies. A list that cannot be read is
+// left out; Software.package_count still shows that there was one.
+func (c *call) addPackages(ctx context.Context, runs ...*weirv1.Run) {
+	ctx, cancel := context.WithTimeout(ctx, packagesTimeout)
+	defer cancel()
+	loaded := make(map[string]map[string]string)
+	for _, run := range runs {
+		for _, step := range run.GetSteps() {
+			s := step.GetSoftware()
+			if s.GetPackageCount() == 0 {
+				continue
+			}
+			if _, known := loaded[s.Digest]; !known {
+				record, _ := software.Load(ctx, cas.In(c.Blobs()), s.Digest) // See above.
+				loaded[s.Digest] = record.Packages
+			}
+			s.Packages = loaded[s.Digest]
+		}
+	}
+}
+
+// listedFiles is how many files of a run an answer has.
+const listedFiles = 1000
+
+// addLoggedFiles lists what programs have logged to a run.
+func (c *call) addLoggedFiles(ctx context.Context, response *weirv1.GetRunResponse) error {
+	if response.Run.GetLogged() == nil || c.Blobs().Store == nil {
+		return nil
+	}
+	files, err := mlflow.Files(ctx, c.Blobs(), response.Run.Id, "")
+	for _, f := range files[:min(len(files), listedFiles)] {
+		response.Files = append(response.Files, &weirv1.LoggedFile{Path: f.Path, Bytes: uint64(f.Bytes)})
+	}
+	response.TotalFiles = uint64(len(files))
+	return err
+}
+
+// fillSpec gives a run that a step has started the text in which its workflow stands.
+func fillSpec(run, origin *weirv1.Run) {
+	if run.Spec = origin.Spec; run.Body != "" && !strings.HasPrefix(run.Body, "#") {
+		file, _, _ := strings.Cut(run.Body, "#")
+		run.Spec = origin.Workflows[file]
+	}
+	sum := sha256.Sum256([]byte(run.Spec))
+	run.SpecSha256 = hex.EncodeToString(sum[:])
+}
+
+// PlanFaults lets processes of a training that goes on fail on purpose.
+func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsRequest) (*weirv1.PlanFaultsResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	response := new(weirv1.PlanFaultsResponse)
+	planned := make([]string, len(request.GetFaults()))
+	for i, f := range request.GetFaults() {
+		read, err := state.PlannedFault(f)
+		if err != nil {
+			return nil, status.Error(codes.InvalidArgument, err.Error())
+		}
+		planned[i] = read.String()
+		taskID := targetTask(run, f)
+		if taskID == "" {
+			return nil, status.Errorf(codes.FailedPrecondition, "run %d has no running task %s/%d", run.Number, state.RoleName(f.GetRole()), f.GetIndex())
+		}
+		response.TaskIds = append(response.TaskIds, taskID)
+	}
+	for i, taskID := range response.TaskIds {
+		if err := c.faults.Inject(taskID, planned[i]); err != nil {
+			return nil, err
+		}
+	}
+	return response, nil
+}
+
+// targetTask returns the task that a fault is for, whether it is there or will be; "" if there is no such place.
+func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
+	for _, step := range run.Steps {
+		if f.GetStep() != "" && step.Name != f.GetStep() {
+			continue
+		}
+		for _, task := range step.Tasks {
+			if task.Role != f.GetRole() || task.Index != f.GetIndex() {
+				continue
+			}
+			if f.GetProcess() == 0 {
+				return task.Id
+			}
+			return state.TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: task.Role, Index: task.Index, Incarnation: f.GetProcess()}.String()
+		}
+	}
+	return ""
+}
+
+// Track answers MLflow's client.
+func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
+	c := h.newCall(ctx)
+	if !c.AwaitRule(ctx, state.RuleLogged) {
+		return nil, status.Error(codes.FailedPrecondition, "logging runs from an external script requires the newest release on all coordinators; see 'weir coordinator ls'")
+	}
+	return c.tracker.Serve(ctx, request)
+}
+
+func (h Handler) ListCheckpoints(
+	ctx context.Context, request *weirv1.ListCheckpointsRequest,
+) (*weirv1.ListCheckpointsResponse, error) {
+	c := h.newCall(ctx)
+	id := ""
+	if request.GetRun() != "" {
+		run, err := c.runs().Find(ctx, request.GetRun())
+		if err != nil {
+			return nil, err
+		}
+		id = run.Id
+	}
+	response := new(weirv1.ListCheckpointsResponse)
+	if err := c.Read(ctx, func(m *state.Machine) { response.Checkpoints = m.Checkpoints(id) }); err != nil || id == "" || len(response.Checkpoints) > 0 {
+		return response, err
+	}
+	if _, head, err := c.runs().Live(id); errors.Is(err, state.ErrNotFound) {
+		record, err := c.runs().Record(ctx, head, id)
+		response.Checkpoints = record.GetCheckpoints()
+		return response, err
+	}
+	return response, nil
+}

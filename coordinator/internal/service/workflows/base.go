@@ -1,0 +1,311 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// A workflow is often written from another one, by somebody who has neither its files nor its code at hand: in a page, or in a notebook.
+// Then these come from a run, or from a registered workflow.
+
+// completeBase fills in what a request leaves to the run or the workflow that it was made from. It returns the names behind
+// that, for inheritNames.
+func (c *call) completeBase(ctx context.Context, request *weirv1.SubmitRunRequest) ([]*weirv1.NameUse, error) {
+	if request.GetBase() == "" {
+		return nil, nil
+	}
+	base, inherited, err := c.baseOf(ctx, request.Base)
+	if err != nil {
+		return nil, err
+	}
+	inputs := maps.Clone(base.Inputs)
+	if request.Spec == "" {
+		request.Spec, request.SpecName = base.Spec, base.SpecName
+	} else {
+		inputs = keptFiles(base, request.Spec)
+	}
+	maps.Copy(inputs, request.Inputs)
+	request.Inputs = inputs
+	workflows := maps.Clone(base.Workflows)
+	if workflows == nil {
+		workflows = make(map[string]string)
+	}
+	maps.Copy(workflows, request.Workflows)
+	request.Workflows = workflows
+	if len(request.Code) == 0 {
+		request.Code, request.OwnFolders = base.Code, base.OwnFolders
+	}
+	request.Files = filesOf(inputs, base.Inputs, base.Files, request.Files)
+	return inherited, nil
+}
+
+// inheritNames adds to a new run those inherited names that it needs and that its team may still use.
+func (c *call) inheritNames(run *weirv1.Run, inherited []*weirv1.NameUse) {
+	c.forTeam(c.Team()).View(func(m *state.Machine) { run.Names = m.InheritNames(run.Names, inherited, run.Inputs) })
+}
+
+// writeSettings puts the settings of a request into its spec.
+func writeSettings(request *weirv1.SubmitRunRequest) error {
+	if len(request.GetSettings()) == 0 {
+		return nil
+	}
+	changed, inputs, err := workflow.WriteSettings(request.Spec, request.Settings)
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	if request.Inputs == nil {
+		request.Inputs = make(map[string]string)
+	}
+	maps.Copy(request.Inputs, inputs)
+	request.Spec, request.Settings = changed, nil
+	return nil
+}
+
+// keptFiles returns the values of a base that a changed spec cannot have itself: the files of inputs whose defaults have not changed, and
+// those of other workflows.
+func keptFiles(base *weirv1.SubmitRunRequest, spec string) map[string]string {
+	kept := make(map[string]string)
+	before, _ := workflow.ParseInputs("", base.Spec)
+	after, _ := workflow.ParseInputs("", spec) // Mistakes are told by whoever compiles it.
+	for name, value := range base.Inputs {
+		named := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
+		was, is := slices.IndexFunc(before, named), slices.IndexFunc(after, named)
+		if strings.Contains(name, "#") || was >= 0 && is >= 0 && before[was].Default == after[is].Default {
+			kept[name] = value
+		}
+	}
+	return kept
+}
+
+// baseOf returns the request that would run again what a base names, and the names behind it. The caller owns its maps.
+func (c *call) baseOf(ctx context.Context, base string) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
+	if name, ok := workflow.ParseName(base); ok {
+		return c.registered(ctx, name)
+	}
+	run, err := c.runs().Find(ctx, base)
+	if err != nil {
+		return nil, nil, err
+	}
+	if run.Parent != "" {
+		return nil, nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", run.Number)
+	}
+	files, err := cas.In(c.Blobs()).Files(ctx, run)
+	if err != nil {
+		return nil, nil, err
+	}
+	inputs := make(map[string]string, len(run.Inputs))
+	for name, value := range run.Inputs {
+		inputs[name] = asWritten(value, run.Names)
+	}
+	return &weirv1.SubmitRunRequest{
+		Spec: run.Spec, SpecName: fmt.Sprintf("run %d", run.Number), Inputs: inputs, Workflows: run.Workflows,
+		Files: files, Code: run.Code, OwnFolders: run.OwnFolders,
+	}, run.Names, nil
+}
+
+// asWritten returns the name of what an input of a run means, with the version that the run has used.
+func asWritten(value string, names []*weirv1.NameUse) string {
+	i := slices.IndexFunc(names, func(use *weirv1.NameUse) bool { return use.Value == value && use.Version > 0 })
+	if i < 0 {
+		return value
+	}
+	return strconv.Quote(fmt.Sprintf("%s@%d", names[i].Name, names[i].Version))
+}
+
+func (c *call) registered(ctx context.Context, name workflow.Name) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
+	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(state.KindWorkflow, name) })
+	if err != nil {
+		return nil, nil, err
+	}
+	value, err := cas.In(c.Blobs()).Resolve(ctx, use.Value)
+	if err != nil {
+		return nil, nil, err
+	}
+	var found workflow.Registered
+	if err := json.Unmarshal([]byte(value), &found); err != nil || found.Spec == "" {
+		return nil, nil, status.Errorf(codes.InvalidArgument, "%s is not a workflow", name)
+	}
+	request := &weirv1.SubmitRunRequest{
+		Spec: found.Spec, SpecName: fmt.Sprintf("%s@%d", use.Name, use.Version), Workflows: found.Files, OwnFolders: true, Inputs: make(map[string]string),
+	}
+	for input, value := range found.Inputs {
+		request.Inputs[strings.TrimPrefix(input, "#")] = string(value)
+	}
+	for _, folder := range slices.Sorted(maps.Keys(found.Code)) {
+		var file cas.File
+		if err := json.Unmarshal(found.Code[folder], &file); err != nil {
+			return nil, nil, err
+		}
+		request.Code = append(request.Code, &weirv1.CodeFolder{Name: folder, Content: &weirv1.Content{Digest: file.Digest, Bytes: uint64(file.Bytes)}})
+	}
+	return request, []*weirv1.NameUse{use}, nil
+}
+
+// A run can be submitted like another one: with its spec, and its inputs but for some. Then steps that would do the same again take the
+// outputs that they had there.
+
+// completeRequest fills in what a request leaves to the run that it names, and returns that one; nil if it names none.
+func (c *call) completeRequest(ctx context.Context, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
+	if request.GetLike() == "" {
+		return nil, nil
+	}
+	like, err := c.runs().Find(ctx, request.Like)
+	if err != nil {
+		return nil, err
+	}
+	if like.Parent != "" {
+		return nil, status.Errorf(codes.InvalidArgument, "run %d is a child run; specify its parent run", like.Number)
+	}
+	if request.Spec != "" {
+		return like, c.inheritInputs(ctx, request, like)
+	}
+	if like.GetLogged().GetAlone() {
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", like.Number)
+	}
+	request.Spec, request.SpecName, request.Workflows = like.Spec, fmt.Sprintf("spec of run %d", like.Number), like.Workflows
+	request.OwnFolders, request.Code = like.OwnFolders, like.Code
+	inputs := maps.Clone(like.Inputs)
+	if inputs == nil {
+		inputs = make(map[string]string)
+	}
+	maps.Copy(inputs, request.Inputs)
+	request.Inputs = inputs
+	files, err := cas.In(c.Blobs()).Files(ctx, like)
+	request.Files = filesOf(inputs, like.Inputs, files, request.Files)
+	return like, err
+}
+
+// inheritInputs gives a request with its own spec the inputs that it lacks, and their files, from the run that it is like.
+func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunRequest, like *weirv1.Run) error {
+	declared, _ := workflow.ParseInputs("", request.Spec) // compile reports mistakes.
+	inputs := make(map[string]string)
+	for _, input := range workflow.InheritedInputs(declared, request.Inputs, like) {
+		inputs[input.Name] = input.Value
+	}
+	if len(inputs) == 0 {
+		return nil
+	}
+	names := stringInputs(inputs)
+	maps.Copy(inputs, request.Inputs)
+	request.Inputs = inputs
+	sent := make(map[string]bool)
+	for _, file := range request.Files {
+		sent[file.GetPath()] = true
+	}
+	files, err := cas.In(c.Blobs()).Files(ctx, like)
+	for _, file := range files {
+		if !sent[file.GetPath()] && slices.ContainsFunc(names, func(name string) bool { return source.Means(name, file.GetPath()) }) {
+			request.Files = append(request.Files, file)
+		}
+	}
+	return err
+}
+
+// reuseOutputs gives a run the outputs of steps that would do the same again, or, if it shall do all anew, of exports and deployments.
+func (c *call) reuseOutputs(run, like *weirv1.Run, anew bool) error {
+	if !c.AwaitRule(c.Context(), state.RuleChildren) {
+		return errors.New("reusing the results of another run is not supported until all coordinators are upgraded")
+	}
+	if anew {
+		workflow.Reproduce(run, like)
+		return nil
+	}
+	before, _, err := c.recompile(like)
+	if err != nil {
+		return nil // Its spec is not valid any more, so nothing of it is the same.
+	}
+	after, _, err := c.recompile(run)
+	if err != nil {
+		return err
+	}
+	otherTeam := cmp.Or(like.Team, rbac.DefaultTeam) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
+	if otherTeam || like.Edition != run.Edition || like.Numerics != run.Numerics {
+		return nil
+	}
+	was, err := cas.In(c.Blobs()).Files(c.Context(), like)
+	if err != nil {
+		return err
+	}
+	is, err := cas.In(c.Blobs()).Files(c.Context(), run)
+	if err != nil {
+		return err
+	}
+	changed := append(workflow.Changed(before, after, was, is), workflow.ChangedCode(run, like)...)
+	for _, step := range unverifiedReaders(after, is) { // Their data may have changed.
+		changed = append(changed, step.Name)
+	}
+	for submitted := run.Steps; ; { // A step that is computed again may need another lost checkpoint.
+		run.Steps = slices.Clone(submitted)
+		workflow.TakeOver(run, like, changed)
+		lost, err := c.lostSteps(c.Context(), run, like)
+		if err != nil || len(lost) == 0 {
+			return err
+		}
+		changed = append(changed, lost...)
+	}
+}
+
+// filesOf returns the files of a run that is made from another one: those that came with its inputs, and of the earlier ones all but those
+// that an input has named and none names now. Else its record would tell of data that it has never read.
+func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.InputFile) []*weirv1.InputFile {
+	names, earlierNames := stringInputs(inputs), stringInputs(earlierInputs)
+	replaced := make(map[string]bool, len(more))
+	for _, file := range more {
+		replaced[file.GetPath()] = true
+	}
+	kept := slices.DeleteFunc(slices.Clone(earlier), func(file *weirv1.InputFile) bool {
+		means := func(name string) bool { return source.Means(name, file.GetPath()) }
+		return replaced[file.GetPath()] || !slices.ContainsFunc(names, means) && slices.ContainsFunc(earlierNames, means)
+	})
+	return append(kept, more...)
+}
+
+// stringInputs returns those of the inputs that can name a file.
+func stringInputs(inputs map[string]string) (texts []string) {
+	for _, value := range inputs {
+		var text string
+		if json.Unmarshal([]byte(value), &text) == nil && text != "" {
+			texts = append(texts, text)
+		}
+	}
+	return texts
+}
+
+// unverifiedReaders returns the steps that read a file input from a bucket for which the client sent no digests.
+func unverifiedReaders(w *workflow.Workflow, files []*weirv1.InputFile) (readers []*weirv1.Step) {
+	var mentions []string
+	for _, input := range w.Inputs() {
+		var url string
+		if input.Kind != workflow.File || json.Unmarshal([]byte(input.Value), &url) != nil || !bucket.IsURL(url) {
+			continue
+		}
+		if !slices.ContainsFunc(files, func(file *weirv1.InputFile) bool { return source.Means(url, file.GetPath()) }) {
+			mentions = append(mentions, url, "${inputs."+input.Name+"}") // Loops keep the reference.
+		}
+	}
+	for _, step := range w.Steps() {
+		if slices.ContainsFunc(mentions, func(text string) bool { return strings.Contains(step.Config, text) }) {
+			readers = append(readers, step)
+		}
+	}
+	return readers
+}

@@ -1,0 +1,139 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// maxChildren bounds the runs that one entry begins.
+const maxChildren = 50
+
+// startChildren compiles and proposes the runs of steps that consist of runs, as soon as they may begin, until ctx ends.
+func (c *call) startChildren(ctx context.Context) {
+	for ctx.Err() == nil {
+		var open []state.OpenStep
+		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { open = m.OpenSteps(maxChildren) })
+		if len(open) == 0 {
+			wait.Until(ctx, changed, time.Time{})
+			continue
+		}
+		begin := new(weirv1.ChildRuns)
+		for _, step := range open {
+			for _, place := range step.Places {
+				begin.Runs = append(begin.Runs, c.child(step, place))
+			}
+		}
+		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}}); err != nil {
+			c.Logger().Debug("child runs rejected", "error", err)
+			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+		}
+	}
+}
+
+// child returns what begins in an open place. A workflow that cannot be compiled with the values that it has now is a failure of its
+// run, and nobody else's.
+func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
+	step := open.Parent.Steps[0]
+	for _, step = range open.Parent.Steps {
+		if step.Name == open.Step {
+			break
+		}
+	}
+	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
+	if earlier := open.Earlier[index]; earlier != nil {
+		compiled, err := workflow.CompileRun(earlier, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(earlier.Team, rbac.DefaultTeam)), known: slices.Concat(earlier.Names, open.Origin.GetNames())}).find)
+		if err == nil {
+			retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: compiled.Steps()}
+			if earlier.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
+				retry.Step = workflow.TrainingOf(retry.Steps) // It has done what an earlier round wanted.
+			}
+			child.Begin = &weirv1.ChildRun_Retry{Retry: retry}
+			return child
+		}
+	}
+	run, err := c.newChild(open, step, index)
+	if err != nil {
+		child.Begin = &weirv1.ChildRun_Problem{Problem: err.Error()}
+	} else {
+		child.Begin = &weirv1.ChildRun_Run{Run: run}
+	}
+	return child
+}
+
+func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*weirv1.Run, error) {
+	if open.Origin == nil {
+		return nil, errors.New("cannot create the child run: its top-level run no longer exists")
+	}
+	run, err := workflow.NewChild(open.Parent, step, index)
+	if err != nil {
+		return nil, err
+	}
+	if run.Id, err = lookup.NewRunID(); err != nil {
+		return nil, err
+	}
+	used := &nameResolver{call: c.forTeam(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
+	compiled, err := workflow.CompileRun(run, open.Origin, used.find)
+	if err != nil {
+		return nil, err
+	}
+	compiled.Fill(run)
+	run.Names = used.used
+	run.User, run.Tags = open.Parent.User, open.Parent.Tags
+	passFaults(step, index, run)
+	inheritFiles(run, open.Parent)
+	return run, nil
+}
+
+// enforceTimeouts lets runs notice that a time limit has passed, until ctx ends.
+func (c *call) enforceTimeouts(ctx context.Context) {
+	for ctx.Err() == nil {
+		var id string
+		var at time.Time
+		changed := c.Watch(fsm.TopicTimeouts, func(m *state.Machine) { id, at = m.Alarm() })
+		if id == "" || at.After(time.Now()) {
+			wait.Until(ctx, changed, at)
+			continue
+		}
+		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}}); err != nil {
+			wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+		}
+	}
+}
+
+// inheritFiles gives a run that a step has started what its parent was submitted with.
+func inheritFiles(run, parent *weirv1.Run) {
+	run.Files, run.FileList, run.Packs = parent.Files, parent.FileList, parent.Packs
+	run.OwnFolders, run.Code = parent.OwnFolders, parent.Code
+}
+
+// passFaults gives a run those faults of the step that started it which are meant for it.
+func passFaults(step *weirv1.Step, index int, child *weirv1.Run) {
+	for _, fault := range step.Faults {
+		name, ok := strings.CutPrefix(fault.Step, fmt.Sprintf("%s/%d/", step.Name, index))
+		if !ok {
+			continue
+		}
+		fault = proto.CloneOf(fault)
+		fault.Step = name
+		for _, inner := range child.Steps {
+			if inner.Name == firstStep(fault) {
+				inner.Faults = append(inner.Faults, fault)
+			}
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package workflows
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/stepcache"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// RetryRun lets an ended run go on. Its steps come from its spec again, since those in the state have their references
+// replaced by the values of the first try.
+func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) (*weirv1.RetryRunResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	if err := c.retention.CheckQuota(ctx, run.Team, request.GetRequestId()); err != nil {
+		return nil, err
+	}
+	if workflow.IsJob(run) {
+		return c.jobs.RetryJob(ctx, run, request)
+	}
+	if parent, err := c.waitingParent(ctx, run); err != nil {
+		return nil, err
+	} else if parent != nil && request.GetStep() == "" {
+		run = parent // Its step begins this run again, and then it goes on.
+	}
+	retry, err := c.planRetry(ctx, run, request)
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Retry{Retry: retry}}); err != nil {
+		return nil, err
+	}
+	run, err = c.runs().Reload(run.Id)
+	return &weirv1.RetryRunResponse{Run: run}, err
+}
+
+// waitingParent returns the run that a run has kept from succeeding, if nothing else has.
+func (c *call) waitingParent(ctx context.Context, run *weirv1.Run) (*weirv1.Run, error) {
+	id, place, ok := strings.Cut(run.Parent, "/")
+	if !ok {
+		return nil, nil
+	}
+	parent, err := c.runs().Load(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	step, _, _ := strings.Cut(place, "/")
+	if !workflow.OnlyMissing(parent, step, run.Id) {
+		return nil, nil
+	}
+	return parent, nil
+}
+
+// planRetry finds out which steps a run has to try again.
+func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest) (*weirv1.RunRetry, error) {
+	if run.StartError != "" {
+		return nil, errNeverStarted(run)
+	}
+	compiled, _, err := c.recompile(run)
+	if err != nil {
+		return nil, err
+	}
+	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: compiled.Steps()}
+	if len(request.GetInputs())+len(request.GetSettings()) > 0 {
+		if run.Parent != "" {
+			return nil, errors.New("a child run gets its inputs and settings from its parent; retry the parent run")
+		}
+		if !c.AwaitRule(c.Context(), state.RuleChildren) {
+			return nil, errors.New("changing inputs or settings is not supported until all coordinators are upgraded")
+		}
+		other := proto.CloneOf(run)
+		if other.Inputs == nil {
+			other.Inputs = make(map[string]string)
+		}
+		if len(request.Settings) > 0 {
+			text, inputs, err := workflow.WriteSettings(run.Spec, request.Settings)
+			if err != nil {
+				return nil, err
+			}
+			if maps.Copy(other.Inputs, inputs); text != run.Spec {
+				sum := sha256.Sum256([]byte(text))
+				other.Spec, retry.Spec, retry.SpecSha256 = text, text, hex.EncodeToString(sum[:])
+			}
+		}
+		maps.Copy(other.Inputs, request.Inputs)
+		// The run gains access through its names, so they must be visible to its team, and not only to the caller.
+		changed, used, err := c.forTeam(state.OwnerOfRun(run).Team).recompile(other)
+		if err != nil {
+			return nil, err
+		}
+		before, err := cas.In(c.Blobs()).Files(ctx, run)
+		if err != nil {
+			return nil, err
+		}
+		retry.Inputs = changed.Values()
+		if c.Has(state.RuleScopes) {
+			retry.Names = state.NamesAfterRetry(run, used, retry.Inputs)
+		}
+		retry.Files = filesOf(retry.Inputs, run.Inputs, before, request.Files)
+		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, before, retry.Files), changed.Steps()
+		retry.Fresh = c.Has(state.RuleFlow) && len(unverifiedReaders(changed, retry.Files)) > 0
+		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
+			retry.Changed = nil // Steps that succeeded have had enough memory and time.
+		}
+		if run.Packs {
+			if retry.Files, retry.FileList, err = cas.In(c.Blobs()).PackFiles(ctx, retry.Files); err != nil {
+				return nil, err
+			}
+		}
+	}
+	retried := proto.CloneOf(run)
+	if err := workflow.Retry(retried, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
+		return nil, err
+	}
+	// Computing a lost step again repeats the exports and deployments that depend on it, so the user has to ask for that.
+	lost, err := c.lostSteps(ctx, retried, run)
+	if err != nil {
+		return nil, err
+	}
+	if len(lost) > 0 {
+		return nil, fmt.Errorf("step %s: its checkpoint has expired or was removed with its run; rerun the step "+"with 'weir run retry %d --step %[1]s', or start a new run with 'weir submit --from-run %[2]d'", lost[0], run.Number)
+	}
+	return retry, nil
+}
+
+// recompile returns the workflow of a run as it was when it began, and the names that its spec resolves.
+func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse, error) {
+	origin, err := c.runs().Root(run)
+	if err != nil {
+		return nil, nil, err
+	}
+	names := &nameResolver{call: c, known: slices.Concat(run.Names, origin.Names)}
+	compiled, err := workflow.CompileRun(run, origin, names.find)
+	if err != nil {
+		return nil, nil, err
+	}
+	return compiled, names.used, c.dropUnsupported(&weirv1.Run{Steps: compiled.Steps()})
+}
+
+// lostSteps returns the succeeded steps of a run with an output that a waiting step needs and whose checkpoint has
+// expired or belongs to a removed run. source is the run that had the outputs.
+func (c *call) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []string, err error) {
+	objects := cas.In(ownership.StoreOfRun(c.Term, source))
+	for _, step := range run.Steps {
+		if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+			continue
+		}
+		var keys []string
+		for _, output := range slices.Sorted(maps.Keys(step.Outputs)) {
+			if workflow.Awaited(run, step.Name, output) {
+				value, _ := objects.Resolve(ctx, step.Outputs[output]) // The waiting step reports a value that it cannot read.
+				keys = append(keys, stepcache.CheckpointKeyPattern.FindAllString(value, -1)...)
+			}
+		}
+		for _, key := range keys {
+			if gone, err := c.isCheckpointGone(ctx, key); err != nil {
+				return nil, err
+			} else if gone {
+				lost = append(lost, step.Name)
+				break
+			}
+		}
+	}
+	return lost, nil
+}
+
+func (c *call) isCheckpointGone(ctx context.Context, key string) (gone bool, err error) {
+	if blob.CheckKey(key) != nil {
+		return false, nil // A command made it up, and the step that reads it reports that.
+	}
+	c.View(func(m *state.Machine) {
+		gone = slices.ContainsFunc(m.RemovedRuns(), func(run *weirv1.RemovedRun) bool { return strings.HasPrefix(key, "checkpoints/"+run.Id+"/") })
+	})
+	if gone {
+		return true, nil
+	}
+	if _, err = blob.Stat(ctx, c.Blobs(), key); errors.Is(err, blob.ErrNotFound) {
+		return true, nil
+	}
+	return false, err
+}
+
+// errNeverStarted refuses the retry of a run with a start error: its steps were compiled without what was missing.
+func errNeverStarted(run *weirv1.Run) error {
+	return fmt.Errorf("run %d: it never started, so it cannot be retried; fix the cause, then run 'weir schedule trigger %s'", run.Number, run.Schedule)
+}

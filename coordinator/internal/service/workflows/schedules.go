@@ -1,0 +1,391 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/audit"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Package state says what a schedule is and which firings count. Here the leader tells it of instants that have come, and submits the
+// runs of firings.
+
+// runSchedules runs until ctx ends.
+func (c *call) runSchedules(ctx context.Context) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		var schedules []*weirv1.Schedule
+		var due []state.Due
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = m.Clocks(), m.Due() })
+		next := c.reachInstants(ctx, schedules, began)
+		for _, firing := range due {
+			if firing.Unmigrated {
+				continue
+			}
+			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
+				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
+				if again := began.Add(wait.RetryInterval); next.IsZero() || again.Before(next) {
+					next = again
+				}
+			}
+		}
+		took := time.Since(began)
+		wait.Until(ctx, changed, next)
+		wait.Throttle(ctx, began, took)
+	}
+}
+
+// reachInstants proposes the instants that have come, and returns the next one. Of several that have passed, while there was no leader
+// or no cluster at all, only the last one counts.
+func (c *call) reachInstants(ctx context.Context, schedules []*weirv1.Schedule, now time.Time) (next time.Time) {
+	for _, s := range schedules {
+		clock, err := workflow.NewClock(s.Starts)
+		if err != nil || len(clock) == 0 {
+			continue // It was checked when the schedule was added, by a program that knew more.
+		}
+		decided := s.Decided.AsTime()
+		if instant, missed := clock.Last(decided, now); !instant.IsZero() {
+			reached := &weirv1.ScheduleInstant{Schedule: s.Name, Instant: timestamppb.New(instant), Missed: missed}
+			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
+				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
+			}
+			decided = instant
+		}
+		if coming := clock.Next(decided); !coming.IsZero() && (next.IsZero() || coming.Before(next)) {
+			next = coming
+		}
+	}
+	return next
+}
+
+// submitFiring submits the run of a firing, records why there can be none, or cancels the run that is in its way. After an error it is to
+// be tried again.
+func (c *call) submitFiring(ctx context.Context, due state.Due) error {
+	if due.Replaces != "" {
+		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
+		return err
+	}
+	own := c.ofSchedule(due)
+	run, err := own.compile(auth.WithTeam(ctx, due.Team), due.Request, own.causeOf(due.Firing)...)
+	var overQuota error
+	if c.Blobs().Store != nil {
+		overQuota = c.retention.Collector().CheckQuota(ctx, due.Team)
+	}
+	if err = cmp.Or(err, overQuota); err != nil {
+		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, overQuota == nil) // Over its quota a team runs no step.
+	}
+	return c.submitScheduled(ctx, due, run)
+}
+
+// ofSchedule returns the view of the team that owns a schedule.
+func (c *call) ofSchedule(due state.Due) *call { return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam)) }
+
+// submitScheduled submits a run for a firing.
+func (c *call) submitScheduled(ctx context.Context, due state.Due, run *weirv1.Run) error {
+	c.ofSchedule(due).inheritNames(run, due.Names)
+	if err := c.setSubmitter(ctx, run, due.Request); err != nil {
+		return err
+	}
+	run.Schedule, run.Firing, run.Chain = due.Schedule, due.Firing.Number, due.Firing.Chain
+	run.User, run.Tags, run.Note = due.User, due.Request.GetTags(), due.Request.GetNote()
+	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: run}})
+	return err
+}
+
+// causeOf returns what the names in a spec mean that started it: several versions may have come since, and each has its run.
+func (c *call) causeOf(firing *weirv1.Firing) (known []*weirv1.NameUse) {
+	version := firing.GetVersion()
+	if version == nil {
+		return nil
+	}
+	c.View(func(m *state.Machine) {
+		use, err := m.Find(version.Kind, workflow.Name{Base: version.Name, Version: strconv.FormatUint(version.Version, 10)})
+		if err != nil {
+			return // It was removed: the name means what it does now.
+		}
+		for _, written := range []string{version.Written, version.Written + " or none"} {
+			named := proto.CloneOf(use)
+			named.Written = written
+			known = append(known, named)
+		}
+	})
+	return known
+}
+
+func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleRequest) (*weirv1.PutScheduleResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+		return nil, err
+	}
+	run := request.GetRun()
+	var inherited []*weirv1.NameUse
+	if run != nil {
+		run.User = auth.CallOf(ctx).User
+		var err error
+		inherited, err = c.completeBase(ctx, run)
+		if err == nil {
+			err = checkSize(run)
+		}
+		if err == nil {
+			err = writeSettings(run)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx)}
+	compiled, err := workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
+	if err == nil {
+		options.Names = (&nameResolver{call: c.forTeam(c.Team()), awaited: compiled.Starts}).find
+		compiled, err = workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
+	}
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if len(compiled.Starts) == 0 {
+		return nil, status.Errorf(codes.InvalidArgument,
+			"%s has no start trigger; add one such as 'start: [{cron: \"0 3 * * *\"}]' in YAML or "+"'@weir.workflow(start=[{\"cron\": \"0 3 * * *\"}])' in Python", run.GetSpecName())
+	}
+	if err := c.mayDeploy(run); err != nil {
+		return nil, err
+	}
+	response := new(weirv1.PutScheduleResponse)
+	c.View(func(m *state.Machine) { response.Replaced = len(m.Schedules(compiled.Name)) > 0 })
+	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
+	if c.Has(state.RuleScopes) {
+		schedule.Names = inherited
+	}
+	if c.Has(state.RuleScheduleOwners) {
+		schedule.Authority = authorityFor(run, auth.CallOf(ctx).HasClusterSecret)
+	}
+	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
+		return nil, err
+	}
+	listed, err := h.ListSchedules(ctx, &weirv1.ListSchedulesRequest{Name: compiled.Name})
+	if err == nil && len(listed.Schedules) == 1 {
+		response.Schedule = listed.Schedules[0]
+	}
+	return response, err
+}
+
+func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedulesRequest) (*weirv1.ListSchedulesResponse, error) {
+	c := h.newCall(ctx)
+	response := new(weirv1.ListSchedulesResponse)
+	err := c.Read(ctx, func(m *state.Machine) { response.Schedules = m.Schedules(request.GetName()) })
+	for _, schedule := range response.Schedules {
+		schedule.Described = workflow.DescribeStarts(schedule.Starts)
+		if schedule.Suspended != "" { // Clients that do not know suspensions show the problem.
+			schedule.Problem = state.Suspension(schedule)
+		} else if clock, err := workflow.NewClock(schedule.Starts); err == nil && !schedule.Paused {
+			if next := clock.Next(schedule.Decided.AsTime()); !next.IsZero() {
+				schedule.Next = timestamppb.New(next)
+			}
+		}
+		if schedule.RunId != "" {
+			if run, err := c.runs().Load(ctx, schedule.RunId); err == nil { // Otherwise it was removed, or the archive is away.
+				schedule.RunState = run.State
+			}
+		}
+	}
+	return response, err
+}
+
+// checkTriggerQuota refuses a manual trigger whose run the store quota would refuse, because the caller would otherwise
+// see a success and no run.
+func (c *call) checkTriggerQuota(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
+	if request.GetAction() != weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER || request.GetName() == "" {
+		return nil
+	}
+	var schedules []*weirv1.Schedule
+	if c.View(func(m *state.Machine) { schedules = m.Schedules(request.GetName()) }); len(schedules) == 0 {
+		return nil
+	}
+	return c.retention.CheckQuota(ctx, schedules[0].Team, request.GetRequestId())
+}
+
+func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) (*weirv1.ChangeScheduleResponse, error) {
+	c := h.newCall(ctx)
+	err := c.checkTriggerQuota(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {
+		err = h.takeOverSchedule(ctx, request)
+	} else {
+		_, err = c.Execute(ctx, &weirv1.Entry{
+			RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeSchedule{ChangeSchedule: request},
+		})
+	}
+	if errors.Is(err, state.ErrNotFound) {
+		err = status.Errorf(codes.NotFound, "schedule %q not found", request.GetName())
+	}
+	return &weirv1.ChangeScheduleResponse{}, err
+}
+
+// failFiring records that the run of a firing cannot start. It submits a run that fails with the problem, so that the
+// failure is listed and counted like any other. With handlers, the workflow's failure handlers run in it. If that run is
+// refused too, only the schedule shows the problem.
+func (c *call) failFiring(ctx context.Context, due state.Due, problem error, handlers bool) error {
+	if c.Has(state.RuleFlow) {
+		run, err := c.failedRun(ctx, due, problem, handlers)
+		if err == nil {
+			err = c.submitScheduled(ctx, due, run)
+		}
+		if err == nil {
+			return nil
+		}
+		c.Logger().Warn("cannot record the failed run of a schedule", "schedule", due.Schedule, "error", err)
+	}
+	failure := &weirv1.ScheduleFailure{Schedule: due.Schedule, Firing: due.Firing.Number, Problem: problem.Error()}
+	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: failure}})
+	return err
+}
+
+// failedRun returns the run for failFiring. To find the handlers, it compiles the workflow as if all its secrets, models
+// and datasets existed. If even that fails, the run has no steps.
+func (c *call) failedRun(ctx context.Context, due state.Due, problem error, handlers bool) (*weirv1.Run, error) {
+	id, err := lookup.NewRunID()
+	if err != nil {
+		return nil, err
+	}
+	own, request := c.ofSchedule(due), due.Request
+	sum := sha256.Sum256([]byte(request.GetSpec()))
+	run := &weirv1.Run{
+		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Workflow: due.Schedule, Spec: request.GetSpec(), SpecSha256: hex.EncodeToString(sum[:]),
+		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Numerics: c.Config().Numerics, Edition: uint32(c.Edition()), LogFormat: c.Format(),
+	}
+	run.StartError, _, _ = strings.Cut(problem.Error(), "\n") // An excerpt of the file follows.
+	found := &nameResolver{call: own, known: own.causeOf(due.Firing)}
+	lenient := func(kind workflow.Kind, name workflow.Name) (string, error) {
+		value, err := found.find(kind, name)
+		if err != nil && kind != workflow.WorkflowKind {
+			return placeholderValue, nil
+		}
+		return value, err
+	}
+	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: lenient}
+	if compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options); err == nil && handlers {
+		steps := &weirv1.Run{Steps: compiled.Steps()}
+		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(own.checkNamesFree(steps), own.checkDiskLimits(ctx, steps)) == nil {
+			compiled.Fill(run)
+			run.Names = found.used
+		}
+	}
+	return run, own.packFiles(ctx, run, request)
+}
+
+// migrationPause is the time between two attempts to migrate schedules, which may need the blob store.
+const migrationPause = 5 * time.Second
+
+// authorityFor returns the permission that a schedule of this workflow runs under.
+func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
+	authority := &weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: clusterSecret}
+	if deployingStep(request) != "" {
+		authority.Role = weirv1.Right_RIGHT_OPERATOR
+	}
+	return authority
+}
+
+// takeOverSchedule makes the caller the owner of a schedule. Any team member who could have added it may take over a
+// suspended one; an active one follows the rule for changing another user's schedule.
+func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
+	who := auth.CallOf(ctx)
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleScheduleOwners); err != nil {
+		return err
+	}
+	var s *weirv1.Schedule
+	if err := c.Read(ctx, func(m *state.Machine) { s = m.Schedule(request.GetName()) }); err != nil {
+		return err
+	}
+	if s == nil {
+		return state.ErrNotFound
+	}
+	authority := authorityFor(s.Request, who.HasClusterSecret)
+	denied := who.Caller.Lacks(rbac.Right(authority.Role), s.Team)
+	if denied == nil && s.Suspended == "" {
+		denied = c.MayChange(state.Thing{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
+	}
+	if denied != nil {
+		return status.Error(codes.PermissionDenied, denied.Error())
+	}
+	owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: who.User, Authority: authority}
+	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
+	return err
+}
+
+// migrateSchedules gives an authority to the schedules from before format 6, until ctx ends. Their firings wait until then.
+func (c *call) migrateSchedules(ctx context.Context) {
+	for ctx.Err() == nil {
+		var schedules []*weirv1.Schedule
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules = m.UnmigratedSchedules() })
+		if err := c.migrateOwners(ctx, schedules); err != nil && ctx.Err() == nil {
+			c.Logger().Warn("cannot check the owners of schedules from an earlier release; their runs are delayed", "error", err)
+			wait.Until(ctx, nil, time.Now().Add(migrationPause))
+			continue
+		}
+		wait.Until(ctx, changed, time.Time{})
+	}
+}
+
+// migrateOwners reads the audit log only for schedules whose user lacks the role: that is either a removed user, or the
+// label of a caller who had the cluster secret.
+func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) error {
+	commit := func(s *weirv1.Schedule) error {
+		owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: s.User, Authority: s.Authority, Migration: true}
+		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
+		if errors.Is(err, state.ErrStale) || errors.Is(err, state.ErrNotFound) {
+			return nil // It was replaced, taken over or removed in the meantime.
+		}
+		return err
+	}
+	var ambiguous []*weirv1.Schedule
+	for _, s := range schedules {
+		s.Authority = authorityFor(s.Request, s.User == "")
+		var missing string
+		c.View(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Right(s.Authority.Role)) })
+		if missing != "" && s.User != "" {
+			ambiguous = append(ambiguous, s)
+		} else if err := commit(s); err != nil {
+			return err
+		}
+	}
+	search := audit.NewScheduleSearch(ambiguous)
+	if len(ambiguous) > 0 && c.auditor.Trail != nil {
+		if _, err := c.auditor.Read(ctx, search.Visit); err != nil {
+			return fmt.Errorf("read the audit log: %w", err)
+		}
+	}
+	for _, s := range ambiguous {
+		byUser, found := search.AddedByUser(s.Name)
+		if !found {
+			c.View(func(m *state.Machine) { byUser = m.KnowsPerson(s.User) })
+		}
+		s.Authority.ClusterSecret = !byUser
+		if err := commit(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,140 @@
+// Package workflows turns workflows into runs. It serves the API methods that check, submit and retry a workflow, manage
+// schedules, upload files and inspect datasets. Runner is the leader's loop that starts child runs and scheduled runs.
+//
+// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
+// shows only the caller's teams.
+package workflows
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/relay"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Handler implements this package's methods of weirv1.ControlServer.
+type Handler struct {
+	// ServiceOf returns the Service of the term in which a call was admitted.
+	ServiceOf func(context.Context) *Service
+}
+
+// Service holds the dependencies and in-memory state of the handlers for one term.
+type Service struct {
+	finder    *lookup.Finder
+	owners    *ownership.Registry
+	retention *retention.Manager
+	auditor   *auth.Auditor
+	files     *relay.FileLocator
+	lister    RunLister
+	jobs      Jobs
+
+	inspector *inspector
+}
+
+// New returns the service for a term.
+func New(
+	finder *lookup.Finder, owners *ownership.Registry, cleanup *retention.Manager, auditor *auth.Auditor,
+	files *relay.FileLocator, lister RunLister, jobs Jobs,
+) *Service {
+	return &Service{
+		finder: finder, owners: owners, retention: cleanup, auditor: auditor, files: files, lister: lister, jobs: jobs,
+		inspector: newInspector(),
+	}
+}
+
+// call is the service as one caller sees it.
+type call struct {
+	*leader.Term
+	*Service
+}
+
+func (h Handler) newCall(ctx context.Context) *call {
+	return &call{auth.CallOf(ctx).Term, h.ServiceOf(ctx)}
+}
+
+func (c *call) runs() lookup.View { return c.finder.For(c.Term) }
+
+func (c *call) content() ownership.View { return c.owners.For(c.Term) }
+
+// forTeam returns the service as a team sees it, or c if team is empty.
+func (c *call) forTeam(team string) *call { return &call{c.ForTeam(team), c.Service} }
+
+// RunLister lists the caller's runs.
+type RunLister interface {
+	ListRuns(context.Context, *weirv1.ListRunsRequest) (*weirv1.ListRunsResponse, error)
+}
+
+// Jobs handles the runs that are also batch jobs, on behalf of the caller.
+type Jobs interface {
+	JobControl(context.Context, weirv1.JobKind, *weirv1.JobTerms) (*weirv1.JobControl, error)
+	RetryJob(context.Context, *weirv1.Run, *weirv1.RetryRunRequest) (*weirv1.RetryRunResponse, error)
+}
+
+// Runner does the work of a Service that no request triggers.
+type Runner struct{ c *call }
+
+// NewRunner returns the runner of s for a term.
+func NewRunner(t *leader.Term, s *Service) Runner { return Runner{&call{t, s}} }
+
+// Run starts child runs and scheduled runs, enforces timeouts and inspects datasets until ctx ends.
+func (r Runner) Run(ctx context.Context) {
+	wait.All(ctx, r.c.startChildren, r.c.enforceTimeouts, r.c.runSchedules, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) })
+}
+
+// FindNeeds lets clients in any language submit workflows with the files that these read.
+func (h Handler) FindNeeds(_ context.Context, request *weirv1.FindNeedsRequest) (*weirv1.FindNeedsResponse, error) {
+	if err := checkSize(request); err != nil {
+		return nil, err
+	}
+	needs, err := workflow.FindNeeds(request.GetSpecName(), request.GetSpec(), workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows()})
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	response := &weirv1.FindNeedsResponse{Workflows: needs.Workflows, Code: needs.Code}
+	for _, f := range needs.Files {
+		response.Files = append(response.Files, &weirv1.NeededFile{Input: f.Input, Path: f.Path, Default: f.Default, Folder: f.Folder})
+	}
+	return response, nil
+}
+
+// LocateFiles asks all nodes at once. A file that one of them lacks has to be stored before a run may read it there.
+func (h Handler) LocateFiles(ctx context.Context, request *weirv1.LocateFilesRequest) (*weirv1.LocateFilesResponse, error) {
+	c := h.newCall(ctx)
+	// Clients call this before they upload large files, which a refused submission would waste.
+	if err := c.retention.CheckQuota(ctx, c.Team(), ""); err != nil {
+		return nil, err
+	}
+	absent, err := c.files.Locate(ctx, request.GetFiles())
+	return &weirv1.LocateFilesResponse{Absent: absent}, err
+}
+
+// StoreObjects takes content in pieces, so that an upload goes on where it was after a break.
+func (h Handler) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest) (*weirv1.StoreObjectsResponse, error) {
+	if c := h.newCall(ctx); ownership.HasSeveralTeams(c.Term) {
+		return new(weirv1.StoreObjectsResponse), c.content().StoreOwned(ctx, request)
+	}
+	return new(weirv1.StoreObjectsResponse), h.newCall(ctx).content().Store(ctx, request)
+}
+
+func (h Handler) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest) (*weirv1.FindObjectsResponse, error) {
+	missing, err := cas.In(h.newCall(ctx).Blobs()).Missing(ctx, request.GetDigests())
+	if c := h.newCall(ctx); err == nil && ownership.HasSeveralTeams(c.Term) {
+		// What another team has is not there for this one, which proves by sending it that it knows more than the digest.
+		var strange []string
+		strange, err = c.forTeam(c.Team()).content().Unowned(ctx, request.GetDigests())
+		missing = slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing, strange))))
+	}
+	return &weirv1.FindObjectsResponse{Missing: missing}, err
+}

@@ -1,0 +1,284 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/coordinator/internal/logarchive"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/relay"
+	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/rollout"
+	"github.com/weir-ml/weir/coordinator/internal/routing"
+	"github.com/weir-ml/weir/coordinator/internal/scheduler"
+	"github.com/weir-ml/weir/coordinator/internal/secrets"
+	"github.com/weir-ml/weir/coordinator/internal/service/admin"
+	"github.com/weir-ml/weir/coordinator/internal/service/jobs"
+	"github.com/weir-ml/weir/coordinator/internal/service/models"
+	"github.com/weir-ml/weir/coordinator/internal/service/runs"
+	"github.com/weir-ml/weir/coordinator/internal/service/workflows"
+	"github.com/weir-ml/weir/coordinator/internal/tracking"
+	"github.com/weir-ml/weir/coordinator/internal/wait"
+	"github.com/weir-ml/weir/coordinator/runlog"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/fault"
+)
+
+// leaderState is everything that exists for one term only. The next leader rebuilds it from the replicated state and from
+// what nodes and tasks report. The embedded Term sees all teams.
+type leaderState struct {
+	*leader.Term
+	leadership  *consensus.Leadership
+	auditor     *auth.Auditor
+	progress    *progress.Tracker
+	obstacles   *progress.Obstacles
+	finder      *lookup.Finder
+	owners      *ownership.Registry
+	liveness    *liveness.Monitor
+	checkpoints *checkpointer.Committer
+	routing     *routing.Manager
+	rollout     *rollout.Controller
+	files       *relay.FileLocator
+	diagnostics *relay.Diagnostics
+	faults      *relay.FaultInjector
+	legacyPorts legacyPorts
+	storeMark   atomic.Pointer[string] // see writeMarker
+
+	runService      *runs.Service
+	workflowService *workflows.Service
+	modelService    *models.Service
+	jobService      *jobs.Service
+	adminService    *admin.Service
+}
+
+// runTerm leads until ctx ends, and returns when all loops of the term have returned.
+func (c *Coordinator) runTerm(ctx context.Context) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
+	deps := leader.Deps{Node: c.node, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger}
+	if c.blobs.Store != nil { // Some tests have none.
+		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
+	}
+	l.Term = leader.New(ctx, c.leaderConfig(), deps)
+	l.leadership = c.node.NewLeadership(func() { c.setLeading(nil); cancel(consensus.ErrTermEnded) }, l.ReconnectStreams)
+	for ctx.Err() == nil {
+		err := l.leadership.RecordMembers(ctx)
+		if err == nil {
+			break
+		}
+		c.logger.Info("cluster membership not recorded yet", "error", err)
+		wait.Until(ctx, nil, time.Now().Add(wait.RetryInterval))
+	}
+	loops := c.assemble(l) // Leases start here, so this follows the wait above.
+
+	// The marker is written before calls are admitted, so that the first agent can check its blob store.
+	var marker sync.WaitGroup
+	marked := make(chan struct{})
+	marker.Go(func() { l.writeMarker(ctx, marked) })
+	wait.Until(ctx, marked, time.Now().Add(markerTimeout))
+	c.setLeading(l)
+	defer c.setLeading(nil)
+	c.logger.Info("leading", "term", l.Number())
+	c.cfg.Faults.At(fault.LeadershipBegun, fault.Whenever)
+	wait.All(ctx, loops...)
+	marker.Wait()
+}
+
+// assemble creates the remaining components of a term, and returns their loops without starting them.
+func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
+	t := l.Term
+	l.files, l.diagnostics, l.faults = relay.NewFileLocator(), relay.NewDiagnostics(), relay.NewFaultInjector()
+	l.obstacles = progress.NewObstacles(l.progress, c.feed)
+	l.liveness = liveness.New(t, l.progress, l.obstacles, c.feed, c.metrics)
+	l.checkpoints = checkpointer.New(t, c.metrics)
+	l.routing = routing.New(t, c.store)
+	l.rollout = rollout.New(t, l.routing)
+	l.finder = lookup.NewFinder(t, l.obstacles, c.shelf, c.histories)
+	l.owners = ownership.NewRegistry(t, l.finder)
+	l.auditor = auth.NewAuditor(t)
+	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.obstacles, c.metrics)
+	tracker := tracking.New(t, l.finder, c.histories, c.feed)
+	cleanup := retention.New(t, c.store, l.finder, &c.memory)
+	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
+
+	api := newControlService()
+	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, cleanup, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), c.statusOf)
+	l.workflowService = workflows.New(l.finder, l.owners, cleanup, l.auditor, l.files, api.runHandler, api.jobHandler)
+	l.modelService = models.New(l.finder, cleanup, l.routing, l.rollout, l.liveness, l.obstacles)
+	l.jobService = jobs.New(l.finder, l.owners, cleanup, queue)
+	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.obstacles, cleanup, l.diagnostics)
+
+	loops = append(loops,
+		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,
+		queue.Run, tracker.Settle, cleanup.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
+		func(ctx context.Context) { c.feed.Run(ctx, l) },
+	)
+	if shipper := t.LogArchive(); shipper != nil {
+		loops = append(loops, shipper.Run)
+	}
+	return loops
+}
+
+func (c *Coordinator) leaderConfig() leader.Config {
+	return leader.Config{
+		ID: c.cfg.ID, Address: c.self.Address, Directory: c.cfg.Directory, Profile: c.cfg.Profile,
+		Storage: c.cfg.Storage, Numerics: c.cfg.Numerics, Version: c.cfg.Version, Credentials: c.cfg.Credentials,
+		Development: c.cfg.Development, Lease: c.cfg.Lease, Keep: c.cfg.Keep, Faults: c.cfg.Faults, Dial: c.network.Dial,
+	}
+}
+
+// currentLeader returns the state of the current term, or nil if this coordinator does not lead.
+func (c *Coordinator) currentLeader() *leaderState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leading
+}
+
+func (c *Coordinator) currentTerm() *leader.Term {
+	if l := c.currentLeader(); l != nil {
+		return l.Term
+	}
+	return nil
+}
+
+// setLeading starts admitting calls to l, or stops admitting them if l is nil.
+func (c *Coordinator) setLeading(l *leaderState) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leading = l
+	leads := healthv1.HealthCheckResponse_NOT_SERVING
+	if l != nil {
+		leads = healthv1.HealthCheckResponse_SERVING
+	}
+	c.health.SetServingStatus(control.LeaderService, leads)
+}
+
+type leaderStateKey struct{}
+
+// leaderOf returns the state of the term in which a call was admitted, even if that term has ended since.
+func leaderOf(ctx context.Context) *leaderState { return ctx.Value(leaderStateKey{}).(*leaderState) }
+
+func (l *leaderState) runs() lookup.View { return l.finder.For(l.Term) }
+
+// controlService implements weirv1.ControlServer by embedding the handlers of each area.
+type controlService struct {
+	runHandler
+	workflowHandler
+	modelHandler
+	jobHandler
+	adminHandler
+	unimplementedControl
+}
+
+// The aliases give the embedded fields distinct names. The extra level of embedding lets handlers override the stubs.
+type (
+	runHandler           = runs.Handler
+	workflowHandler      = workflows.Handler
+	modelHandler         = models.Handler
+	jobHandler           = jobs.Handler
+	adminHandler         = admin.Handler
+	unimplementedControl struct {
+		weirv1.UnimplementedControlServer
+	}
+)
+
+func newControlService() controlService {
+	return controlService{
+		runHandler:      runs.Handler{ServiceOf: func(ctx context.Context) *runs.Service { return leaderOf(ctx).runService }},
+		workflowHandler: workflows.Handler{ServiceOf: func(ctx context.Context) *workflows.Service { return leaderOf(ctx).workflowService }},
+		modelHandler:    models.Handler{ServiceOf: func(ctx context.Context) *models.Service { return leaderOf(ctx).modelService }},
+		jobHandler:      jobs.Handler{ServiceOf: func(ctx context.Context) *jobs.Service { return leaderOf(ctx).jobService }},
+		adminHandler:    admin.Handler{ServiceOf: func(ctx context.Context) *admin.Service { return leaderOf(ctx).adminService }},
+	}
+}
+
+const (
+	// markerPrefix has an object of each leader, by its id.
+	markerPrefix = "cluster/"
+	// markerTimeout is how long a new leader waits for its first mark. Without it, nobody checks his store.
+	markerTimeout = 300 * time.Millisecond
+)
+
+// writeMarker writes an object of this term to the blob store, and names it to whoever connects: so an agent whose store is another one,
+// such as a folder that machines do not share, learns that before it takes work. It is written again if somebody deletes it. tried is closed after the
+// first try.
+func (l *leaderState) writeMarker(ctx context.Context, tried chan<- struct{}) {
+	if l.Blobs().Store == nil { // in tests that train nothing
+		close(tried)
+		return
+	}
+	folder := markerPrefix + l.Config().ID + "/"
+	mark := folder + rand.Text()
+	for again := time.Duration(0); ctx.Err() == nil; {
+		_, err := l.Blobs().Create(ctx, mark, nil)
+		if err != nil {
+			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
+			again = min(max(2*again, wait.RetryInterval), retention.SweepInterval)
+		} else {
+			l.storeMark.Store(&mark)
+			again = retention.SweepInterval
+		}
+		if tried != nil {
+			close(tried)
+			tried = nil
+			l.deleteOldMarkers(ctx, folder, mark)
+		}
+		wait.Until(ctx, nil, time.Now().Add(again))
+	}
+}
+
+// deleteOldMarkers deletes those of this coordinator's earlier terms. What it leaves is a few bytes.
+func (l *leaderState) deleteOldMarkers(ctx context.Context, folder, mark string) {
+	objects, err := l.Blobs().List(ctx, folder)
+	for _, object := range objects {
+		if object.Key != mark && err == nil {
+			err = l.Blobs().Delete(ctx, object.Key)
+		}
+	}
+	if err != nil {
+		l.Logger().Debug("cannot delete old marker files from the blob store", "error", err)
+	}
+}
+
+func (l *leaderState) RunSummaries(ids map[string]bool) []*weirv1.RunSummary {
+	var foremost []*weirv1.Run
+	l.View(func(m *state.Machine) { foremost = m.Foremost(ids, changefeed.MaxRuns) })
+	if err := l.runs().AddLatestMetrics(l.Context(), foremost...); err != nil {
+		l.Logger().Debug("change feed update is missing logged metrics", "error", err)
+	}
+	list := make([]*weirv1.RunSummary, len(foremost))
+	for i, run := range foremost {
+		list[i] = summary.Of(run)
+	}
+	return list
+}
+
+func (l *leaderState) RunProgress(ids []string) []*weirv1.RunProgress {
+	list := make([]*weirv1.RunProgress, len(ids))
+	l.View(func(m *state.Machine) {
+		for i, id := range ids {
+			list[i] = &weirv1.RunProgress{Id: id, Number: m.RunNumber(id)}
+		}
+	})
+	for _, run := range list {
+		run.Steps = l.progress.Reports(run.Id)
+	}
+	return list
+}
