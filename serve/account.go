@@ -11,38 +11,38 @@ import (
 	"github.com/weir-ml/weir/serve/measure"
 )
 
-// account has what was counted of a version under one name, since it came into memory.
-type account struct {
+// versionStats holds the request statistics of one model version under one deployment name, since it was loaded.
+type versionStats struct {
 	name    string
 	version uint64
-	model   *loaded
+	model   *loadedModel
 	series  atomic.Pointer[series]
 	recent  atomic.Uint64 // requests since the last ranking
 
 	mu sync.Mutex // guards the fields below
-	tally
+	counters
 }
 
-// tally is what people learn of a version by its statistics.
-type tally struct {
-	success, failure duration // of whole requests
-	// Parts of the time of answered requests. Those that are predicted together share the time of that.
+// counters holds the values that the statistics endpoint reports for a version.
+type counters struct {
+	success, failure duration // latency of whole requests
+	// Phases of successful requests. Requests in one batch share its prediction time equally.
 	queue, decode, predict, encode duration
 	records                        uint64
 	last                           time.Time
 	codes                          map[int]uint64
-	// minute has the requests of the current one, and before those of the last whole one.
-	minute         int64
-	recently, then uint64
-	scores         [len(scoreEdges) + 1]uint64
-	// missing and unknown values of each number and category; nil if there were none.
+	// minute is the current Unix minute. thisMinute and lastMinute count the requests in it and in the one before.
+	minute                 int64
+	thisMinute, lastMinute uint64
+	scores                 [len(scoreEdges) + 1]uint64
+	// Counts of missing values per numeric input and of unknown values per category; nil until the first occurs.
 	missing, unknown    []uint64
 	numbers, categories uint64
 	drift               driftMonitor
-	measured            measured
+	custom              customMetrics
 }
 
-// duration is a sum of times.
+// duration is a count and a total time, in the form of Triton's statistics.
 type duration struct {
 	Count       uint64 `json:"count"`
 	Nanoseconds uint64 `json:"ns"`
@@ -53,8 +53,8 @@ func (d *duration) add(t time.Duration) {
 	d.Nanoseconds += uint64(t)
 }
 
-// note counts a request that was worked on, or refused before.
-func (a *account) note(j *job, code int, took time.Duration) {
+// record counts a request that completed or was rejected with the given HTTP status.
+func (a *versionStats) record(j *job, code int, took time.Duration) {
 	a.recent.Add(1)
 	series := a.series.Load()
 	series.recent.Add(1)
@@ -63,20 +63,20 @@ func (a *account) note(j *job, code int, took time.Duration) {
 	waited := j.times.began.Sub(j.times.arrived)
 	if code == 200 {
 		series.waiting.Observe(waited.Seconds())
-		series.records.Add(float64(j.question.Records.Count))
+		series.records.Add(float64(j.query.Records.Count))
 	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := j.times.arrived.Add(took)
 	if minute := now.Unix() / 60; minute != a.minute {
-		a.then = 0
+		a.lastMinute = 0
 		if minute == a.minute+1 {
-			a.then = a.recently
+			a.lastMinute = a.thisMinute
 		}
-		a.minute, a.recently = minute, 0
+		a.minute, a.thisMinute = minute, 0
 	}
-	a.recently++
+	a.thisMinute++
 	if a.codes == nil {
 		a.codes = make(map[int]uint64)
 	}
@@ -87,25 +87,25 @@ func (a *account) note(j *job, code int, took time.Duration) {
 	}
 	a.success.add(took)
 	a.last = now
-	a.records += uint64(j.question.Records.Count)
+	a.records += uint64(j.query.Records.Count)
 	a.queue.add(waited)
 	a.decode.add(j.times.decoding)
 	a.predict.add(j.times.predicting)
 	a.encode.add(j.times.encoding)
-	a.noteValues(j, series)
+	a.recordValues(j, series)
 }
 
-// noteValues counts what a model was asked about, and what it has said.
-func (a *account) noteValues(j *job, series *series) {
+// recordValues updates the input, score and drift statistics from a successful request. The caller holds a.mu.
+func (a *versionStats) recordValues(j *job, series *series) {
 	schema := j.model.schema
 	if schema == nil {
 		return
 	}
-	records := &j.question.Records
+	records := &j.query.Records
 	if n := len(records.Features); n > 0 {
 		a.numbers += uint64(n)
 		series.numbers.Add(float64(n))
-		if !kernel.Finite(records.Features) { // infinite ones are refused
+		if !kernel.Finite(records.Features) { // Infinite values are rejected earlier, so this finds NaNs.
 			width, missing := n/records.Count, 0
 			if len(a.missing) != width {
 				a.missing = make([]uint64, width)
@@ -132,8 +132,8 @@ func (a *account) noteValues(j *job, series *series) {
 			series.unknown.Add(float64(n))
 		}
 	}
-	a.drift.addRequest(j.model.loaded, j.times.arrived, records, j.result.Values)
-	a.measured.follow(j.model.loaded, a.name, series)
+	a.drift.addRequest(j.model.loadedModel, j.times.arrived, records, j.result.Values)
+	a.custom.sync(j.model.loadedModel, a.name, series)
 	for i := 0; i < records.Count; i += 1 + records.Count/maxScores {
 		record := recordOf(records, j.result.Values, i)
 		score := scoreOf(schema, record.Outputs)
@@ -142,18 +142,19 @@ func (a *account) noteValues(j *job, series *series) {
 		if schema.IsNumber() {
 			score = float64(record.Outputs[0])
 		}
-		a.measured.add(record, score)
+		a.custom.add(record, score)
 	}
 }
 
-// maxScores is how many scores of a request are counted, evenly spaced.
+// maxScores is about how many evenly spaced scores are sampled from a large request.
 const maxScores = 64
 
-// scoreEdges are between the bins of scores, for probabilities and for numbers.
+// scoreEdges are the upper bounds of the score histogram's bins. They cover both probabilities and standardized
+// predictions.
 var scoreEdges = [...]float64{-3, -2, -1, -.5, 0, .1, .2, .3, .4, .5, .6, .7, .8, .9, 1, 2, 3}
 
-// scoreOf makes one number of what a model says about a record: the probability of the second of two classes, or of the most probable one;
-// a number's distance from the mean of the training, in standard deviations.
+// scoreOf reduces a prediction to one number: the probability of the second class for binary classification, the
+// highest probability for multiclass, and the distance from the training mean in standard deviations for regression.
 func scoreOf(schema *model.Schema, values []float32) float64 {
 	switch {
 	case schema.Target != nil:
@@ -164,7 +165,7 @@ func scoreOf(schema *model.Schema, values []float32) float64 {
 	return float64(values[model.Class(values)])
 }
 
-// scoreBin returns the bin of a score; an upper edge belongs to its bin, as with Prometheus.
+// scoreBin returns the histogram bin of a score. Upper bounds are inclusive, as in Prometheus.
 func scoreBin(score float64) int {
 	for i, edge := range scoreEdges {
 		if score <= edge {
@@ -174,19 +175,20 @@ func scoreBin(score float64) int {
 	return len(scoreEdges)
 }
 
-// details are the statistics that the protocol does not know.
+// details holds the statistics that Weir adds to those of the protocol.
 type details struct {
-	// Rate is that of the last whole minute, in requests a second.
+	// Rate is the number of requests per second in the last full minute.
 	Rate  float64        `json:"requests_per_second"`
 	Codes map[int]uint64 `json:"answers"`
-	// Scores have the counts of bins by their upper edges, those with any.
+	// Scores lists the non-empty bins of the score histogram.
 	Scores []scoreCount `json:"scores,omitempty"`
-	// MissingValues and UnknownValues are shares, by the names of numbers and categories that have any.
+	// MissingValues and UnknownValues map input names to the fraction of their values that were missing or unknown.
+	// Inputs with none are omitted.
 	MissingValues map[string]float64 `json:"missing_values,omitempty"`
 	UnknownValues map[string]float64 `json:"unknown_values,omitempty"`
 	driftReport
 	MemoryBytes int64 `json:"memory_bytes,omitempty"`
-	// Told is what the settings of the deployment ask for.
+	// Report has the deployment's custom metrics and slices.
 	measure.Told
 }
 
@@ -195,15 +197,15 @@ type scoreCount struct {
 	Count uint64  `json:"count"`
 }
 
-// details returns them; the caller holds the lock. The model is nil if it is not in memory.
-func (a *account) details(now time.Time) details {
+// details returns the extended statistics. The caller holds a.mu. a.model is nil if the version is not loaded.
+func (a *versionStats) details(now time.Time) details {
 	l := a.model
 	d := details{Codes: make(map[int]uint64, len(a.codes))}
 	switch now.Unix()/60 - a.minute {
 	case 0:
-		d.Rate = float64(a.then) / 60
+		d.Rate = float64(a.lastMinute) / 60
 	case 1:
-		d.Rate = float64(a.recently) / 60
+		d.Rate = float64(a.thisMinute) / 60
 	}
 	for code, n := range a.codes {
 		d.Codes[code] = n
@@ -225,8 +227,8 @@ func (a *account) details(now time.Time) details {
 		d.Scores = append(d.Scores, scoreCount{edge, n})
 	}
 	d.driftReport = a.drift.report(l, now)
-	if a.measured.measures != nil {
-		d.Told = a.measured.measures.Tell()
+	if a.custom.measures != nil {
+		d.Told = a.custom.measures.Tell()
 	}
 	signature := l.protocol.Signature()
 	d.MissingValues = shares(a.missing, a.numbers, func(i int) string { return signature.Inputs[i].Name })
@@ -234,7 +236,8 @@ func (a *account) details(now time.Time) details {
 	return d
 }
 
-// shares returns the shares that are not 0, by name. total is that of all of them.
+// shares returns the nonzero counts by input name, each as a fraction of that input's values. total is the number of
+// values of all inputs together.
 func shares(counts []uint64, total uint64, name func(int) string) map[string]float64 {
 	var result map[string]float64
 	for i, n := range counts {

@@ -8,34 +8,34 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Ranking reads the accounts while it holds the series, and a new account wants one of these.
-func TestVersionsGetAccountsWhileOthersAreRanked(t *testing.T) {
+// rank reads the statistics while it holds metrics.mu, and statsFor needs a series. The two must not deadlock.
+func TestRankDoesNotDeadlockWithNewStats(t *testing.T) {
 	p := New(Config{Registry: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler)})
-	v := &volume{loaded: new(loaded)}
-	p.shelf.volumes[volumeKey{}] = v
-	const accounts = 20 * maxShown // Beyond maxShown they share a series, and ranking begins.
+	v := &cacheEntry{loadedModel: new(loadedModel)}
+	p.cache.entries[cacheKey{}] = v
+	const stats = 20 * maxDedicatedSeries // Ranking starts only above maxDedicatedSeries.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for version := range uint64(accounts) {
-			v.account(p.metrics, "digits", version).recent.Add(version)
+		for version := range uint64(stats) {
+			v.statsFor(p.metrics, "digits", version).recent.Add(version)
 		}
 	}()
 	for deadline := time.After(time.Minute); ; {
 		ranked := make(chan struct{})
 		go func() {
 			defer close(ranked)
-			p.metrics.rank(p.shelf.accounts)
+			p.metrics.rank(p.cache.allStats)
 		}()
 		select {
 		case <-ranked:
 		case <-deadline:
-			t.Fatal("both wait for each other")
+			t.Fatal("deadlock")
 		}
 		select {
 		case <-done:
-			if n := len(p.shelf.accounts()); n != accounts {
-				t.Errorf("%d accounts, want %d", n, accounts)
+			if n := len(p.cache.allStats()); n != stats {
+				t.Errorf("got statistics for %d versions, want %d", n, stats)
 			}
 			return
 		default:

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// BenchmarkAnswer measures requests for one record, without the way to the process: one after the other, and from 32 callers.
+// BenchmarkAnswer measures single-record requests without the network, from one caller and from 32.
 func BenchmarkAnswer(b *testing.B) {
 	store, err := blob.Open(b.Context(), "mem://")
 	if err != nil {
@@ -46,7 +46,7 @@ func BenchmarkAnswer(b *testing.B) {
 		} {
 			r.Deployment, r.Method, r.Path = name, http.MethodPost, protocol.PathInfer
 			r.Version = &weirv1.ServedVersion{Version: 1, Prefix: "models/" + name}
-			ask := func() {
+			send := func() {
 				r := r
 				if a := p.Answer(b.Context(), &r); a.Code != http.StatusOK {
 					b.Errorf("%d %s", a.Code, a.Body)
@@ -55,7 +55,7 @@ func BenchmarkAnswer(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%s/callers=1", name, form), func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
-					ask()
+					send()
 				}
 			})
 			b.Run(fmt.Sprintf("%s/%s/callers=32", name, form), func(b *testing.B) {
@@ -63,7 +63,7 @@ func BenchmarkAnswer(b *testing.B) {
 				b.SetParallelism(32 / 2)
 				b.RunParallel(func(pb *testing.PB) {
 					for pb.Next() {
-						ask()
+						send()
 					}
 				})
 			})

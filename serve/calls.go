@@ -12,23 +12,23 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// answer answers a request of any kind.
-func (p *Process) answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+// handle dispatches a request by its path.
+func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	if r.Deployment == "" {
-		return p.aboutProcess(r)
+		return p.handleServer(r)
 	}
-	if refusal := r.CheckPlace(); refusal != nil {
-		return refusal, nil
+	if rejection := r.CheckPlace(); rejection != nil {
+		return rejection, nil
 	}
 	var versions []*weirv1.ServedVersion
-	if r.Version == nil { // The caller has come here himself.
+	if r.Version == nil { // The client called this process directly, not through a gateway.
 		var err error
-		if r.Version, versions, err = p.names.find(r.Deployment, r.Named); err != nil {
-			return p.answerAbsent(r, err)
+		if r.Version, versions, err = p.index.find(r.Deployment, r.Named); err != nil {
+			return p.handleNotFound(r, err)
 		}
 	}
 	if err := p.owners.check(ctx, p.cfg.Store, r.Version); err != nil {
-		return p.answerAbsent(r, err)
+		return p.handleNotFound(r, err)
 	}
 	if r.IsPrediction() {
 		return p.infer(ctx, r)
@@ -38,11 +38,11 @@ func (p *Process) answer(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 		if versions == nil || r.Named != "" {
 			versions = []*weirv1.ServedVersion{r.Version}
 		}
-		return p.answerStatistics(r, map[string][]*weirv1.ServedVersion{r.Deployment: versions})
+		return p.handleStatistics(r, map[string][]*weirv1.ServedVersion{r.Deployment: versions})
 	case protocol.PathReady:
 		return protocol.JSONAnswer(modelReady{r.Deployment, true}), nil
 	case "ModelReady":
-		return protocol.MessageAnswer(&inferencev2.ModelReadyResponse{Ready: true}), nil // It is loaded when it is asked.
+		return protocol.MessageAnswer(&inferencev2.ModelReadyResponse{Ready: true}), nil // The model is loaded on demand.
 	}
 	s, err := p.open(ctx, r)
 	if err != nil {
@@ -56,8 +56,8 @@ func (p *Process) answer(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 	if len(names) == 0 {
 		names = append(names, strconv.FormatUint(r.Version.GetVersion(), 10))
 	}
-	if answer := s.protocol.Describe(r, names); answer != nil {
-		return answer, nil
+	if response := s.protocol.Describe(r, names); response != nil {
+		return response, nil
 	}
 	return nil, protocol.RefusePlace(r.Place())
 }
@@ -67,10 +67,10 @@ type modelReady struct {
 	Ready bool   `json:"ready"`
 }
 
-// answerAbsent answers a request about a version that does not answer here.
-func (p *Process) answerAbsent(r *mux.Request, err error) (*mux.Answer, error) {
+// handleNotFound responds to a request for a version that this process cannot serve.
+func (p *Process) handleNotFound(r *mux.Request, err error) (*mux.Answer, error) {
 	if r.IsPrediction() {
-		p.metrics.nobody.count(codeOf(err))
+		p.metrics.notFound.count(codeOf(err))
 	}
 	if r.Path == "ModelReady" {
 		return protocol.MessageAnswer(&inferencev2.ModelReadyResponse{}), nil
@@ -78,18 +78,18 @@ func (p *Process) answerAbsent(r *mux.Request, err error) (*mux.Answer, error) {
 	return nil, err
 }
 
-// aboutProcess answers requests that are about no model.
-func (p *Process) aboutProcess(r *mux.Request) (*mux.Answer, error) {
+// handleServer handles requests that name no model, such as health checks.
+func (p *Process) handleServer(r *mux.Request) (*mux.Answer, error) {
 	if r.Path == "models/stats" || r.Path == "ModelStatistics" {
-		return p.answerStatistics(r, p.names.all())
+		return p.handleStatistics(r, p.index.all())
 	}
 	server := protocol.Server{Version: p.cfg.Version, Ready: p.ready, Models: p.models}
 	return server.Answer(r)
 }
 
-// models lists the versions that callers can ask here.
+// models lists the versions that direct clients can request.
 func (p *Process) models() (list []protocol.ModelState) {
-	all := p.names.all()
+	all := p.index.all()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		for _, v := range all[name] {
 			list = append(list, protocol.ModelState{Name: name, Version: strconv.FormatUint(v.GetVersion(), 10), State: protocol.StateReady})

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// commit stores a checkpoint of the training "RUN/train" of run 17, which gives every record one class.
+// commit stores a checkpoint of training job "RUN/train" in run 17. The model predicts the class winner.
 func commit(t *testing.T, store blob.Store, version uint64, winner string) {
 	t.Helper()
 	b := newBundle(t, winner)
@@ -38,7 +38,7 @@ func commit(t *testing.T, store blob.Store, version uint64, winner string) {
 	}
 }
 
-func TestACheckpointAnswersByItsName(t *testing.T) {
+func TestCheckpointIsServedByName(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-ml/weir/internal/model/runtime"
 )
 
-// compute answers requests for one model. Each has the same answer as if it were alone.
+// compute decodes, predicts and encodes a batch of requests for one model. Batching changes no response (Z3).
 func compute(batch []*item, maxBytes int) {
-	var some [maxTogether]*job
+	var some [maxBatchSize]*job
 	ready := some[:0]
 	for _, item := range batch {
 		j := item.Value
@@ -20,12 +20,12 @@ func compute(batch []*item, maxBytes int) {
 		if j.err = j.ctx.Err(); j.err != nil {
 			continue
 		}
-		if j.err = guard(func() error { return j.model.protocol.Decode(j.request, maxBytes, &j.question) }); j.err == nil {
+		if j.err = recoverPanic(func() error { return j.model.protocol.Decode(j.request, maxBytes, &j.query) }); j.err == nil {
 			ready = append(ready, j)
 		}
 		j.times.decoding = time.Since(j.times.began)
 	}
-	if !predictTogether(ready) {
+	if !predictBatch(ready) {
 		for i := range ready {
 			predictAlone(ready[i : i+1])
 		}
@@ -33,8 +33,8 @@ func compute(batch []*item, maxBytes int) {
 	for _, j := range ready {
 		if j.err == nil {
 			began := time.Now()
-			j.err = guard(func() (err error) {
-				j.answer, err = j.model.protocol.Encode(j.request, &j.question, &j.result)
+			j.err = recoverPanic(func() (err error) {
+				j.response, err = j.model.protocol.Encode(j.request, &j.query, &j.result)
 				return err
 			})
 			j.times.encoding = time.Since(began)
@@ -42,46 +42,48 @@ func compute(batch []*item, maxBytes int) {
 	}
 }
 
-// predictTogether reports whether all have their results. The context of none of them may end the others.
-func predictTogether(jobs []*job) bool {
+// predictBatch predicts the jobs in one call and reports whether it succeeded. If not, the caller retries each alone.
+func predictBatch(jobs []*job) bool {
 	if len(jobs) < 2 || jobs[0].model.unmerged {
 		return false
 	}
 	predict(jobs)
 	if ended := new(runtime.EndedError); errors.As(jobs[0].err, &ended) {
 		for _, j := range jobs {
-			_ = j.model.suspects.add(j.request.Body, false, ended, time.Now()) // Who is to blame is seen when each is alone.
+			_ = j.model.crashes.add(j.request.Body, false, ended, time.Now()) // The retries show which request caused the crash.
 		}
 	}
 	return jobs[0].err == nil
 }
 
-// predictAlone predicts one job. If the process of its model ends, it is asked again, and is to blame if that happens twice.
+// predictAlone predicts a single job. If the model's process crashes, the job is retried, and it is blocked after the
+// second crash.
 func predictAlone(one []*job) {
 	j := one[0]
-	if !j.model.takesTurns {
+	if !j.model.isSerial {
 		predict(one)
 		return
 	}
 	for {
-		if j.err = j.model.suspects.check(j.request.Body, time.Now()); j.err != nil {
+		if j.err = j.model.crashes.check(j.request.Body, time.Now()); j.err != nil {
 			return
 		}
 		predict(one)
 		ended := new(runtime.EndedError)
 		if !errors.As(j.err, &ended) {
-			if j.err == nil { // Else the process may have been resting, and has not seen it.
-				j.model.suspects.clear(j.request.Body)
+			if j.err == nil { // Any other error may mean that the process is still restarting and never saw the request.
+				j.model.crashes.clear(j.request.Body)
 			}
 			return
 		}
-		if j.err = j.model.suspects.add(j.request.Body, true, ended, time.Now()); j.err != nil {
+		if j.err = j.model.crashes.add(j.request.Body, true, ended, time.Now()); j.err != nil {
 			return
 		}
 	}
 }
 
-// predict predicts jobs in one go. The first one has the error.
+// predict calls the model once for all jobs and stores the error in the first. A batch ignores cancellation, so that
+// one client's disconnect does not fail the other requests.
 func predict(jobs []*job) {
 	first := jobs[0]
 	ctx := first.ctx
@@ -89,14 +91,14 @@ func predict(jobs []*job) {
 		ctx = context.WithoutCancel(ctx)
 	}
 	began := time.Now()
-	first.err = guard(func() error { return first.model.predict(ctx, jobs) })
+	first.err = recoverPanic(func() error { return first.model.predict(ctx, jobs) })
 	took := time.Since(began) / time.Duration(len(jobs))
 	for _, j := range jobs {
 		j.times.predicting = took
 	}
 }
 
-// panicError is what happened within a model.
+// panicError is a panic recovered from a model.
 type panicError struct {
 	value any
 	stack []byte
@@ -104,8 +106,8 @@ type panicError struct {
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.value, e.stack) }
 
-// guard turns a panic of a model into an error: others live in the same process.
-func guard(work func() error) (err error) {
+// recoverPanic calls work and returns a panic as an error, so that it cannot crash the other models in the process.
+func recoverPanic(work func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			err = &panicError{value, debug.Stack()}

@@ -29,22 +29,22 @@ func newServable(t *testing.T, spec model.Spec, schema model.Schema) servable {
 			t.Fatal(err)
 		}
 	}
-	l, err := newOwn(b, m)
+	l, err := newNative(b, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return servable{volume: &volume{loaded: l}, name: "tried", version: &weirv1.ServedVersion{Version: 1}, account: new(account)}
+	return servable{cacheEntry: &cacheEntry{loadedModel: l}, name: "tried", version: &weirv1.ServedVersion{Version: 1}, stats: new(versionStats)}
 }
 
-// newCatalogue returns a model of two numbers, a city, a date and a list of tags.
-func newCatalogue(t *testing.T) servable {
+// newCategoricalModel returns a model whose inputs are two numbers, a city, a date and a list of tags.
+func newCategoricalModel(t *testing.T) servable {
 	return newServable(t, model.Spec{}, model.Schema{
 		Features: []model.Feature{{Name: "width", Offset: 1, Scale: 2}, {Name: "height", Scale: 1}},
 		Label:    "sold", Classes: []string{"no", "yes"}, Categories: []string{"city * hour(date)", "each(tags)"},
 	})
 }
 
-// newDeepModel returns one whose layers treat records in all ways that there are.
+// newDeepModel returns a model with every kind of layer.
 func newDeepModel(t *testing.T) servable {
 	spec := model.Spec{Image: []int{6, 6}, Layers: []model.Layer{
 		{Type: "conv2d", Units: 3, Size: 3},
@@ -65,8 +65,8 @@ func newDeepModel(t *testing.T) servable {
 	return newServable(t, spec, schema)
 }
 
-// ask returns a job for a request about some records, each a row of protocol V1.
-func ask(t *testing.T, s servable, rows ...string) *job {
+// newV1Job returns a job for a V1 protocol request with the given instances.
+func newV1Job(t *testing.T, s servable, rows ...string) *job {
 	body := fmt.Sprintf(`{"instances":[%s]}`, strings.Join(rows, ","))
 	j := newJob(t.Context(), s, &mux.Request{
 		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Body: []byte(body), Header: mux.Header{JSONBytes: -1},
@@ -77,8 +77,8 @@ func ask(t *testing.T, s servable, rows ...string) *job {
 
 const maxTestBytes = 1 << 24
 
-// Whatever is predicted together, each request has the answer that it has alone, to the last bit: JSON has as many digits as that takes.
-func TestAnswersDoNotDependOnOtherRequests(t *testing.T) {
+// Batched and unbatched responses must be bit-for-bit identical. The JSON has enough digits to show any difference.
+func TestBatchingDoesNotChangeResponses(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -96,21 +96,21 @@ func TestAnswersDoNotDependOnOtherRequests(t *testing.T) {
 				text("", "Łódź", "Rome"), text("2001-01-14 21:55", "2001-01-14 05:00"), text("", "red", "red|new|old"))
 		},
 	}
-	for name, s := range map[string]servable{"deep": newDeepModel(t), "categories": newCatalogue(t)} {
+	for name, s := range map[string]servable{"deep": newDeepModel(t), "categories": newCategoricalModel(t)} {
 		for range 30 {
 			var together []*item
 			var alone []*job
-			for range 1 + random.IntN(maxTogether) {
+			for range 1 + random.IntN(maxBatchSize) {
 				count := 1 + random.IntN(4)
 				if random.IntN(20) == 0 {
-					count = 300 // more than are computed at once
+					count = 300 // more than the predictor computes in one pass
 				}
 				records := make([]string, count)
 				for i := range records {
 					records[i] = rows[name]()
 				}
-				together = append(together, &ask(t, s, records...).item)
-				alone = append(alone, ask(t, s, records...))
+				together = append(together, &newV1Job(t, s, records...).item)
+				alone = append(alone, newV1Job(t, s, records...))
 			}
 			compute(together, maxTestBytes)
 			for i, a := range alone {
@@ -119,8 +119,8 @@ func TestAnswersDoNotDependOnOtherRequests(t *testing.T) {
 				if a.err != nil || b.err != nil {
 					t.Fatalf("%s: alone %v, together %v", name, a.err, b.err)
 				}
-				if string(a.answer.Body) != string(b.answer.Body) || a.result.Unknown.All != b.result.Unknown.All || a.result.Unknown.Count() != b.result.Unknown.Count() {
-					t.Fatalf("%s: alone %s, together %s; unknown %v, %v", name, a.answer.Body, b.answer.Body, a.result.Unknown, b.result.Unknown)
+				if string(a.response.Body) != string(b.response.Body) || a.result.Unknown.All != b.result.Unknown.All || a.result.Unknown.Count() != b.result.Unknown.Count() {
+					t.Fatalf("%s: alone %s, together %s; unknown %v, %v", name, a.response.Body, b.response.Body, a.result.Unknown, b.result.Unknown)
 				}
 				a.release()
 				b.release()
@@ -129,24 +129,24 @@ func TestAnswersDoNotDependOnOtherRequests(t *testing.T) {
 	}
 }
 
-// panicking is a model that panics when it is asked about a width of 13.
+// panicking is an engine that panics on a width of 13.
 type panicking struct{ engine }
 
 func (p panicking) predict(ctx context.Context, jobs []*job) error {
 	for _, j := range jobs {
-		if j.question.Records.Features[0] == 13 {
+		if j.query.Records.Features[0] == 13 {
 			panic("unlucky")
 		}
 	}
 	return p.engine.predict(ctx, jobs)
 }
 
-// A request that is wrong, or makes the model panic, does no harm to those that are predicted with it.
-func TestAWrongRequestFailsAlone(t *testing.T) {
-	s := newCatalogue(t)
+// A request that is invalid or makes the model panic must not fail the rest of its batch.
+func TestInvalidRequestDoesNotFailItsBatch(t *testing.T) {
+	s := newCategoricalModel(t)
 	s.engine = panicking{s.engine}
 	row := func(width int, date string) *job {
-		return ask(t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":%q,"tags":"red"}`, width, date))
+		return newV1Job(t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":%q,"tags":"red"}`, width, date))
 	}
 	jobs := []*job{row(1, "2001-01-14 21:55"), row(1, "yesterday"), row(13, "2001-01-14 21:55"), row(1, "2001-01-14 21:55")}
 	var batch []*item
@@ -155,12 +155,12 @@ func TestAWrongRequestFailsAlone(t *testing.T) {
 	}
 	compute(batch, maxTestBytes)
 	if jobs[0].err != nil || jobs[3].err != nil {
-		t.Errorf("requests without a mistake: %v, %v", jobs[0].err, jobs[3].err)
+		t.Errorf("valid requests failed: %v, %v", jobs[0].err, jobs[3].err)
 	}
 	if err := jobs[1].err; codeOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), "yesterday") {
-		t.Errorf("a date that is none: %v", err)
+		t.Errorf("invalid date: got %v, want status 400", err)
 	}
 	if err := jobs[2].err; !errors.As(err, new(*panicError)) || codeOf(err) != http.StatusInternalServerError {
-		t.Errorf("a panic: %v", err)
+		t.Errorf("panicking request: got %v, want a panic error", err)
 	}
 }

@@ -14,126 +14,129 @@ import (
 	"github.com/weir-ml/weir/serve/queue"
 )
 
-// desk decides when requests are computed. As many are at once as there are processors, and quick ones have a place more, so that batches
-// and heavy models do not hold them up. A model that takes turns has one place. The others wait in a short queue, from which small requests
-// for one model are taken together. What does not fit into the queue is refused at once.
+// batcher schedules inference requests (Z2). It has one slot per CPU, plus one reserved for fast requests, which
+// prevents head-of-line blocking by large batches and slow models. A serial model uses at most one slot. Other requests
+// wait in a short fair queue, from which small requests for the same model are batched. If the queue is full, requests
+// are rejected immediately.
 //
-// There are no goroutines of its own: whoever has finished some requests hands its place to one that waits, which then does the work for
-// all that are taken with it.
-type desk struct {
-	places       int
+// The batcher starts no goroutines. A request that finishes passes its slot to a waiting one, whose goroutine then
+// computes the whole next batch.
+type batcher struct {
+	slots        int
 	maxBodyBytes int
-	shelf        *shelf
+	cache        *modelCache
 
-	mu      sync.Mutex // guards the fields below, and the pace of all models
+	mu      sync.Mutex // guards the fields below, and the cost estimates of all models
 	queue   *queue.Queue[flow, *job]
-	working int // places taken
-	large   int // by large requests
-	slow    int // by these, and by requests that take long
-	jobs    int // in work
+	working int // slots in use
+	large   int // slots used by large requests
+	slow    int // slots used by large or slow requests
+	jobs    int // requests being computed
 }
 
-// flow is what gets its share of the time: small requests for a model, and its batches.
+// flow is the unit of fair queuing. Each model has one for small requests and one for large requests.
 type flow struct {
-	model   *loaded
+	model   *loadedModel
 	isLarge bool
 }
 
 type item = queue.Item[flow, *job]
 
-// job is a request for predictions on its way over the desk. Its memory is used again.
+// job is a prediction request that is being scheduled or computed. Jobs and their buffers are pooled.
 type job struct {
 	item
-	ctx     context.Context
-	model   servable
-	request *mux.Request
-	answer  *mux.Answer
-	err     error
-	times   times
-	// memory is what it will take beside its body.
+	ctx      context.Context
+	model    servable
+	request  *mux.Request
+	response *mux.Answer
+	err      error
+	times    timings
+	// memory is the estimated number of bytes that the job needs in addition to its body.
 	memory int64
-	// isSlow is set for large requests, and for those that will take longer than quickTime.
-	isSlow   bool
-	question protocol.Question
-	result   protocol.Result
-	values   []float32 // of the result, if others were predicted with it
-	joined   joined
-	// turn tells a job that waits to do the work of all in the batch; nil says that it has been done.
-	turn chan []*item
+	// isSlow is set for large requests and for those expected to take longer than fastThreshold.
+	isSlow bool
+	query  protocol.Question
+	result protocol.Result
+	values []float32 // backs result.Values if the job was batched with others
+	batch  batchBuffer
+	// ready wakes a waiting job. It receives either a batch that the job must compute, or nil if another job has
+	// already computed or rejected it.
+	ready chan []*item
 }
 
-var jobs = sync.Pool{New: func() any { return &job{turn: make(chan []*item, 1)} }}
+var jobPool = sync.Pool{New: func() any { return &job{ready: make(chan []*item, 1)} }}
 
-// newJob returns one for a request, which release gives back.
+// newJob returns a job from the pool. The caller must call release.
 func newJob(ctx context.Context, s servable, r *mux.Request) *job {
-	j := jobs.Get().(*job)
-	j.ctx, j.model, j.request, j.answer, j.err, j.times = ctx, s, r, nil, nil, times{}
+	j := jobPool.Get().(*job)
+	j.ctx, j.model, j.request, j.response, j.err, j.times = ctx, s, r, nil, nil, timings{}
 	return j
 }
 
-// release lets the next request have the memory, unless that is much.
+// release returns the job to the pool, unless its buffers were grown by a large request.
 func (j *job) release() {
 	if j.Flow.isLarge {
 		return
 	}
-	j.ctx, j.model, j.request, j.answer, j.Flow = nil, servable{}, nil, nil, flow{}
+	j.ctx, j.model, j.request, j.response, j.Flow = nil, servable{}, nil, nil, flow{}
 	j.result.Tensors = nil
-	j.question.Forget()
-	jobs.Put(j)
+	j.query.Forget()
+	jobPool.Put(j)
 }
 
-// times of a job.
-type times struct {
-	// began is when the work on it began, which is when it arrived if there was none.
+// timings records the phases of a job.
+type timings struct {
+	// began is when computation started. It equals arrived if the job was never computed.
 	arrived, began                 time.Time
 	decoding, predicting, encoding time.Duration
-	// computed is its share of the time that its batch took.
+	// computed is the job's share of its batch's computation time.
 	computed time.Duration
 }
 
 const (
-	// smallBytes is the size up to which requests are predicted together.
+	// smallBytes is the size of the largest request that is batched with others.
 	smallBytes = 16 << 10
-	// maxTogether is how many of them are. More would not be faster.
-	maxTogether = 64
-	// maxWaiting is how long the work may take that waits for a place; minWaiting requests may wait even if they take longer.
+	// maxBatchSize is the maximum number of requests in a batch. Larger batches are not faster.
+	maxBatchSize = 64
+	// maxWaiting bounds the estimated queued work per slot. minWaiting requests may queue regardless of their cost.
 	maxWaiting = 250 * time.Millisecond
 	minWaiting = 4
-	// quickTime is how long a request takes at most for which a place is kept.
-	quickTime = 5 * time.Millisecond
-	// firstPace is how long a byte of a request takes, in nanoseconds, before it was measured.
-	firstPace = 20
-	// memoryOfByte is what a byte of a large request takes in memory beside itself, while it is worked on.
-	memoryOfByte = 6
+	// fastThreshold is the highest estimated cost of a request that may use the reserved slot.
+	fastThreshold = 5 * time.Millisecond
+	// initialCostPerByte is the estimate, in nanoseconds per request byte, until the first measurement.
+	initialCostPerByte = 20
+	// memoryPerByte estimates the working memory of a large request per byte of its body.
+	memoryPerByte = 6
 )
 
-func newDesk(places, maxBodyBytes int, shelf *shelf) *desk {
-	return &desk{places: places, maxBodyBytes: maxBodyBytes, shelf: shelf, queue: queue.New[flow, *job](queue.Limits{
-		Time: time.Duration(places) * maxWaiting, Bytes: shelf.limit / 8, Items: minWaiting,
+func newBatcher(slots, maxBodyBytes int, cache *modelCache) *batcher {
+	return &batcher{slots: slots, maxBodyBytes: maxBodyBytes, cache: cache, queue: queue.New[flow, *job](queue.Limits{
+		Time: time.Duration(slots) * maxWaiting, Bytes: cache.limit / 8, Items: minWaiting,
 	})}
 }
 
-// do decodes a request, computes and encodes, at once or when it is its turn.
-func (d *desk) do(j *job) error {
-	bytes := plainBytes(j.request, d.maxBodyBytes)
-	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loaded, bytes > smallBytes}
+// do runs a job, after queuing it if no slot is free, and returns its error.
+func (d *batcher) do(j *job) error {
+	bytes := uncompressedSize(j.request, d.maxBodyBytes)
+	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes}
 	if j.Flow.isLarge {
-		j.memory = memoryOfByte * bytes
+		j.memory = memoryPerByte * bytes
 	}
 	d.mu.Lock()
-	j.Cost = time.Duration(float64(bytes+1) * j.model.paceOf(j.Flow.isLarge))
-	j.isSlow = j.Flow.isLarge || j.Cost > quickTime
-	// While a place is free for a quick request, none waits but for its model: what is in the queue then are slow ones.
-	if (d.queue.Len() == 0 || !j.isSlow) && d.hasPlace(j) {
+	j.Cost = time.Duration(float64(bytes+1) * j.model.costPerByte(j.Flow.isLarge))
+	j.isSlow = j.Flow.isLarge || j.Cost > fastThreshold
+	// A fast request may bypass the queue: if a slot is free, every queued request is either slow or waiting for a
+	// serial model.
+	if (d.queue.Len() == 0 || !j.isSlow) && d.hasSlot(j) {
 		d.queue.Begin(j.Flow, j.Cost)
-		d.take(j, 1)
+		d.acquire(j, 1)
 		d.mu.Unlock()
 		var alone [1]*item
 		alone[0] = &j.item
-		d.work(alone[:])
+		d.runBatch(alone[:])
 		return j.err
 	}
-	if deadline, ok := j.ctx.Deadline(); ok && time.Until(deadline) < d.queue.Time()/time.Duration(d.places) {
+	if deadline, ok := j.ctx.Deadline(); ok && time.Until(deadline) < d.queue.Time()/time.Duration(d.slots) {
 		d.mu.Unlock()
 		return errBusy
 	}
@@ -141,14 +144,14 @@ func (d *desk) do(j *job) error {
 	d.mu.Unlock()
 	for _, other := range removed {
 		other.Value.err = errBusy
-		other.Value.turn <- nil
+		other.Value.ready <- nil
 	}
 	if !ok {
 		return errBusy
 	}
 	select {
-	case batch := <-j.turn:
-		return d.lead(j, batch)
+	case batch := <-j.ready:
+		return d.runIfLeader(j, batch)
 	case <-j.ctx.Done():
 	}
 	d.mu.Lock()
@@ -157,46 +160,48 @@ func (d *desk) do(j *job) error {
 	if isGone {
 		return j.ctx.Err()
 	}
-	return d.lead(j, <-j.turn) // It is being worked on.
+	return d.runIfLeader(j, <-j.ready) // The job is already part of a batch.
 }
 
-// plainBytes returns the size of a body without compression, as far as it is known before: a file of gzip ends with it (RFC 1952).
-func plainBytes(r *mux.Request, most int) int64 {
+// uncompressedSize estimates the decompressed size of a request's body, capped at limit. A gzip stream ends with that
+// size (RFC 1952).
+func uncompressedSize(r *mux.Request, limit int) int64 {
 	n := len(r.Body)
 	switch strings.ToLower(r.Header.ContentEncoding) {
 	case "", "identity":
 		return int64(n)
 	case "gzip", "x-gzip":
 		if n >= 4 {
-			return int64(min(max(n, int(binary.LittleEndian.Uint32(r.Body[n-4:]))), most))
+			return int64(min(max(n, int(binary.LittleEndian.Uint32(r.Body[n-4:]))), limit))
 		}
 	}
-	return int64(min(compression*n, most))
+	return int64(min(assumedCompressionRatio*n, limit))
 }
 
-// compression is what other compressed bodies are taken for: so many times as large.
-const compression = 10
+// assumedCompressionRatio is used for encodings other than gzip.
+const assumedCompressionRatio = 10
 
 var errBusy = protocol.Refuse(http.StatusTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
 
-func (d *desk) lead(j *job, batch []*item) error {
+// runIfLeader computes the batch, if j was handed one, and returns j's error.
+func (d *batcher) runIfLeader(j *job, batch []*item) error {
 	if batch != nil {
-		d.work(batch)
+		d.runBatch(batch)
 	}
 	return j.err
 }
 
-// hasPlace reports whether a job can be worked on now.
-func (d *desk) hasPlace(j *job) bool {
-	if d.working > d.places || j.isSlow && d.slow >= d.places || j.model.takesTurns && j.model.working > 0 {
+// hasSlot reports whether j can start now. The caller holds mu.
+func (d *batcher) hasSlot(j *job) bool {
+	if d.working > d.slots || j.isSlow && d.slow >= d.slots || j.model.isSerial && j.model.working > 0 {
 		return false
 	}
-	// One large request is always let in: it would wait for ever if models took all memory.
-	return !j.Flow.isLarge || d.large == 0 || d.shelf.fits(j.memory)
+	// One large request is always admitted. Otherwise it would starve if models used all the memory.
+	return !j.Flow.isLarge || d.large == 0 || d.cache.fits(j.memory)
 }
 
-// take gives a place to jobs of the same kind as j.
-func (d *desk) take(j *job, count int) {
+// acquire takes one slot for a batch of count jobs like j. The caller holds mu.
+func (d *batcher) acquire(j *job, count int) {
 	d.working++
 	j.model.working++
 	d.jobs += count
@@ -205,12 +210,13 @@ func (d *desk) take(j *job, count int) {
 	}
 	if j.Flow.isLarge {
 		d.large++
-		d.shelf.claim(j.memory)
+		d.cache.claim(j.memory)
 	}
 }
 
-// work does all that a batch needs, and hands the place on. The first of the batch does not wait for its turn any more.
-func (d *desk) work(batch []*item) {
+// runBatch computes a batch, releases its slot and starts the next batches. It runs on the goroutine of the batch's
+// first job, and wakes the others when it is done.
+func (d *batcher) runBatch(batch []*item) {
 	first := batch[0].Value
 	began := time.Now()
 	compute(batch, d.maxBodyBytes)
@@ -227,7 +233,7 @@ func (d *desk) work(batch []*item) {
 		bytes += item.Bytes
 	}
 	d.queue.Done(first.Flow, expected, took)
-	first.model.learnPace(first.Flow.isLarge, float64(took)/float64(bytes+int64(len(batch))))
+	first.model.updateCost(first.Flow.isLarge, float64(took)/float64(bytes+int64(len(batch))))
 	d.working--
 	first.model.working--
 	d.jobs -= len(batch)
@@ -236,78 +242,78 @@ func (d *desk) work(batch []*item) {
 	}
 	if first.Flow.isLarge {
 		d.large--
-		d.shelf.unclaim(first.memory)
+		d.cache.unclaim(first.memory)
 	}
 	var next [][]*item
 	for d.queue.Len() > 0 {
 		batch := d.queue.Next(nil, func(first *item, waiting int) int {
 			switch {
-			case !d.hasPlace(first.Value):
+			case !d.hasSlot(first.Value):
 				return 0
 			case first.Flow.isLarge:
 				return 1
-			case first.Value.model.takesTurns:
-				return min(waiting, maxTogether)
+			case first.Value.model.isSerial:
+				return min(waiting, maxBatchSize)
 			}
-			return min((waiting+d.places-1)/d.places, maxTogether)
+			return min((waiting+d.slots-1)/d.slots, maxBatchSize)
 		})
 		if batch == nil {
 			break
 		}
-		d.take(batch[0].Value, len(batch))
+		d.acquire(batch[0].Value, len(batch))
 		next = append(next, batch)
 	}
 	d.mu.Unlock()
 	for _, batch := range next {
-		batch[0].Value.turn <- batch
+		batch[0].Value.ready <- batch
 	}
 	for _, item := range batch[1:] {
-		item.Value.turn <- nil
+		item.Value.ready <- nil
 	}
 }
 
-// isIdle reports whether there is a processor for work that nobody waits for.
-func (d *desk) isIdle() bool {
+// isIdle reports whether a CPU is free for low-priority work, such as shadow requests.
+func (d *batcher) isIdle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.queue.Len() == 0 && d.working < d.places
+	return d.queue.Len() == 0 && d.working < d.slots
 }
 
-// load returns how many requests are in work and how many wait.
-func (d *desk) load() (working, waiting int) {
+// load returns the number of running and queued requests.
+func (d *batcher) load() (working, waiting int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.jobs, d.queue.Len()
 }
 
-// paceOf returns how many nanoseconds a byte of a request takes.
-func (l *loaded) paceOf(isLarge bool) float64 { return l.pace[kindOf(isLarge)].value() }
+// costPerByte returns the estimated nanoseconds per byte of a request.
+func (l *loadedModel) costPerByte(isLarge bool) float64 { return l.cost[sizeClass(isLarge)].value() }
 
-func (l *loaded) learnPace(isLarge bool, nanoseconds float64) {
-	l.pace[kindOf(isLarge)].learn(nanoseconds)
+func (l *loadedModel) updateCost(isLarge bool, nanoseconds float64) {
+	l.cost[sizeClass(isLarge)].update(nanoseconds)
 }
 
-func kindOf(isLarge bool) int {
+func sizeClass(isLarge bool) int {
 	if isLarge {
 		return 1
 	}
 	return 0
 }
 
-// pace is a mean that forgets.
-type pace float64
+// costEstimate is an exponential moving average of nanoseconds per request byte.
+type costEstimate float64
 
-func (p pace) value() float64 {
+func (p costEstimate) value() float64 {
 	if p == 0 {
-		return firstPace
+		return initialCostPerByte
 	}
 	return float64(p)
 }
 
-func (p *pace) learn(measured float64) {
+func (p *costEstimate) update(measured float64) {
 	const share = 0.1
 	if *p == 0 {
-		*p = pace(measured)
+		*p = costEstimate(measured)
 	}
-	*p = pace(math.FMA(share, measured-float64(*p), float64(*p)))
+	*p = costEstimate(math.FMA(share, measured-float64(*p), float64(*p)))
 }

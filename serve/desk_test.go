@@ -16,65 +16,65 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// slow is a model that takes as many milliseconds for a request as its width says.
-type slow struct{ engine }
+// slowEngine sleeps for as many milliseconds as a request's width.
+type slowEngine struct{ engine }
 
-func (s slow) predict(ctx context.Context, jobs []*job) error {
+func (s slowEngine) predict(ctx context.Context, jobs []*job) error {
 	for _, j := range jobs {
-		time.Sleep(time.Duration(j.question.Records.Features[0]) * time.Millisecond)
+		time.Sleep(time.Duration(j.query.Records.Features[0]) * time.Millisecond)
 	}
 	return s.engine.predict(ctx, jobs)
 }
 
-// crowd sends requests to a desk.
-type crowd struct {
-	t     *testing.T
-	desk  *desk
-	model servable
-	all   sync.WaitGroup
+// batcherFixture sends requests to a batcher.
+type batcherFixture struct {
+	t       *testing.T
+	batcher *batcher
+	model   servable
+	all     sync.WaitGroup
 }
 
-func newCrowd(t *testing.T, places int, memory int64) *crowd {
-	return &crowd{t: t, model: newSlowModel(t), desk: newDesk(places, maxTestBytes, newShelf(nil, memory, runtime.Config{}))}
+func newBatcherFixture(t *testing.T, slots int, memory int64) *batcherFixture {
+	return &batcherFixture{t: t, model: newSlowModel(t), batcher: newBatcher(slots, maxTestBytes, newModelCache(nil, memory, runtime.Config{}))}
 }
 
 func newSlowModel(t *testing.T) servable {
-	s := newCatalogue(t)
-	s.engine = slow{s.engine}
+	s := newCategoricalModel(t)
+	s.engine = slowEngine{s.engine}
 	return s
 }
 
-// request returns a job of this size that takes a time.
-func (c *crowd) request(ctx context.Context, s servable, size int, takes time.Duration) *job {
-	j := ask(c.t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":"2001-01-14","tags":"red"}`, takes.Milliseconds()))
-	j.ctx, j.turn = ctx, make(chan []*item, 1) // one that synctest knows
+// request returns a job with the given body size and computation time.
+func (c *batcherFixture) request(ctx context.Context, s servable, size int, duration time.Duration) *job {
+	j := newV1Job(c.t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":"2001-01-14","tags":"red"}`, duration.Milliseconds()))
+	j.ctx, j.ready = ctx, make(chan []*item, 1) // synctest needs a channel created in its bubble.
 	j.request.Body = append(j.request.Body, bytes.Repeat([]byte(" "), max(size-len(j.request.Body), 0))...)
 	return j
 }
 
-// ask sends a request, and returns where its error will be.
-func (c *crowd) ask(ctx context.Context, s servable, size int, takes time.Duration) *job {
-	j := c.request(ctx, s, size, takes)
-	c.all.Go(func() { j.err = c.desk.do(j) })
+// submit starts a request in the background. Its err is valid after c.all.Wait.
+func (c *batcherFixture) submit(ctx context.Context, s servable, size int, duration time.Duration) *job {
+	j := c.request(ctx, s, size, duration)
+	c.all.Go(func() { j.err = c.batcher.do(j) })
 	synctest.Wait()
 	return j
 }
 
-func TestWhatDoesNotFitIntoTheQueueIsRefusedAtOnce(t *testing.T) {
+func TestFullQueueRejectsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 1, 1<<30)
-		c.ask(t.Context(), c.model, 1<<20, time.Second) // which says how long such requests take
+		c := newBatcherFixture(t, 1, 1<<30)
+		c.submit(t.Context(), c.model, 1<<20, time.Second) // Train the cost estimate.
 		c.all.Wait()
 		var jobs []*job
 		began := time.Now()
 		for range 10 {
-			jobs = append(jobs, c.ask(t.Context(), c.model, 1<<20, time.Second))
+			jobs = append(jobs, c.submit(t.Context(), c.model, 1<<20, time.Second))
 		}
-		if working, waiting := c.desk.load(); working != 1 || waiting != minWaiting {
-			t.Errorf("%d are worked on and %d wait", working, waiting)
+		if working, waiting := c.batcher.load(); working != 1 || waiting != minWaiting {
+			t.Errorf("got %d running and %d queued requests", working, waiting)
 		}
 		if time.Since(began) != 0 {
-			t.Error("a refusal took time")
+			t.Error("rejections were not immediate")
 		}
 		c.all.Wait()
 		for i, j := range jobs {
@@ -83,17 +83,17 @@ func TestWhatDoesNotFitIntoTheQueueIsRefusedAtOnce(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took != (1+minWaiting)*time.Second {
-			t.Errorf("all took %v", took)
+			t.Errorf("total time is %v", took)
 		}
 	})
 }
 
-func TestWorkForCallersWhoHaveGoneIsNotDone(t *testing.T) {
+func TestCanceledRequestIsNotComputed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 1, 1<<30)
-		first := c.ask(t.Context(), c.model, 1<<20, time.Second)
+		c := newBatcherFixture(t, 1, 1<<30)
+		first := c.submit(t.Context(), c.model, 1<<20, time.Second)
 		ctx, cancel := context.WithCancel(t.Context())
-		gone := c.ask(ctx, c.model, 1<<20, time.Hour)
+		gone := c.submit(ctx, c.model, 1<<20, time.Hour)
 		cancel()
 		c.all.Wait()
 		if first.err != nil || !errors.Is(gone.err, context.Canceled) {
@@ -102,36 +102,36 @@ func TestWorkForCallersWhoHaveGoneIsNotDone(t *testing.T) {
 	})
 }
 
-func TestBatchesDoNotHoldUpSmallRequests(t *testing.T) {
+func TestLargeRequestsDoNotBlockSmallOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 2, 1<<30)
+		c := newBatcherFixture(t, 2, 1<<30)
 		for range 4 {
-			c.ask(t.Context(), c.model, 1<<20, time.Minute)
+			c.submit(t.Context(), c.model, 1<<20, time.Minute)
 		}
 		began := time.Now()
-		if err := c.desk.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
+		if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
 			t.Errorf("a small request took %v: %v", time.Since(began), err)
 		}
 		c.all.Wait()
 	})
 }
 
-// A version that takes long, as one on trial may, leaves a place to the others.
-func TestSlowModelsDoNotHoldUpQuickOnes(t *testing.T) {
-	for name, takesTurns := range map[string]bool{"it has a process of its own": true, "it has not": false} {
+// A slow model, such as a bad candidate, must leave a slot for fast requests.
+func TestSlowModelsDoNotBlockFastOnes(t *testing.T) {
+	for name, isSerial := range map[string]bool{"serial": true, "concurrent": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCrowd(t, 1, 1<<30)
+				c := newBatcherFixture(t, 1, 1<<30)
 				heavy := newSlowModel(t)
-				heavy.takesTurns = takesTurns
-				c.ask(t.Context(), heavy, 100, 200*time.Millisecond) // which says how long such requests take
+				heavy.isSerial = isSerial
+				c.submit(t.Context(), heavy, 100, 200*time.Millisecond) // Train the cost estimate.
 				c.all.Wait()
 				for range 4 {
-					c.ask(t.Context(), heavy, 100, 200*time.Millisecond)
+					c.submit(t.Context(), heavy, 100, 200*time.Millisecond)
 				}
 				began := time.Now()
-				if err := c.desk.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
-					t.Errorf("a quick request took %v: %v", time.Since(began), err)
+				if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
+					t.Errorf("fast request took %v: %v", time.Since(began), err)
 				}
 				c.all.Wait()
 			})
@@ -139,85 +139,85 @@ func TestSlowModelsDoNotHoldUpQuickOnes(t *testing.T) {
 	}
 }
 
-// Those that wait for a model that takes turns are taken together, however many places there are.
-func TestModelsThatTakeTurnsHaveOnePlace(t *testing.T) {
+// Requests for a serial model are batched together, regardless of the number of slots.
+func TestSerialModelUsesOneSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 8, 1<<30)
-		c.model.takesTurns = true
+		c := newBatcherFixture(t, 8, 1<<30)
+		c.model.isSerial = true
 		for range 20 {
-			c.ask(t.Context(), c.model, 100, 0)
+			c.submit(t.Context(), c.model, 100, 0)
 		}
 		c.all.Wait()
 		began := time.Now()
-		c.ask(t.Context(), c.model, 100, time.Second)
+		c.submit(t.Context(), c.model, 100, time.Second)
 		for range 20 {
-			c.ask(t.Context(), c.model, 100, 0)
+			c.submit(t.Context(), c.model, 100, 0)
 		}
-		c.desk.mu.Lock()
-		if c.desk.working != 1 || c.desk.queue.Len() != 20 {
-			t.Errorf("%d batches are worked on, %d requests wait", c.desk.working, c.desk.queue.Len())
+		c.batcher.mu.Lock()
+		if c.batcher.working != 1 || c.batcher.queue.Len() != 20 {
+			t.Errorf("got %d running batches and %d queued requests, want 1 and 20", c.batcher.working, c.batcher.queue.Len())
 		}
-		c.desk.mu.Unlock()
+		c.batcher.mu.Unlock()
 		c.all.Wait()
 		if took := time.Since(began); took != time.Second {
-			t.Errorf("all took %v", took)
+			t.Errorf("total time is %v", took)
 		}
 	})
 }
 
-func TestSmallRequestsThatWaitAreTakenTogether(t *testing.T) {
+func TestQueuedSmallRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 1, 1<<30)
+		c := newBatcherFixture(t, 1, 1<<30)
 		began := time.Now()
-		for range 2 { // which take both places
-			c.ask(t.Context(), c.model, 100, time.Second)
+		for range 2 { // Occupy both slots.
+			c.submit(t.Context(), c.model, 100, time.Second)
 		}
 		for range 20 {
-			c.ask(t.Context(), c.model, 100, 0)
+			c.submit(t.Context(), c.model, 100, 0)
 		}
-		if _, waiting := c.desk.load(); waiting != 20 {
-			t.Errorf("%d wait", waiting)
+		if _, waiting := c.batcher.load(); waiting != 20 {
+			t.Errorf("got %d queued requests, want 20", waiting)
 		}
 		c.all.Wait()
 		if took := time.Since(began); took != time.Second {
-			t.Errorf("all took %v", took)
+			t.Errorf("total time is %v", took)
 		}
 	})
 }
 
-// Each batch takes half of the memory, and more than one place is free.
-func TestBatchesWaitForMemory(t *testing.T) {
+// Each request needs half of the memory, so the third must wait although a slot is free.
+func TestLargeRequestsWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
-		c := newCrowd(t, 4, 2*memoryOfByte*size)
+		c := newBatcherFixture(t, 4, 2*memoryPerByte*size)
 		began := time.Now()
 		for range 3 {
-			c.ask(t.Context(), c.model, size, time.Second)
+			c.submit(t.Context(), c.model, size, time.Second)
 		}
-		if working, waiting := c.desk.load(); working != 2 || waiting != 1 {
-			t.Errorf("%d are worked on and %d wait", working, waiting)
+		if working, waiting := c.batcher.load(); working != 2 || waiting != 1 {
+			t.Errorf("got %d running and %d queued requests, want 2 and 1", working, waiting)
 		}
 		c.all.Wait()
 		if took := time.Since(began); took != 2*time.Second {
-			t.Errorf("all took %v", took)
+			t.Errorf("total time is %v", took)
 		}
-		// One that needs more than there is has all of it, and is not left to wait for ever.
-		if err := c.desk.do(c.request(t.Context(), c.model, 10*size, 0)); err != nil {
+		// A request that needs more than the total memory runs alone instead of starving.
+		if err := c.batcher.do(c.request(t.Context(), c.model, 10*size, 0)); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// One model's flood gets its share and no more.
+// A flood of requests for one model gets only its fair share of the time.
 func TestAFloodDoesNotStarveOtherModels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowd(t, 1, 1<<30)
+		c := newBatcherFixture(t, 1, 1<<30)
 		other := newSlowModel(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 20 {
 			c.all.Go(func() {
 				for ctx.Err() == nil {
-					if c.desk.do(c.request(ctx, c.model, 2*smallBytes, 10*time.Millisecond)) != nil {
+					if c.batcher.do(c.request(ctx, c.model, 2*smallBytes, 10*time.Millisecond)) != nil {
 						time.Sleep(time.Millisecond)
 					}
 				}
@@ -227,11 +227,11 @@ func TestAFloodDoesNotStarveOtherModels(t *testing.T) {
 		began := time.Now()
 		const count = 100
 		for range count {
-			if err := c.desk.do(c.request(ctx, other, 2*smallBytes, 10*time.Millisecond)); err != nil {
+			if err := c.batcher.do(c.request(ctx, other, 2*smallBytes, 10*time.Millisecond)); err != nil {
 				t.Errorf("a request of the other model: %v", err)
 			}
 		}
-		// Its own work, and that of the flood before each.
+		// Each request takes 10 ms and may wait for one request of the flood.
 		if took := time.Since(began); took > count*21*time.Millisecond {
 			t.Errorf("%d requests of 10 ms took %v", count, took)
 		}
@@ -240,7 +240,7 @@ func TestAFloodDoesNotStarveOtherModels(t *testing.T) {
 	})
 }
 
-func TestCompressedRequestsCountAsWhatTheyHold(t *testing.T) {
+func TestUncompressedSizeEstimate(t *testing.T) {
 	var body bytes.Buffer
 	w := gzip.NewWriter(&body)
 	if _, err := w.Write(make([]byte, 1<<20)); err != nil {
@@ -249,13 +249,13 @@ func TestCompressedRequestsCountAsWhatTheyHold(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for encoding, want := range map[string]int64{"": int64(body.Len()), "GZIP": 1 << 20, "deflate": int64(compression * body.Len())} {
+	for encoding, want := range map[string]int64{"": int64(body.Len()), "GZIP": 1 << 20, "deflate": int64(assumedCompressionRatio * body.Len())} {
 		r := &mux.Request{Body: body.Bytes(), Header: mux.Header{ContentEncoding: encoding}}
-		if got := plainBytes(r, maxTestBytes); got != want {
+		if got := uncompressedSize(r, maxTestBytes); got != want {
 			t.Errorf("%q: %d bytes, want %d", encoding, got, want)
 		}
-		if got := plainBytes(r, 1000); encoding != "" && got != 1000 {
-			t.Errorf("%q: %d bytes are more than a request may have", encoding, got)
+		if got := uncompressedSize(r, 1000); encoding != "" && got != 1000 {
+			t.Errorf("%q: got %d bytes, want the limit of 1000", encoding, got)
 		}
 	}
 }

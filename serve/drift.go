@@ -16,7 +16,7 @@ import (
 )
 
 // driftMonitor compares a model's recent inputs and predictions with its training data. See package drift for the
-// statistic. The account's lock guards it.
+// statistic. versionStats.mu guards it.
 type driftMonitor struct {
 	// began is the start of the current window, and since that of the oldest one.
 	began, since time.Time
@@ -41,7 +41,7 @@ type window struct {
 // monitoredInput connects an input of the model with its baseline.
 type monitoredInput struct {
 	*drift.Column
-	place  int // among a record's numbers, or among its strings
+	index  int // among a record's numbers, or among its strings
 	offset int // of its first bin in window.counts
 	// The remaining fields are for categories. examples has one value of each bin, since the baseline has only hashes.
 	keys     *model.Keys
@@ -71,12 +71,12 @@ func (e *example) add(key uint64, text string) {
 func (e example) String() string { return fmt.Sprintf("%.*q", maxExampleRunes, e.text) }
 
 const (
-	driftTime = time.Hour
+	driftWindow = time.Hour
 	// maxListed bounds the inputs that are listed as drifted or as not measured.
 	maxListed = 10
 	// maxExampleRunes bounds a quoted value.
 	maxExampleRunes = 40
-	// maxDriftRecords bounds the records of one request that are counted, and so the time that the account is locked.
+	// maxDriftRecords bounds the records sampled from one request, and therefore the time that the lock is held.
 	maxDriftRecords = 1000
 	// lowestShare keeps the PSI of a class that never occurs finite.
 	lowestShare = 1e-4
@@ -85,7 +85,7 @@ const (
 )
 
 // bind looks up the baseline of each input.
-func (d *driftMonitor) bind(l *loaded) {
+func (d *driftMonitor) bind(l *loadedModel) {
 	if d.bound {
 		return
 	}
@@ -98,7 +98,7 @@ func (d *driftMonitor) bind(l *loaded) {
 	}
 	signature := l.protocol.Signature()
 	for i, port := range signature.Inputs {
-		input := monitoredInput{Column: columns[port.Name], place: i, offset: d.bins}
+		input := monitoredInput{Column: columns[port.Name], index: i, offset: d.bins}
 		isNumber := i < signature.Numbers
 		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l.schema))
 		if usable && !input.SingleBin() {
@@ -110,7 +110,7 @@ func (d *driftMonitor) bind(l *loaded) {
 			continue
 		}
 		if !isNumber {
-			input.place -= signature.Numbers
+			input.index -= signature.Numbers
 		}
 		d.monitored, d.bins = append(d.monitored, input), d.bins+len(input.Counts)
 	}
@@ -140,9 +140,9 @@ func (in *monitoredInput) key(text string) (uint64, error) {
 // bin returns the bin of the input's value in a record.
 func (in *monitoredInput) bin(r *measure.Record) int {
 	if in.keys == nil {
-		return in.NumberBin(r.Numbers[in.place])
+		return in.NumberBin(r.Numbers[in.index])
 	}
-	text := r.Texts[in.place][r.Place]
+	text := r.Texts[in.index][r.Place]
 	key, err := in.key(text)
 	if err != nil || key == in.missing {
 		return in.MissingBin()
@@ -154,16 +154,16 @@ func (in *monitoredInput) bin(r *measure.Record) int {
 
 // rotate discards the windows that are too old.
 func (d *driftMonitor) rotate(now time.Time) {
-	if age := now.Sub(d.began); age > 2*driftTime {
+	if age := now.Sub(d.began); age > 2*driftWindow {
 		d.last, d.current, d.since, d.began = window{}, window{}, now, now
-	} else if age > driftTime {
-		d.last, d.current, d.since, d.began = d.current, window{}, d.began, d.began.Add(driftTime)
+	} else if age > driftWindow {
+		d.last, d.current, d.since, d.began = d.current, window{}, d.began, d.began.Add(driftWindow)
 	}
 }
 
 // addRequest counts the records of a request. A large one is divided into maxDriftRecords ranges, and a random record of
 // each is counted. A fixed stride would see only some of the values of a periodic column.
-func (d *driftMonitor) addRequest(l *loaded, now time.Time, records *model.Records, outputs []float32) {
+func (d *driftMonitor) addRequest(l *loadedModel, now time.Time, records *model.Records, outputs []float32) {
 	ranges := min(records.Count, maxDriftRecords)
 	for i := range ranges {
 		start, end := i*records.Count/ranges, (i+1)*records.Count/ranges
@@ -173,7 +173,7 @@ func (d *driftMonitor) addRequest(l *loaded, now time.Time, records *model.Recor
 }
 
 // add counts a record and its prediction.
-func (d *driftMonitor) add(l *loaded, now time.Time, r *measure.Record) {
+func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record) {
 	d.bind(l)
 	d.rotate(now)
 	w := &d.current
@@ -194,7 +194,7 @@ func (d *driftMonitor) add(l *loaded, now time.Time, r *measure.Record) {
 	}
 }
 
-// labelMoments returns those of a numeric label in the training data, or nil if they are unknown.
+// labelMoments returns the mean and deviation of a numeric label in the training data, or nil if they are unknown.
 func labelMoments(schema *model.Schema) *drift.Moments {
 	switch target := schema.Target; {
 	case schema.Baseline != nil:
@@ -226,10 +226,10 @@ type inputDrift struct {
 }
 
 // report compares the recent records with the baseline.
-func (d *driftMonitor) report(l *loaded, now time.Time) driftReport {
+func (d *driftMonitor) report(l *loadedModel, now time.Time) driftReport {
 	d.bind(l)
 	d.rotate(now)
-	all := window{d.last.records + d.current.records, added(d.last.counts, d.current.counts), added(d.last.outputs, d.current.outputs)}
+	all := window{d.last.records + d.current.records, addSlices(d.last.counts, d.current.counts), addSlices(d.last.outputs, d.current.outputs)}
 	report := driftReport{Records: all.records, Measured: d.measured, Unmeasured: d.unmeasured}
 	if len(d.monitored) > 0 {
 		report.Since = d.since.UTC().Truncate(time.Second)
@@ -241,19 +241,19 @@ func (d *driftMonitor) report(l *loaded, now time.Time) driftReport {
 	for i := range d.monitored {
 		in := &d.monitored[i]
 		if result := in.Compare(all.counts[in.offset:][:len(in.Counts)]); result.Drifted() {
-			drifted = append(drifted, inputDrift{in.Name, rounded(result.PSI), in.describe(result)})
+			drifted = append(drifted, inputDrift{in.Name, roundPSI(result.PSI), in.describe(result)})
 		}
 	}
 	slices.SortStableFunc(drifted, func(a, b inputDrift) int { return cmp.Compare(b.PSI, a.PSI) })
 	report.DriftedInputs = drifted[:min(len(drifted), maxListed)]
 	if psi := predictionDrift(l, all); psi == psi { // A NaN prediction makes the sums NaN, which JSON cannot express.
-		report.PredictionDrift = rounded(psi)
+		report.PredictionDrift = roundPSI(psi)
 	}
 	return report
 }
 
-// added returns the element-wise sum of two lists, either of which may be empty.
-func added[T uint64 | float64](a, b []T) []T {
+// addSlices returns the element-wise sum of two slices, either of which may be empty.
+func addSlices[T uint64 | float64](a, b []T) []T {
 	sum := make([]T, max(len(a), len(b)))
 	copy(sum, a)
 	for i, x := range b {
@@ -292,7 +292,7 @@ func (in *monitoredInput) describe(r drift.Result) string {
 
 // predictionDrift compares the mean prediction with the training labels, as a PSI. The spread is not compared, because
 // predictions vary less than labels even without drift.
-func predictionDrift(l *loaded, w window) float64 {
+func predictionDrift(l *loadedModel, w window) float64 {
 	records := float64(w.records)
 	if l.schema.IsNumber() {
 		shift := w.outputs[0] / records
@@ -313,5 +313,5 @@ func predictionDrift(l *loaded, w window) float64 {
 	return psi
 }
 
-// rounded has as many digits as a person wants to see.
-func rounded(psi float64) float64 { return math.Round(min(psi, 100)*1000) / 1000 }
+// roundPSI caps a PSI at 100 and rounds it to three decimals for display.
+func roundPSI(psi float64) float64 { return math.Round(min(psi, 100)*1000) / 1000 }

@@ -39,7 +39,7 @@ type memoryFile struct{ *bytes.Reader }
 func (memoryFile) Close() error { return nil }
 
 // orderModel splits a table of orders, and loads a model with the resulting schema.
-func orderModel(t *testing.T, e edition.Edition) *loaded {
+func orderModel(t *testing.T, e edition.Edition) *loadedModel {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 1))
 	table := []byte("items,amount,tags,plan,zip,since,days\n")
@@ -61,11 +61,11 @@ func orderModel(t *testing.T, e edition.Edition) *loaded {
 	if stored, err := json.Marshal(train.Schema); err != nil || json.Unmarshal(stored, &schema) != nil {
 		t.Fatalf("schema: %v", err)
 	}
-	return newServable(t, model.Spec{}, schema).loaded
+	return newServable(t, model.Spec{}, schema).loadedModel
 }
 
-// monitorOrders reports on 2,000 orders, each of which change may modify. It returns the prediction.
-func monitorOrders(l *loaded, change func(i int, o *order) float32) driftReport {
+// monitorOrders returns the drift report for 2,000 orders. change may modify each order, and returns its prediction.
+func monitorOrders(l *loadedModel, change func(i int, o *order) float32) driftReport {
 	var d driftMonitor
 	r, now := rand.New(rand.NewPCG(2, 2)), time.Unix(1e9, 0)
 	for i := range 2000 {
@@ -128,28 +128,28 @@ func TestEarlierEditionsHaveNoBaseline(t *testing.T) {
 	}
 }
 
-func TestDriftOfPredictionsIsThatOfClasses(t *testing.T) {
+func TestPredictionDriftComparesClassFrequencies(t *testing.T) {
 	l := newServable(t, model.Spec{}, model.Schema{
 		Features: []model.Feature{{Name: "age", Scale: 1}}, Classes: []string{"no", "yes"}, ClassRecords: []int{800, 200},
-	}).loaded
+	}).loadedModel
 	var d driftMonitor
 	now := time.Unix(1e9, 0)
 	for range drift.MinRecords {
 		d.add(l, now, &measure.Record{Numbers: []float32{7}, Outputs: []float32{0.5, 0.5}})
 	}
 	want := (0.5-0.8)*math.Log(0.5/0.8) + (0.5-0.2)*math.Log(0.5/0.2)
-	for _, age := range []time.Duration{0, driftTime + time.Second} {
+	for _, age := range []time.Duration{0, driftWindow + time.Second} {
 		if got := d.report(l, now.Add(age)).PredictionDrift; math.Abs(got-want) > 0.001 {
 			t.Errorf("after %v: %g, want %g", age, got, want)
 		}
 	}
-	if got := d.report(l, now.Add(2*driftTime+time.Second)); got.PredictionDrift != 0 || got.Records != 0 {
+	if got := d.report(l, now.Add(2*driftWindow+time.Second)); got.PredictionDrift != 0 || got.Records != 0 {
 		t.Errorf("%+v after hours without requests", got)
 	}
 }
 
 // modelOfShops has one number that is 0 or 1, and one category with 150 equally frequent values.
-func modelOfShops(t *testing.T) *loaded {
+func modelOfShops(t *testing.T) *loadedModel {
 	t.Helper()
 	table := []byte("promo,shop,spend\n")
 	for i := range 3000 {
@@ -165,7 +165,7 @@ func modelOfShops(t *testing.T) *loaded {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newServable(t, model.Spec{}, train.Schema).loaded
+	return newServable(t, model.Spec{}, train.Schema).loadedModel
 }
 
 func TestDriftOfLargeRequests(t *testing.T) {
@@ -182,7 +182,7 @@ func TestDriftOfLargeRequests(t *testing.T) {
 	}
 	// A fixed stride of 6 would see one value of promo.
 	if got := send(6*maxDriftRecords, func(i int) int { return i % 150 }); got.Records != maxDriftRecords || len(got.DriftedInputs) > 0 {
-		t.Errorf("records like those of the training: %+v", got)
+		t.Errorf("records distributed as in training: %+v", got)
 	}
 	got := send(900, func(int) int { return 77 })
 	if got.Records != maxDriftRecords+900 || len(got.DriftedInputs) != 1 || !strings.Contains(got.DriftedInputs[0].Detail, `such as "s77"`) {

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A model version whose files cannot be read now is tried again until they can, or until another one is wished.
-func TestLoadingIsTriedAgain(t *testing.T) {
+// A version whose files are missing is retried until they appear.
+func TestFailedLoadIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
@@ -23,39 +23,39 @@ func TestLoadingIsTriedAgain(t *testing.T) {
 		}
 		p := New(Config{Store: store, Logger: slog.New(slog.DiscardHandler)})
 		defer p.Close()
-		o := newOrders(p)
+		o := newReconciler(p)
 		orders, statuses := make(chan *weirv1.TaskOrder), make(statuses, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { _ = o.follow(ctx, orders) }) // ends with ctx
-		wg.Go(func() { o.news.report(ctx, statuses) })
+		wg.Go(func() { _ = o.run(ctx, orders) }) // returns when ctx is done
+		wg.Go(func() { o.statuses.run(ctx, statuses) })
 		defer wg.Wait()
 		defer cancel()
 
-		wish := &weirv1.Deployment{Name: "shapes", Model: "shapes", Version: 4, Prefix: "models/shapes/4"}
-		orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: wish}}
+		desired := &weirv1.Deployment{Name: "shapes", Model: "shapes", Version: 4, Prefix: "models/shapes/4"}
+		orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: desired}}
 		if status := <-statuses; status.Version != 0 || !strings.Contains(status.Error, "not found") {
 			t.Fatalf("status without files: %v", status)
 		}
 		// The same failure is not reported again.
-		time.Sleep(10 * lastRetry)
+		time.Sleep(10 * maxBackoff)
 		synctest.Wait()
 		if len(statuses) != 0 {
-			t.Errorf("a second report of the same: %v", <-statuses)
+			t.Errorf("duplicate report: %v", <-statuses)
 		}
-		writeModel(t, store, wish.Prefix)
+		writeModel(t, store, desired.Prefix)
 		begin := time.Now()
 		if status := <-statuses; status.Version != 4 || status.Error != "" {
 			t.Errorf("status with files: %v", status)
 		}
-		if waited := time.Since(begin); waited > lastRetry {
-			t.Errorf("tried again after %v, want at most %v", waited, lastRetry)
+		if waited := time.Since(begin); waited > maxBackoff {
+			t.Errorf("retried after %v, want at most %v", waited, maxBackoff)
 		}
 	})
 }
 
-// The coordinators hear of a model that panics again and again, and when it is tried again.
-func TestAModelThatIsRefusedIsReported(t *testing.T) {
+// The coordinators are notified when a panicking model is blocked, and again when the block expires.
+func TestBlockedModelIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := blob.Open(t.Context(), "mem://")
 		if err != nil {
@@ -63,12 +63,12 @@ func TestAModelThatIsRefusedIsReported(t *testing.T) {
 		}
 		p := New(Config{Store: store, Logger: slog.New(slog.DiscardHandler)})
 		defer p.Close()
-		o := newOrders(p)
+		o := newReconciler(p)
 		orders, statuses := make(chan *weirv1.TaskOrder), make(statuses, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { _ = o.follow(ctx, orders) }) // ends with ctx
-		wg.Go(func() { o.news.report(ctx, statuses) })
+		wg.Go(func() { _ = o.run(ctx, orders) }) // returns when ctx is done
+		wg.Go(func() { o.statuses.run(ctx, statuses) })
 		defer wg.Wait()
 		defer cancel()
 
@@ -78,24 +78,24 @@ func TestAModelThatIsRefusedIsReported(t *testing.T) {
 			Models: []*weirv1.HeldModel{{Deployment: "shapes", Versions: []*weirv1.ServedVersion{version}}},
 		}}}
 		if m := (<-statuses).GetModels(); len(m) != 1 || m[0].GetError() != "" {
-			t.Fatalf("a model that is fine: %v", m)
+			t.Fatalf("status of a healthy model: %v", m)
 		}
-		v := p.shelf.find(version)
-		for range maxStrikes {
-			v.strikes.add(time.Now())
+		v := p.cache.find(version)
+		for range maxPanics {
+			v.panics.add(time.Now())
 		}
-		p.strike(v)
+		p.notifyBlocked(v)
 		if m := (<-statuses).GetModels(); len(m) != 1 || !strings.Contains(m[0].GetError(), "panicked") {
-			t.Errorf("a model that panics: %v", m)
+			t.Errorf("status of a panicking model: %v", m)
 		}
 		began := time.Now()
-		if m := (<-statuses).GetModels(); len(m) != 1 || m[0].GetError() != "" || time.Since(began) != refusalTime {
+		if m := (<-statuses).GetModels(); len(m) != 1 || m[0].GetError() != "" || time.Since(began) != blockDuration {
 			t.Errorf("after %v: %v", time.Since(began), m)
 		}
 	})
 }
 
-// statuses are what a session delivers.
+// statuses is a Session that collects the reported statuses.
 type statuses chan *weirv1.ServingStatus
 
 func (statuses) Orders() <-chan *weirv1.TaskOrder { return nil }

@@ -11,25 +11,25 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// stranger runs a model from elsewhere.
-type stranger struct{ runtime.Model }
+// importedModel is the engine for a model that was trained outside Weir.
+type importedModel struct{ runtime.Model }
 
-func newForeign(m runtime.Model, digest string) *loaded {
-	return &loaded{
-		engine: stranger{m}, takesTurns: m.TakesTurns(), unmerged: !runtime.CanMerge(m), digest: digest,
+func newImported(m runtime.Model, digest string) *loadedModel {
+	return &loadedModel{
+		engine: importedModel{m}, isSerial: m.TakesTurns(), unmerged: !runtime.CanMerge(m), digest: digest,
 		protocol: protocol.New(m.Signature(), nil),
 	}
 }
 
-func (f stranger) bytes() int64 { return f.Bytes() }
+func (f importedModel) bytes() int64 { return f.Bytes() }
 
-func (f stranger) close() {
-	_ = f.Close() // It has answered all that it was asked.
+func (f importedModel) close() {
+	_ = f.Close() // No predictions are in progress.
 }
 
-func (f stranger) predict(ctx context.Context, jobs []*job) error {
+func (f importedModel) predict(ctx context.Context, jobs []*job) error {
 	if len(jobs) == 1 {
-		outputs, err := f.Run(ctx, jobs[0].question.Tensors)
+		outputs, err := f.Run(ctx, jobs[0].query.Tensors)
 		jobs[0].result.Tensors = outputs
 		return err
 	}
@@ -44,15 +44,15 @@ func (f stranger) predict(ctx context.Context, jobs []*job) error {
 	return splitTensors(jobs, outputs)
 }
 
-// joinTensors puts the records of all jobs one behind the other.
+// joinTensors concatenates the input tensors of all jobs along the first dimension.
 func joinTensors(jobs []*job) ([]protocol.Tensor, error) {
-	all := make([]protocol.Tensor, len(jobs[0].question.Tensors))
+	all := make([]protocol.Tensor, len(jobs[0].query.Tensors))
 	for i := range all {
-		first := &jobs[0].question.Tensors[i]
+		first := &jobs[0].query.Tensors[i]
 		all[i] = protocol.Tensor{Datatype: first.Datatype, Shape: slices.Clone(first.Shape)}
 		all[i].Shape[0] = 0
 		for _, j := range jobs {
-			t := &j.question.Tensors[i]
+			t := &j.query.Tensors[i]
 			if !slices.Equal(t.Shape[1:], first.Shape[1:]) {
 				return nil, fmt.Errorf("cannot batch records with shapes %v and %v", first.Shape[1:], t.Shape[1:])
 			}
@@ -63,11 +63,11 @@ func joinTensors(jobs []*job) ([]protocol.Tensor, error) {
 	return all, nil
 }
 
-// splitTensors gives each job the outputs of its records.
+// splitTensors distributes the outputs of a batch to its jobs.
 func splitTensors(jobs []*job, outputs []protocol.Tensor) error {
 	var records int64
 	for _, j := range jobs {
-		records += int64(j.question.Records.Count)
+		records += int64(j.query.Records.Count)
 		j.result.Tensors = make([]protocol.Tensor, len(outputs))
 	}
 	for i, t := range outputs {
@@ -77,10 +77,10 @@ func splitTensors(jobs []*job, outputs []protocol.Tensor) error {
 		rest := t.Data
 		for _, j := range jobs {
 			shape := slices.Clone(t.Shape)
-			shape[0] = int64(j.question.Records.Count)
-			n := len(t.Data) / int(max(records, 1)) * j.question.Records.Count
+			shape[0] = int64(j.query.Records.Count)
+			n := len(t.Data) / int(max(records, 1)) * j.query.Records.Count
 			if t.Datatype == model.DatatypeText {
-				n = textBytes(rest, shape)
+				n = stringTensorBytes(rest, shape)
 			}
 			j.result.Tensors[i] = protocol.Tensor{Datatype: t.Datatype, Shape: shape, Data: rest[:n:n]}
 			rest = rest[n:]
@@ -89,8 +89,9 @@ func splitTensors(jobs []*job, outputs []protocol.Tensor) error {
 	return nil
 }
 
-// textBytes returns the length of as many texts as a shape has, each behind its own length.
-func textBytes(data []byte, shape []int64) int {
+// stringTensorBytes returns the size of the length-prefixed strings at the start of data that fill a tensor of the
+// given shape.
+func stringTensorBytes(data []byte, shape []int64) int {
 	count, n := int64(1), 0
 	for _, d := range shape {
 		count *= d

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// While a model from elsewhere is loaded, its files are in memory beside what is made of them. A process that has no room for both would be
-// killed, with all that it answers for.
-func TestModelsFromElsewhereNeedRoomToBeLoaded(t *testing.T) {
+// Loading an imported model needs memory for both its files and the parsed model. Without it, the process would be
+// OOM-killed along with its other models.
+func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 	found, err := runtime.Inspect(t.Context(), "../model/onnx/testdata/torch-transformer-traced.onnx", "")
 	if err != nil {
 		t.Fatal(err)
@@ -33,10 +33,10 @@ func TestModelsFromElsewhereNeedRoomToBeLoaded(t *testing.T) {
 	}
 	version := &weirv1.ServedVersion{Prefix: exported.Prefix, Digest: exported.Digest, Runtime: exported.Runtime}
 	for times, fits := range map[int64]bool{1: false, 2: true} {
-		s := newShelf(store, 4*(volumeBytes+times*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is for requests.
-		v, err := s.take(t.Context(), version, true)
-		if isRefused := errors.As(err, new(*roomError)); isRefused == fits {
-			t.Errorf("room for %d times its size: %v", times, err)
+		s := newModelCache(store, 4*(entryOverheadBytes+times*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is reserved for requests.
+		v, err := s.acquire(t.Context(), version, true)
+		if isRefused := errors.As(err, new(*memoryError)); isRefused == fits {
+			t.Errorf("with memory for %d times the model's size: %v", times, err)
 		}
 		if err == nil {
 			s.release(v)

@@ -28,8 +28,8 @@ func (r *replica) dial() inferencev2.GRPCInferenceServiceClient {
 	return inferencev2.NewGRPCInferenceServiceClient(conn)
 }
 
-// question asks for one record, with its values in typed contents.
-func question() *inferencev2.ModelInferRequest {
+// inferRequest returns a request for one record with typed contents.
+func inferRequest() *inferencev2.ModelInferRequest {
 	return &inferencev2.ModelInferRequest{
 		ModelName: "shapes", Id: "a-1",
 		Inputs: []*inferencev2.ModelInferRequest_InferInputTensor{{
@@ -39,7 +39,7 @@ func question() *inferencev2.ModelInferRequest {
 	}
 }
 
-func TestGRPCAnswersInTheFormOfTheRequest(t *testing.T) {
+func TestGRPCResponseMatchesRequestEncoding(t *testing.T) {
 	r := start(t, serve.Config{})
 	client := r.dial()
 	r.deploy(7)
@@ -51,7 +51,7 @@ func TestGRPCAnswersInTheFormOfTheRequest(t *testing.T) {
 	typed := &inferencev2.ModelInferResponse{ModelName: "shapes", ModelVersion: "7", Id: "a-1", Outputs: outputs()}
 	typed.Outputs[0].Contents = &inferencev2.InferTensorContents{BytesContents: [][]byte{[]byte("v7")}}
 	typed.Outputs[1].Contents = &inferencev2.InferTensorContents{Fp32Contents: []float32{0.006692851, 0.9933072}}
-	got, err := client.ModelInfer(t.Context(), question())
+	got, err := client.ModelInfer(t.Context(), inferRequest())
 	if err != nil || !proto.Equal(got, typed) {
 		t.Errorf("typed contents: got %v, %v; want %v", got, err, typed)
 	}
@@ -60,7 +60,7 @@ func TestGRPCAnswersInTheFormOfTheRequest(t *testing.T) {
 		ModelName: "shapes", ModelVersion: "7", Id: "a-1", Outputs: outputs(),
 		RawOutputContents: [][]byte{[]byte("\x02\x00\x00\x00v7"), []byte("\xb4O\xdb;aI~?")},
 	}
-	request := question()
+	request := inferRequest()
 	request.Inputs[0].Contents = nil
 	request.RawInputContents = [][]byte{[]byte("\x00\x00@@\x00\x00\x80?")}
 	got, err = client.ModelInfer(t.Context(), request)
@@ -106,10 +106,10 @@ func TestGRPCMetadata(t *testing.T) {
 	}
 }
 
-func TestGRPCRefuses(t *testing.T) {
+func TestGRPCErrorCodes(t *testing.T) {
 	r := start(t, serve.Config{MaxBodyBytes: 1000})
 	client := r.dial()
-	if _, err := client.ModelInfer(t.Context(), question()); status.Code(err) != codes.Unavailable {
+	if _, err := client.ModelInfer(t.Context(), inferRequest()); status.Code(err) != codes.Unavailable {
 		t.Errorf("without a model: %v", err)
 	}
 	r.deploy(7)
@@ -134,7 +134,7 @@ func TestGRPCRefuses(t *testing.T) {
 			r.RawInputContents = [][]byte{make([]byte, 1001)}
 		}, codes.ResourceExhausted},
 	} {
-		request := question()
+		request := inferRequest()
 		c.spoil(request)
 		if _, err := client.ModelInfer(t.Context(), request); status.Code(err) != c.want {
 			t.Errorf("%s: %v, want %v", name, err, c.want)

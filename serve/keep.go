@@ -22,22 +22,22 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// keeper writes requests and their answers to the blob store, as tables that can be trained on or asked again: a file for each version
-// every minute. It never holds up an answer. What comes faster than it can write is left out, and the log says how much.
-type keeper struct {
+// requestLogger writes requests and their predictions to the blob store as Parquet files, one per version and minute,
+// for training or replay. It never delays a response: under overload it drops requests and logs how many.
+type requestLogger struct {
 	store   blob.Store
 	logger  *slog.Logger
-	waiting chan *kept
-	bytes   atomic.Int64 // of what waits
-	missed  atomic.Int64 // requests
+	queue   chan *logEntry
+	bytes   atomic.Int64 // total size of the queued entries
+	dropped atomic.Int64 // requests dropped since the last flush
 }
 
-// kept is a request that is written.
-type kept struct {
-	keptKey
-	model   *loaded
+// logEntry is a request that is waiting to be written.
+type logEntry struct {
+	logKey
+	model   *loadedModel
 	at      time.Time
-	token   string // names the answer of a trial
+	token   string // identifies the prediction during a rollout
 	records model.Records
 	values  []float32
 	// inputs and outputs replace records and values for an imported model.
@@ -45,63 +45,63 @@ type kept struct {
 	bytes           int64
 }
 
-type keptKey struct {
+type logKey struct {
 	deployment string
 	version    uint64
 }
 
 const (
-	// keepEvery is how long requests wait for others to share their file.
-	keepEvery = time.Minute
-	// maxKeptBytes bounds what waits to be written.
-	maxKeptBytes = 32 << 20
+	// logFlushInterval is how long entries are buffered before they are written.
+	logFlushInterval = time.Minute
+	// maxQueuedLogBytes bounds the total size of the queued entries.
+	maxQueuedLogBytes = 32 << 20
 )
 
-func newKeeper(store blob.Store, logger *slog.Logger) *keeper {
-	return &keeper{store: store, logger: logger, waiting: make(chan *kept, 1024)}
+func newRequestLogger(store blob.Store, logger *slog.Logger) *requestLogger {
+	return &requestLogger{store: store, logger: logger, queue: make(chan *logEntry, 1024)}
 }
 
-// add takes an answered request.
-func (k *keeper) add(j *job) {
-	r := &j.question.Records
-	next := &kept{
-		keptKey: keptKey{j.model.name, j.model.version.GetVersion()}, model: j.model.loaded, at: j.times.arrived, token: j.request.Prediction,
+// add queues a copy of a successful request, or drops it if the queue is full.
+func (k *requestLogger) add(j *job) {
+	r := &j.query.Records
+	entry := &logEntry{
+		logKey: logKey{j.model.name, j.model.version.GetVersion()}, model: j.model.loadedModel, at: j.times.arrived, token: j.request.Prediction,
 		records: model.Records{Count: r.Count}, bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(j.result.Values)),
 	}
 	imported := j.model.schema == nil
 	if imported {
-		next.bytes = int64(len(j.request.Body) + tensorBytes(j.question.Tensors) + tensorBytes(j.result.Tensors))
+		entry.bytes = int64(len(j.request.Body) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors))
 	}
-	if k.bytes.Add(next.bytes) > maxKeptBytes {
-		k.bytes.Add(-next.bytes)
-		k.missed.Add(1)
+	if k.bytes.Add(entry.bytes) > maxQueuedLogBytes {
+		k.bytes.Add(-entry.bytes)
+		k.dropped.Add(1)
 		return
 	}
 	if imported {
-		next.inputs, next.outputs = cloneTensors(j.question.Tensors), cloneTensors(j.result.Tensors)
+		entry.inputs, entry.outputs = cloneTensors(j.query.Tensors), cloneTensors(j.result.Tensors)
 	} else {
-		next.records.Features, next.values = slices.Clone(r.Features), slices.Clone(j.result.Values)
+		entry.records.Features, entry.values = slices.Clone(r.Features), slices.Clone(j.result.Values)
 		for _, column := range r.Columns {
-			next.records.Columns = append(next.records.Columns, slices.Clone(column))
+			entry.records.Columns = append(entry.records.Columns, slices.Clone(column))
 		}
 	}
 	select {
-	case k.waiting <- next:
+	case k.queue <- entry:
 	default:
-		k.bytes.Add(-next.bytes)
-		k.missed.Add(1)
+		k.bytes.Add(-entry.bytes)
+		k.dropped.Add(1)
 	}
 }
 
-// run writes until ctx ends, and then what is left.
-func (k *keeper) run(ctx context.Context) {
-	tables := make(map[keptKey]*keptTable)
-	ticker := time.NewTicker(keepEvery)
+// run writes entries until ctx is done, and then flushes the rest.
+func (k *requestLogger) run(ctx context.Context) {
+	tables := make(map[logKey]*logTable)
+	ticker := time.NewTicker(logFlushInterval)
 	defer ticker.Stop()
 	for {
 		select {
-		case next := <-k.waiting:
-			k.take(ctx, tables, next)
+		case entry := <-k.queue:
+			k.appendEntry(ctx, tables, entry)
 			continue
 		case <-ticker.C:
 			k.flush(ctx, tables)
@@ -110,50 +110,50 @@ func (k *keeper) run(ctx context.Context) {
 		}
 		break
 	}
-	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	for len(k.waiting) > 0 {
-		k.take(ending, tables, <-k.waiting)
+	for len(k.queue) > 0 {
+		k.appendEntry(drainCtx, tables, <-k.queue)
 	}
-	k.flush(ending, tables)
+	k.flush(drainCtx, tables)
 }
 
-// take adds a request to the table of its version.
-func (k *keeper) take(ctx context.Context, tables map[keptKey]*keptTable, next *kept) {
-	defer k.bytes.Add(-next.bytes)
-	t := tables[next.keptKey]
-	if t != nil && t.model != next.model { // the same number, but loaded anew
-		k.write(ctx, next.keptKey, t)
+// appendEntry adds an entry to the table of its version, and writes the table if it is full.
+func (k *requestLogger) appendEntry(ctx context.Context, tables map[logKey]*logTable, entry *logEntry) {
+	defer k.bytes.Add(-entry.bytes)
+	t := tables[entry.logKey]
+	if t != nil && t.model != entry.model { // The version was reloaded.
+		k.write(ctx, entry.logKey, t)
 		t = nil
 	}
 	if t == nil {
 		var err error
-		if t, err = newKeptTable(next.model); err != nil {
-			k.logger.Warn("cannot start the request log", "deployment", next.deployment, "version", next.version, "error", err)
+		if t, err = newLogTable(entry.model); err != nil {
+			k.logger.Warn("cannot start the request log", "deployment", entry.deployment, "version", entry.version, "error", err)
 			return
 		}
-		tables[next.keptKey] = t
+		tables[entry.logKey] = t
 	}
-	if err := t.add(next); err != nil {
-		k.logger.Warn("cannot log a request", "deployment", next.deployment, "version", next.version, "error", err)
+	if err := t.add(entry); err != nil {
+		k.logger.Warn("cannot log a request", "deployment", entry.deployment, "version", entry.version, "error", err)
 	}
 	if t.encoder.IsFull() {
-		k.write(ctx, next.keptKey, t)
-		delete(tables, next.keptKey)
+		k.write(ctx, entry.logKey, t)
+		delete(tables, entry.logKey)
 	}
 }
 
-func (k *keeper) flush(ctx context.Context, tables map[keptKey]*keptTable) {
+func (k *requestLogger) flush(ctx context.Context, tables map[logKey]*logTable) {
 	for key, t := range tables {
 		k.write(ctx, key, t)
 	}
 	clear(tables)
-	if n := k.missed.Swap(0); n > 0 {
+	if n := k.dropped.Swap(0); n > 0 {
 		k.logger.Warn("request log overloaded; dropping requests", "requests", n)
 	}
 }
 
-func (k *keeper) write(ctx context.Context, key keptKey, t *keptTable) {
+func (k *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
 	name := path.Join(route.KeptRequests(key.deployment), fmt.Sprintf("%s-%d-%s.parquet", t.began.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
 	content, err := t.content()
 	if err == nil {
@@ -164,19 +164,20 @@ func (k *keeper) write(ctx context.Context, key keptKey, t *keptTable) {
 	}
 }
 
-// keptTable is a table on its way: the columns of the training data, and what is known of the answers.
-type keptTable struct {
-	model   *loaded
+// logTable is a request log file under construction. It has the model's input columns followed by columns that describe
+// the prediction.
+type logTable struct {
+	model   *loadedModel
 	began   time.Time
 	encoder *dataloader.Encoder
 	columns []measure.Column
-	inputs  int // of the columns; what is known of the answer stands behind them
+	inputs  int // number of input columns
 	record  []string
 }
 
-func newKeptTable(l *loaded) (*keptTable, error) {
+func newLogTable(l *loadedModel) (*logTable, error) {
 	signature := l.protocol.Signature()
-	t := &keptTable{model: l, began: time.Now()}
+	t := &logTable{model: l, began: time.Now()}
 	var fields []dataloader.Field
 	if l.schema == nil {
 		fields = tensorFields("", signature.Inputs)
@@ -203,18 +204,18 @@ func newKeptTable(l *loaded) (*keptTable, error) {
 }
 
 // add appends the records of a request.
-func (t *keptTable) add(next *kept) error {
+func (t *logTable) add(entry *logEntry) error {
 	if t.model.schema == nil {
-		return t.addTensors(next)
+		return t.addTensors(entry)
 	}
-	for i := range next.records.Count {
-		answered := recordOf(&next.records, next.values, i)
+	for i := range entry.records.Count {
+		served := recordOf(&entry.records, entry.values, i)
 		record := t.record[:0]
 		for j := range t.columns {
 			if j == t.inputs {
-				record = next.appendOrigin(record)
+				record = entry.appendOrigin(record)
 			}
-			record = append(record, t.columns[j].Value(&answered, formula.Text).Text)
+			record = append(record, t.columns[j].Value(&served, formula.Text).Text)
 		}
 		if err := t.encoder.Add(record); err != nil {
 			return err
@@ -224,11 +225,11 @@ func (t *keptTable) add(next *kept) error {
 }
 
 // appendOrigin appends the fields weir_time, weir_version and weir_answer.
-func (k *kept) appendOrigin(fields []string) []string {
+func (k *logEntry) appendOrigin(fields []string) []string {
 	return append(fields, k.at.UTC().Format(time.RFC3339Nano), strconv.FormatUint(k.version, 10), k.token)
 }
 
-// recordOf returns one record of a request, with what a model says of it.
+// recordOf returns record i of a request with its prediction.
 func recordOf(records *model.Records, values []float32, i int) measure.Record {
 	numbers, outputs := len(records.Features)/records.Count, len(values)/records.Count
 	return measure.Record{
@@ -236,7 +237,7 @@ func recordOf(records *model.Records, values []float32, i int) measure.Record {
 	}
 }
 
-func (t *keptTable) content() ([]byte, error) {
+func (t *logTable) content() ([]byte, error) {
 	section, err := t.encoder.Section()
 	if err != nil {
 		return nil, err

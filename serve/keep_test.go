@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// What a deployment keeps can be read as any other table.
-func TestKeptRequestsAreATable(t *testing.T) {
+// The data loader can read the request log like any other table.
+func TestRequestLogIsReadableAsTable(t *testing.T) {
 	r := start(t, serve.Config{})
 	b := newTableBundle(t, []string{"origin", "hour(date)"}, []string{"ORD", "2001-01-14 21:55"}, []float32{2, -1})
 	if status := r.deployBundle(3, b); status.GetError() != "" {
@@ -29,14 +29,14 @@ func TestKeptRequestsAreATable(t *testing.T) {
 			`{"instances":[{"delay":1.5,"origin":"ORD","date":"2001-01-14 21:55"},{"delay":-2,"origin":"Łódź, PL","date":"2001-01-14 05:00"}]}`,
 			`{"instances":[{"delay":99,"origin":"JFK","date":""}]}`, `{"instances":[{"delay":3,"origin":"","date":""}]}`,
 		}[i]
-		answer, err := client.Answer(t.Context(), &mux.Request{
+		response, err := client.Answer(t.Context(), &mux.Request{
 			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", Header: mux.Header{JSONBytes: -1},
 		})
-		if err != nil || answer.Code != 200 {
-			t.Fatalf("%v, %+v", err, answer)
+		if err != nil || response.Code != 200 {
+			t.Fatalf("%v, %+v", err, response)
 		}
 	}
-	if err := r.stop(); err != nil { // then all is written
+	if err := r.stop(); err != nil { // Stopping flushes the log.
 		t.Fatal(err)
 	}
 	objects, err := r.store.List(t.Context(), route.KeptRequests("flights")+"/")
@@ -70,7 +70,7 @@ func TestKeptRequestsAreATable(t *testing.T) {
 	}
 }
 
-// file is an input in memory.
+// file is an in-memory dataloader.Input.
 type file struct{ *bytes.Reader }
 
 func (file) Close() error { return nil }

@@ -99,18 +99,18 @@ func tensorRows(ports []model.Port, tensors []protocol.Tensor, records int) (fun
 }
 
 // addTensors appends the records of a request to an imported model.
-func (t *keptTable) addTensors(next *kept) error {
+func (t *logTable) addTensors(entry *logEntry) error {
 	signature := t.model.protocol.Signature()
-	inputs, err := tensorRows(signature.Inputs, next.inputs, next.records.Count)
+	inputs, err := tensorRows(signature.Inputs, entry.inputs, entry.records.Count)
 	if err != nil {
 		return err
 	}
-	outputs, err := tensorRows(signature.Outputs, next.outputs, next.records.Count)
+	outputs, err := tensorRows(signature.Outputs, entry.outputs, entry.records.Count)
 	if err != nil {
 		return err
 	}
-	for i := range next.records.Count {
-		if err := t.encoder.Add(outputs(next.appendOrigin(inputs(t.record[:0], i)), i)); err != nil {
+	for i := range entry.records.Count {
+		if err := t.encoder.Add(outputs(entry.appendOrigin(inputs(t.record[:0], i)), i)); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ func TestRequestLogOfAnImportedModel(t *testing.T) {
 		}
 		return protocol.Tensor{Datatype: datatype, Shape: shape, Data: data}
 	}
-	table, err := newKeptTable(&loaded{protocol: protocol.New(&model.Signature{
+	table, err := newLogTable(&loadedModel{protocol: protocol.New(&model.Signature{
 		Inputs: []model.Port{
 			{Name: "x", Datatype: "FP32", Shape: []int64{2}},
 			{Name: "id", Datatype: "INT64"},
@@ -34,8 +34,8 @@ func TestRequestLogOfAnImportedModel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := &kept{
-		keptKey: keptKey{version: 4}, records: model.Records{Count: 2},
+	request := &logEntry{
+		logKey: logKey{version: 4}, records: model.Records{Count: 2},
 		inputs: []protocol.Tensor{
 			tensor("FP32", []float32{0.1, -2, float32(math.NaN()), float32(math.Inf(1))}, 2, 2), tensor("INT64", []int64{1<<62 + 1, -1}, 2),
 			tensor("BYTES", []byte("\x03\x00\x00\x00007\x02\x00\x00\x00NA"), 2, 1), tensor("INT32", []int32{1, 2, 3, 4, 5, 6}, 2, 3),

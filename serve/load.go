@@ -17,15 +17,17 @@ import (
 )
 
 const (
-	// volumeBytes is what a version takes beside its files, and describedBytes what each byte of its description takes.
-	volumeBytes    = 8 << 10
-	describedBytes = 4
+	// A version's memory estimate is entryOverheadBytes, plus descriptionFactor per byte of its description, plus its
+	// weights.
+	entryOverheadBytes = 8 << 10
+	descriptionFactor  = 4
 )
 
-// read returns a version and the memory that it takes. It asks for room before it reads what is large.
-func (s *shelf) read(ctx context.Context, version *weirv1.ServedVersion, makeRoom func(need int64) error) (*loaded, int64, error) {
+// read loads a version from the blob store and returns it with its memory use. It calls reserve before it reads the
+// weights.
+func (s *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, reserve func(need int64) error) (*loadedModel, int64, error) {
 	if version.GetPoint() != "" {
-		return s.readCheckpoint(ctx, version, makeRoom)
+		return s.readCheckpoint(ctx, version, reserve)
 	}
 	description, err := s.store.Get(ctx, path.Join(version.GetPrefix(), model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
@@ -33,8 +35,8 @@ func (s *shelf) read(ctx context.Context, version *weirv1.ServedVersion, makeRoo
 	}
 	bundle, m, err := model.UnmarshalDescription(description)
 	if err != nil {
-		if d, wrong := foreign.Parse(description); wrong == nil {
-			return s.readForeign(ctx, version, d, makeRoom)
+		if d, parseErr := foreign.Parse(description); parseErr == nil {
+			return s.readImported(ctx, version, d, reserve)
 		}
 		return nil, 0, err
 	}
@@ -46,8 +48,8 @@ func (s *shelf) read(ctx context.Context, version *weirv1.ServedVersion, makeRoo
 	if err != nil {
 		return nil, 0, err
 	}
-	need := volumeBytes + describedBytes*int64(len(description)) + m.MemoryBytes(size) + programBytes(bundle)
-	if err := makeRoom(need); err != nil {
+	need := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + programBytes(bundle)
+	if err := reserve(need); err != nil {
 		return nil, 0, err
 	}
 	weights, err := s.store.Get(ctx, file, size)
@@ -57,54 +59,55 @@ func (s *shelf) read(ctx context.Context, version *weirv1.ServedVersion, makeRoo
 	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, 0, err
 	}
-	l, err := s.newOwn(ctx, version.GetPrefix(), bundle, m)
+	l, err := s.newNative(ctx, version.GetPrefix(), bundle, m)
 	return l, need, err
 }
 
-// readCheckpoint returns a version of a training.
-func (s *shelf) readCheckpoint(ctx context.Context, version *weirv1.ServedVersion, makeRoom func(need int64) error) (*loaded, int64, error) {
+// readCheckpoint is like read for a checkpoint of a training job.
+func (s *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedVersion, reserve func(need int64) error) (*loadedModel, int64, error) {
 	point, ok := model.ParsePoint(version.GetPoint())
 	if !ok {
 		return nil, 0, fmt.Errorf("invalid checkpoint name %q", version.GetPoint())
 	}
-	folder := version.GetPrefix()
-	if folder == "" {
+	dir := version.GetPrefix()
+	if dir == "" {
 		var err error
-		if folder, err = reader.Find(ctx, s.store, point); err != nil {
-			return nil, 0, absence(err)
+		if dir, err = reader.Find(ctx, s.store, point); err != nil {
+			return nil, 0, asNotFound(err)
 		}
 	}
-	manifest, bundle, m, err := reader.Open(ctx, s.store, folder, point)
+	manifest, bundle, m, err := reader.Open(ctx, s.store, dir, point)
 	if err != nil {
-		return nil, 0, absence(err)
+		return nil, 0, asNotFound(err)
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
 	}
-	need := volumeBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
-	if err := makeRoom(need); err != nil {
+	need := entryOverheadBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
+	if err := reserve(need); err != nil {
 		return nil, 0, err
 	}
 	table, err := reader.ReadAfter(ctx, s.store, manifest, bundle, m, s.tableOf(bundle.Training))
 	if err != nil {
 		return nil, 0, err
 	}
-	l, err := s.newOwn(ctx, "", bundle, m)
+	l, err := s.newNative(ctx, "", bundle, m)
 	if err == nil {
 		l.workflow, l.training, l.table = bundle.Name, bundle.Training, table
 	}
 	return l, need, err
 }
 
-// tableOf returns the table of the checkpoint of a training that was loaded last; nil if it has none, or is not in memory any more.
-func (s *shelf) tableOf(training string) *reader.Table {
+// tableOf returns the embedding table of the training job's most recently loaded checkpoint, or nil if it has none or
+// was evicted.
+func (s *modelCache) tableOf(training string) *reader.Table {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tables[training]
 }
 
-// absence tells a caller that there is no such checkpoint.
-func absence(err error) error {
+// asNotFound converts the error for a missing checkpoint to status 404. It returns other errors unchanged.
+func asNotFound(err error) error {
 	var absent *reader.Absent
 	if errors.As(err, &absent) {
 		return protocol.Refuse(http.StatusNotFound, "%s", absent.Message)
@@ -112,21 +115,21 @@ func absence(err error) error {
 	return err
 }
 
-func (s *shelf) readForeign(
-	ctx context.Context, version *weirv1.ServedVersion, d *foreign.Description, makeRoom func(need int64) error,
-) (*loaded, int64, error) {
-	need := volumeBytes + 2*d.Bytes() // Weights are put into the form that products want while the files are still there.
-	if err := makeRoom(need); err != nil {
+func (s *modelCache) readImported(
+	ctx context.Context, version *weirv1.ServedVersion, d *foreign.Description, reserve func(need int64) error,
+) (*loadedModel, int64, error) {
+	need := entryOverheadBytes + 2*d.Bytes() // The weights are repacked for matrix multiplication while the files are still in memory.
+	if err := reserve(need); err != nil {
 		return nil, 0, err
 	}
 	m, err := runtime.Load(ctx, s.runtimes, version)
 	if err != nil {
 		return nil, 0, err
 	}
-	return newForeign(m, version.GetDigest()), max(need, volumeBytes+m.Bytes()), nil
+	return newImported(m, version.GetDigest()), max(need, entryOverheadBytes+m.Bytes()), nil
 }
 
-func (s *shelf) sizeOf(ctx context.Context, key string) (int64, error) {
+func (s *modelCache) sizeOf(ctx context.Context, key string) (int64, error) {
 	objects, err := s.store.List(ctx, key)
 	for _, object := range objects {
 		if object.Key == key {

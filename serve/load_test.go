@@ -17,7 +17,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// commitRows stores a checkpoint of run 17 with a weight for each key, and one value of an optimizer beside it.
+// commitRows stores a checkpoint of run 17 with one weight and one optimizer value per key. It returns the number of
+// row chunks.
 func commitRows(t *testing.T, store *slowStore, version uint64, keys []uint64, weights []float32) (chunks int) {
 	t.Helper()
 	b := newBundleOf(t, model.Spec{}, 1, 1)
@@ -52,15 +53,15 @@ func commitRows(t *testing.T, store *slowStore, version uint64, keys []uint64, w
 	return len(part.Tables[0].Chunks)
 }
 
-// A checkpoint that loads has the rows that its training had: they are compared by their digest.
+// Loading verifies the model digest, so a successful load shows that the reused rows are correct.
 func TestOnlyRowsThatChangedAreFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
-		s := newShelf(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, runtime.Config{})
 		defer s.close()
-		load := func(version uint64) (v *volume, chunksOfRows int) {
+		load := func(version uint64) (v *cacheEntry, chunksOfRows int) {
 			clear(store.reads)
-			v, err := s.take(t.Context(), &weirv1.ServedVersion{Point: fmt.Sprintf("17.1.%d", version)}, true)
+			v, err := s.acquire(t.Context(), &weirv1.ServedVersion{Point: fmt.Sprintf("17.1.%d", version)}, true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -70,7 +71,7 @@ func TestOnlyRowsThatChangedAreFetched(t *testing.T) {
 					chunksOfRows++
 				}
 			}
-			return v, chunksOfRows - 1 // One has the dense parameters.
+			return v, chunksOfRows - 1 // One chunk has the dense parameters.
 		}
 		keys, weights := make([]uint64, 100_000), make([]float32, 100_000)
 		for i := range keys {
@@ -87,13 +88,13 @@ func TestOnlyRowsThatChangedAreFetched(t *testing.T) {
 		commitRows(t, store, 200, append(keys, 1<<60|1), append(weights, 7))
 		second, fetched := load(200)
 		if fetched != 3 {
-			t.Errorf("%d chunks were fetched for a row that changed, one that expired and a new one", fetched)
+			t.Errorf("fetched %d chunks, want 3: one changed, one expired and one new row", fetched)
 		}
 
 		s.forget(first)
 		s.forget(second)
 		if len(s.tables) > 0 {
-			t.Error("rows stay in memory without their version")
+			t.Error("embedding rows are still cached after their version was evicted")
 		}
 	})
 }

@@ -11,20 +11,21 @@ import (
 	"github.com/weir-ml/weir/serve/measure"
 )
 
-// wanted has what people want to know of the records of deployments, by name. One goroutine changes it, and others read.
-type wanted struct {
+// measureConfigs holds the custom metrics and slices of each deployment. The map is copy-on-write, with one writer and
+// many readers.
+type measureConfigs struct {
 	byDeployment atomic.Pointer[map[string]*weirv1.Measures]
 }
 
-func (w *wanted) of(deployment string) *weirv1.Measures {
+func (w *measureConfigs) get(deployment string) *weirv1.Measures {
 	if all := w.byDeployment.Load(); all != nil {
 		return (*all)[deployment]
 	}
 	return nil
 }
 
-// take takes an order of the coordinators.
-func (w *wanted) take(held *weirv1.HeldModels) {
+// update applies a full or incremental update from the coordinators.
+func (w *measureConfigs) update(held *weirv1.HeldModels) {
 	next := make(map[string]*weirv1.Measures)
 	if before := w.byDeployment.Load(); before != nil && held.GetOnlyChanges() {
 		next = maps.Clone(*before)
@@ -40,25 +41,26 @@ func (w *wanted) take(held *weirv1.HeldModels) {
 	w.byDeployment.Store(&next)
 }
 
-// measured has the measures of one version, and the series that show them.
-type measured struct {
-	of        *weirv1.Measures
-	measures  *measure.Measures // nil if nothing is wanted
+// customMetrics holds the custom metrics of one version and their Prometheus series.
+type customMetrics struct {
+	config    *weirv1.Measures
+	measures  *measure.Measures // nil if none are configured
 	series    *series
-	observers []prometheus.Observer // in the order of the metrics; none if many versions share the series
+	observers []prometheus.Observer // in the order of the metrics; empty if the version uses the shared series
 }
 
-// follow begins anew if something else is wanted than before, and finds the series again if they are others.
-func (m *measured) follow(l *loaded, name string, s *series) {
-	if now := s.metrics.wanted.of(name); now != m.of {
-		if isSame := proto.Equal(now, m.of); !isSame {
+// sync resets the metrics if their configuration has changed, and looks up the observers again if the version's series
+// has.
+func (m *customMetrics) sync(l *loadedModel, name string, s *series) {
+	if now := s.metrics.configs.get(name); now != m.config {
+		if isSame := proto.Equal(now, m.config); !isSame {
 			s.metrics.measures.DeletePartialMatch(prometheus.Labels{"model": s.model, "version": s.version})
 			m.measures, m.series = nil, nil
 			if now != nil {
 				m.measures = measure.New(now.GetMetrics(), now.GetSlices(), l.protocol.Signature())
 			}
 		}
-		m.of = now
+		m.config = now
 	}
 	if m.measures == nil || m.series == s {
 		return
@@ -72,8 +74,8 @@ func (m *measured) follow(l *loaded, name string, s *series) {
 	}
 }
 
-// add takes a record and its score.
-func (m *measured) add(r measure.Record, score float64) {
+// add counts a record and its score.
+func (m *customMetrics) add(r measure.Record, score float64) {
 	if m.measures == nil {
 		return
 	}

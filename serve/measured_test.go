@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// What a deployment wants to be told of its records is counted from the moment when it says so, and begins anew when it wants something else.
+// Custom metrics start counting when they are configured, and are reset when the configuration changes.
 func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	r := start(t, serve.Config{Registry: registry})
@@ -20,7 +20,7 @@ func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 	hold := func(measures *weirv1.Measures) {
 		r.hold(&weirv1.HeldModels{OnlyChanges: true, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{version}, Measures: measures}}}, 1)
 	}
-	told := func(want string) {
+	reported := func(want string) {
 		t.Helper()
 		response, err := r.client.Get("http://" + r.address + "/v2/models/a/stats")
 		if err != nil {
@@ -28,10 +28,10 @@ func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 		}
 		defer response.Body.Close()
 		if content, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(content), want) {
-			t.Errorf("told %s, want %s (%v)", content, want, err)
+			t.Errorf("got %s, want %s (%v)", content, want, err)
 		}
 	}
-	ask := func(width string) {
+	send := func(width string) {
 		t.Helper()
 		response, err := r.client.Post("http://"+r.address+"/v1/models/a:predict", "", strings.NewReader(`{"instances":[{"width":`+width+`,"height":2}]}`))
 		if err != nil || response.StatusCode != 200 {
@@ -40,14 +40,14 @@ func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 		response.Body.Close()
 	}
 	hold(nil)
-	ask("1")
+	send("1")
 	hold(&weirv1.Measures{Metrics: map[string]string{"wide": "width > height"}, Slices: []string{"width"}})
-	ask("1")
-	ask("3")
-	ask("3")
-	told(`"metrics":{"wide":{"count":3,"sum":2,"mean":0.6666666666666666}}`)
-	told(`"slices":{"width":{"1":{"records":1,`)
-	told(`"3":{"records":2,`)
+	send("1")
+	send("3")
+	send("3")
+	reported(`"metrics":{"wide":{"count":3,"sum":2,"mean":0.6666666666666666}}`)
+	reported(`"slices":{"width":{"1":{"records":1,`)
+	reported(`"3":{"records":2,`)
 	series := func(want string) {
 		t.Helper()
 		if want != "" {
@@ -59,10 +59,10 @@ func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 	}
 	series("weir_inference_metric_sum{metric=\"wide\",model=\"a\",version=\"1\"} 2\nweir_inference_metric_count{metric=\"wide\",model=\"a\",version=\"1\"} 3\n")
 	hold(&weirv1.Measures{Metrics: map[string]string{"height": "height"}})
-	ask("3")
-	told(`"metrics":{"height":{"count":1,"sum":2,"mean":2}}`)
+	send("3")
+	reported(`"metrics":{"height":{"count":1,"sum":2,"mean":2}}`)
 	series("weir_inference_metric_sum{metric=\"height\",model=\"a\",version=\"1\"} 2\nweir_inference_metric_count{metric=\"height\",model=\"a\",version=\"1\"} 1\n")
 	hold(nil)
-	ask("3")
+	send("3")
 	series("")
 }

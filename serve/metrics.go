@@ -18,8 +18,9 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// metrics are the series of this process. Labels come from models that were loaded, never from a request. The busiest versions have series
-// of their own, and all others share one: a process may have a hundred thousand.
+// metrics holds the Prometheus series of the process. To bound cardinality, label values come only from known models,
+// never from requests. The busiest versions have their own series and all others share one, because a process may serve
+// 100,000 versions (Z5).
 type metrics struct {
 	requests   *prometheus.CounterVec
 	seconds    *prometheus.HistogramVec
@@ -32,26 +33,26 @@ type metrics struct {
 	unknown    *prometheus.CounterVec
 	drift      *prometheus.GaugeVec
 	measures   *prometheus.SummaryVec
-	wanted     wanted
+	configs    measureConfigs
 
-	nobody *series // of requests for which no model was found
-	other  *series // of versions without series of their own
+	notFound *series // for requests whose model was not found
+	other    *series // shared by the versions without their own series
 
-	mu    sync.Mutex // guards shown and other
-	shown map[shownKey]*series
+	mu        sync.Mutex // guards dedicated and other
+	dedicated map[seriesKey]*series
 }
 
-// shownKey is what tells series apart.
-type shownKey struct {
+// seriesKey identifies the series of one version.
+type seriesKey struct {
 	name    string
 	version uint64
 }
 
-// series are those of one version, or of many.
+// series holds the Prometheus series for one pair of model and version labels.
 type series struct {
 	metrics        *metrics
 	model, version string
-	answered       prometheus.Counter
+	succeeded      prometheus.Counter
 	seconds        prometheus.Observer
 	waiting        prometheus.Observer
 	scores         prometheus.Observer
@@ -65,9 +66,9 @@ type series struct {
 }
 
 const (
-	// maxShown is how many versions have series of their own.
-	maxShown = 100
-	// otherModels is the label of all others.
+	// maxDedicatedSeries is the number of versions that have their own series.
+	maxDedicatedSeries = 100
+	// otherModels is the model label of the shared series.
 	otherModels = "other"
 )
 
@@ -77,19 +78,19 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	gauge("weir_inference_requests_in_progress", "Prediction requests being computed.", func() float64 {
-		working, _ := p.desk.load()
+		working, _ := p.batcher.load()
 		return float64(working)
 	})
 	gauge("weir_inference_requests_waiting", "Prediction requests waiting for a CPU.", func() float64 {
-		_, waiting := p.desk.load()
+		_, waiting := p.batcher.load()
 		return float64(waiting)
 	})
 	gauge("weir_inference_models", "Model versions in memory.", func() float64 {
-		versions, _ := p.shelf.size()
+		versions, _ := p.cache.size()
 		return float64(versions)
 	})
 	gauge("weir_inference_models_bytes", "Memory used by loaded model versions.", func() float64 {
-		_, bytes := p.shelf.size()
+		_, bytes := p.cache.size()
 		return float64(bytes)
 	})
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
@@ -99,8 +100,8 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		return factory.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, []string{"model", "version"})
 	}
 	m := &metrics{
-		shown:    make(map[shownKey]*series),
-		requests: counter("weir_inference_requests_total", "Prediction requests, by the HTTP status that corresponds to the response.", "code"),
+		dedicated: make(map[seriesKey]*series),
+		requests:  counter("weir_inference_requests_total", "Prediction requests, by the HTTP status that corresponds to the response.", "code"),
 		seconds: histogram("weir_inference_seconds", "Latency from receiving a request until its prediction is ready to send.",
 			.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 10),
 		waiting: histogram("weir_inference_wait_seconds", "Time that prediction requests waited for a CPU.", .0001, .001, .01, .1, 1),
@@ -120,23 +121,23 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 	m.measures = factory.NewSummaryVec(prometheus.SummaryOpts{
 		Name: "weir_inference_metric", Help: "Values of a deployment's custom metric formulas. Divide _sum by _count for the mean.",
 	}, []string{"model", "version", "metric"})
-	m.nobody = &series{metrics: m}
+	m.notFound = &series{metrics: m}
 	return m
 }
 
-// newSeries returns those with these labels, which have values from now on.
+// newSeries creates the series with the given labels. They are exported from then on.
 func (m *metrics) newSeries(model, version string) *series {
 	return &series{
 		metrics: m, model: model, version: version,
-		answered: m.requests.WithLabelValues(model, version, "200"),
-		seconds:  m.seconds.WithLabelValues(model, version), waiting: m.waiting.WithLabelValues(model, version),
+		succeeded: m.requests.WithLabelValues(model, version, "200"),
+		seconds:   m.seconds.WithLabelValues(model, version), waiting: m.waiting.WithLabelValues(model, version),
 		scores: m.scores.WithLabelValues(model, version), records: m.records.WithLabelValues(model, version),
 		numbers: m.numbers.WithLabelValues(model, version), missing: m.missing.WithLabelValues(model, version),
 		categories: m.categories.WithLabelValues(model, version), unknown: m.unknown.WithLabelValues(model, version),
 	}
 }
 
-// remove takes the series away.
+// remove deletes the series from all metrics.
 func (s *series) remove() {
 	labels := prometheus.Labels{"model": s.model, "version": s.version}
 	for _, vector := range []interface {
@@ -149,17 +150,18 @@ func (s *series) remove() {
 	}
 }
 
-// seriesOf returns the series of a version: its own while there are few, or if it is among the busiest.
+// seriesOf returns the series of a version: its own if it has one or the limit is not reached, otherwise the shared
+// one.
 func (m *metrics) seriesOf(name string, version uint64) *series {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key := shownKey{name, version}
-	if s := m.shown[key]; s != nil {
+	key := seriesKey{name, version}
+	if s := m.dedicated[key]; s != nil {
 		return s
 	}
-	if len(m.shown) < maxShown {
+	if len(m.dedicated) < maxDedicatedSeries {
 		s := m.newSeries(name, strconv.FormatUint(version, 10))
-		m.shown[key] = s
+		m.dedicated[key] = s
 		return s
 	}
 	if m.other == nil {
@@ -168,49 +170,49 @@ func (m *metrics) seriesOf(name string, version uint64) *series {
 	return m.other
 }
 
-// rank gives the busiest accounts series of their own, at the expense of those with less than half as many requests since it was called
-// last.
-func (m *metrics) rank(accounts func() []*account) {
+// rank reassigns the dedicated series. A version without one replaces a version that had fewer than half as many
+// requests since the last call.
+func (m *metrics) rank(stats func() []*versionStats) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.other == nil {
 		return
 	}
-	quiet := make([]shownKey, 0, len(m.shown))
-	recent := make(map[shownKey]uint64, len(m.shown))
-	for key, s := range m.shown {
+	quiet := make([]seriesKey, 0, len(m.dedicated))
+	recent := make(map[seriesKey]uint64, len(m.dedicated))
+	for key, s := range m.dedicated {
 		quiet = append(quiet, key)
 		recent[key] = s.recent.Swap(0)
 	}
-	slices.SortFunc(quiet, func(a, b shownKey) int { return cmp.Compare(recent[a], recent[b]) })
-	busy := accounts()
-	asked := make(map[*account]uint64, len(busy))
-	busy = slices.DeleteFunc(busy, func(a *account) bool {
-		asked[a] = a.recent.Swap(0)
-		return asked[a] == 0 || a.series.Load() != m.other
+	slices.SortFunc(quiet, func(a, b seriesKey) int { return cmp.Compare(recent[a], recent[b]) })
+	busy := stats()
+	requests := make(map[*versionStats]uint64, len(busy))
+	busy = slices.DeleteFunc(busy, func(a *versionStats) bool {
+		requests[a] = a.recent.Swap(0)
+		return requests[a] == 0 || a.series.Load() != m.other
 	})
-	slices.SortFunc(busy, func(a, b *account) int { return cmp.Compare(asked[b], asked[a]) })
+	slices.SortFunc(busy, func(a, b *versionStats) int { return cmp.Compare(requests[b], requests[a]) })
 	for i, a := range busy {
-		if i == len(quiet) || asked[a] <= 2*recent[quiet[i]] {
+		if i == len(quiet) || requests[a] <= 2*recent[quiet[i]] {
 			break
 		}
-		m.shown[quiet[i]].remove()
-		delete(m.shown, quiet[i])
+		m.dedicated[quiet[i]].remove()
+		delete(m.dedicated, quiet[i])
 		s := m.newSeries(a.name, strconv.FormatUint(a.version, 10))
-		m.shown[shownKey{a.name, a.version}] = s
+		m.dedicated[seriesKey{a.name, a.version}] = s
 		a.series.Store(s)
 	}
-	// Whoever has lost its series counts with the others.
-	for _, a := range accounts() {
-		if s := a.series.Load(); s != m.other && m.shown[shownKey{a.name, a.version}] != s {
+	// Move the versions that lost their series to the shared one.
+	for _, a := range stats() {
+		if s := a.series.Load(); s != m.other && m.dedicated[seriesKey{a.name, a.version}] != s {
 			a.series.Store(m.other)
 		}
 	}
 }
 
-// showDrift sets the series of drift, which takes too long for each request.
-func (m *metrics) showDrift(accounts []*account) {
-	for _, a := range accounts {
+// updateDrift sets the drift gauges. It runs periodically, because computing drift per request would be too slow.
+func (m *metrics) updateDrift(stats []*versionStats) {
+	for _, a := range stats {
 		s := a.series.Load()
 		if s.model == otherModels {
 			continue
@@ -233,15 +235,15 @@ func (m *metrics) showDrift(accounts []*account) {
 	}
 }
 
-// codeOf returns the status of HTTP that fits what became of a request.
+// codeOf returns the HTTP status for a request's error.
 func codeOf(err error) int {
 	if err == nil {
 		return http.StatusOK
 	}
-	var refusal *protocol.Refusal
+	var rejection *protocol.Refusal
 	switch {
-	case errors.As(err, &refusal):
-		return refusal.Code
+	case errors.As(err, &rejection):
+		return rejection.Code
 	case errors.Is(err, context.Canceled):
 		return protocol.CodeClientGone
 	case errors.Is(err, context.DeadlineExceeded):
@@ -250,10 +252,10 @@ func codeOf(err error) int {
 	return http.StatusInternalServerError
 }
 
-// count notes what became of a request.
+// count counts a request by its HTTP status.
 func (s *series) count(code int) {
 	if code == http.StatusOK {
-		s.answered.Inc()
+		s.succeeded.Inc()
 		return
 	}
 	s.metrics.requests.WithLabelValues(s.model, s.version, strconv.Itoa(code)).Inc()

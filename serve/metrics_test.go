@@ -11,11 +11,11 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// What clients ask for must not make new series, or one of them could fill the memory of the monitoring.
+// Requests must not create new series, or a client could exhaust the monitoring system's memory.
 func TestRequestsAreCountedByModelVersionAndCode(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	r := start(t, serve.Config{Registry: registry})
-	ask := func(model, body string, want int) {
+	send := func(model, body string, want int) {
 		t.Helper()
 		response, err := r.client.Post("http://"+r.address+"/v2/models/"+model+"/infer", "", strings.NewReader(body))
 		if err != nil {
@@ -26,20 +26,20 @@ func TestRequestsAreCountedByModelVersionAndCode(t *testing.T) {
 			t.Errorf("status %d, want %d", response.StatusCode, want)
 		}
 	}
-	ask("shapes", oneRecord, http.StatusServiceUnavailable)
+	send("shapes", oneRecord, http.StatusServiceUnavailable)
 	r.deploy(1)
-	ask("shapes", oneRecord, http.StatusOK)
-	ask("shapes", "{", http.StatusBadRequest)
+	send("shapes", oneRecord, http.StatusOK)
+	send("shapes", "{", http.StatusBadRequest)
 	r.deploy(2)
-	ask("shapes", oneRecord, http.StatusOK)
-	ask("shapes", oneRecord, http.StatusOK)
+	send("shapes", oneRecord, http.StatusOK)
+	send("shapes", oneRecord, http.StatusOK)
 	for _, model := range []string{"a", "b", "c"} {
-		ask(model, oneRecord, http.StatusNotFound)
+		send(model, oneRecord, http.StatusNotFound)
 	}
-	if _, err := r.dial().ModelInfer(t.Context(), question()); err != nil {
+	if _, err := r.dial().ModelInfer(t.Context(), inferRequest()); err != nil {
 		t.Error(err)
 	}
-	if err := r.stop(); err != nil { // then everything is counted
+	if err := r.stop(); err != nil { // Stopping waits until all requests are counted.
 		t.Error(err)
 	}
 	want := `

@@ -9,45 +9,46 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// engine says what a version answers. Its methods may be called from several goroutines at once.
+// engine computes the predictions of a model version. Its methods are safe for concurrent use.
 type engine interface {
-	// predict sets the results of the jobs, as if each were alone. An error says nothing about the others: then each is predicted by
-	// itself, and its error is that of the caller or ours.
+	// predict sets the result of each job, exactly as if the job ran alone. An error does not identify the failing job,
+	// so the caller then retries each separately.
 	predict(ctx context.Context, jobs []*job) error
-	// bytes is the memory that it takes; 0 if it is as much as was expected.
+	// bytes returns the engine's memory use, or 0 if the estimate applies.
 	bytes() int64
-	// close ends it, after the last prediction.
+	// close releases the engine. No prediction may be in progress.
 	close()
 }
 
-// loaded is a model version in memory. What it answers never changes.
-type loaded struct {
+// loadedModel is a model version in memory. Its predictions never change.
+type loadedModel struct {
 	engine
 	digest   string
 	protocol *protocol.Model
-	// workflow is that of the training from whose checkpoint it comes; empty for a registered version.
+	// workflow names the workflow that wrote the checkpoint. It is empty for a registered version.
 	workflow string
-	// table has the rows of a checkpoint of the training, from which the next one takes those that have not changed; it may be nil.
+	// table has the checkpoint's embedding rows, from which the training job's next checkpoint reuses the unchanged
+	// ones. It may be nil.
 	table    *reader.Table
 	training string
-	// schema is nil for a model from elsewhere.
+	// schema is nil for an imported model.
 	schema  *model.Schema
 	numeric []model.Feature
-	// isRanking says that only the order of its predictions means something.
+	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
-	// takesTurns is set if it computes one batch after the other.
-	takesTurns bool
+	// isSerial is set if the model computes one batch at a time.
+	isSerial bool
 	// unmerged is set if requests must not share a batch, because its records affect each other.
 	unmerged bool
-	// These are guarded by the desk: what small and large requests take, and how many batches are in work.
-	pace    [2]pace
+	// Guarded by batcher.mu: the cost estimates for small and large requests, and the number of running batches.
+	cost    [2]costEstimate
 	working int
 }
 
-// servable is a version under the name by which callers know it. It is in use until it is closed.
+// servable is a reference to a cached version under a deployment name. It pins the version until Process.close.
 type servable struct {
-	*volume
+	*cacheEntry
 	name    string // of the deployment
 	version *weirv1.ServedVersion
-	account *account
+	stats   *versionStats
 }

@@ -12,80 +12,81 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// names says which versions answer callers who come to this process itself, and not through a gateway, which names a version.
-type names struct {
-	mu          sync.RWMutex // guards the fields below
-	deployments map[string]*answering
-	absence     string // why there is none
+// versionIndex maps deployment names to versions for clients that call this process directly. Gateways do not need it,
+// because they specify the version.
+type versionIndex struct {
+	mu             sync.RWMutex // guards the fields below
+	deployments    map[string]*servedVersions
+	notReadyReason string // why no model is ready
 }
 
-// answering is what a deployment can be asked for.
-type answering struct {
-	// versions are loaded; the first one answers callers who name none.
+// servedVersions lists the versions of a deployment that clients can request.
+type servedVersions struct {
+	// versions are loaded. The first is the default.
 	versions []*weirv1.ServedVersion
-	// previous answered before, and still does until a time, for callers who name it.
+	// previous is the former default. Clients can request it explicitly until the time in until.
 	previous *weirv1.ServedVersion
 	until    time.Time
 }
 
-// previousTime is how long the version before still answers requests that name it.
-const previousTime = time.Minute
+// previousGracePeriod is how long a replaced version remains available to requests that specify it.
+const previousGracePeriod = time.Minute
 
-// set lets versions answer for a deployment from now on; none means that it is no more.
-func (n *names) set(deployment string, versions []*weirv1.ServedVersion) {
+// set replaces the versions of a deployment. An empty list removes the deployment.
+func (n *versionIndex) set(deployment string, versions []*weirv1.ServedVersion) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(versions) == 0 {
 		delete(n.deployments, deployment)
 		return
 	}
-	next := &answering{versions: versions}
+	next := &servedVersions{versions: versions}
 	if before := n.deployments[deployment]; before != nil {
 		next.previous, next.until = before.previous, before.until
-		if old := before.versions[0]; !isAmong(old, versions) {
-			next.previous, next.until = old, time.Now().Add(previousTime)
+		if old := before.versions[0]; !containsVersion(old, versions) {
+			next.previous, next.until = old, time.Now().Add(previousGracePeriod)
 		}
 	}
 	n.deployments[deployment] = next
 }
 
-func isAmong(v *weirv1.ServedVersion, versions []*weirv1.ServedVersion) bool {
+func containsVersion(v *weirv1.ServedVersion, versions []*weirv1.ServedVersion) bool {
 	return slices.ContainsFunc(versions, func(other *weirv1.ServedVersion) bool { return keyOf(v) == keyOf(other) })
 }
 
-func (n *names) explain(absence string) {
+func (n *versionIndex) setNotReadyReason(reason string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.absence = absence
+	n.notReadyReason = reason
 }
 
-// all returns the versions that can be asked.
-func (a *answering) all() []*weirv1.ServedVersion {
-	if a.previous == nil || time.Now().After(a.until) || isAmong(a.previous, a.versions) {
+// all returns the versions that can be requested now.
+func (a *servedVersions) all() []*weirv1.ServedVersion {
+	if a.previous == nil || time.Now().After(a.until) || containsVersion(a.previous, a.versions) {
 		return a.versions
 	}
 	return append(slices.Clone(a.versions), a.previous)
 }
 
-// ready returns an error if no model answers.
-func (n *names) ready() error {
+// ready returns an error if no deployment has a loaded version.
+func (n *versionIndex) ready() error {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	if len(n.deployments) == 0 {
-		return protocol.Refuse(http.StatusServiceUnavailable, "not ready: %s", n.absence)
+		return protocol.Refuse(http.StatusServiceUnavailable, "not ready: %s", n.notReadyReason)
 	}
 	return nil
 }
 
-// known returns the names of the deployments, sorted.
-func (n *names) known() []string {
+// names returns the names of the deployments, sorted.
+func (n *versionIndex) names() []string {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	return slices.Sorted(maps.Keys(n.deployments))
 }
 
-// all returns the versions of each deployment that can be asked.
-func (n *names) all() map[string][]*weirv1.ServedVersion {
+// all returns the available versions of each deployment.
+func (n *versionIndex) all() map[string][]*weirv1.ServedVersion {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	all := make(map[string][]*weirv1.ServedVersion, len(n.deployments))
@@ -95,8 +96,9 @@ func (n *names) all() map[string][]*weirv1.ServedVersion {
 	return all
 }
 
-// find returns the versions of a deployment that can be asked, and the one that a caller names by its number or digest.
-func (n *names) find(deployment, version string) (*weirv1.ServedVersion, []*weirv1.ServedVersion, error) {
+// find resolves a version number or digest, or the default for an empty version. It also returns all available versions
+// of the deployment.
+func (n *versionIndex) find(deployment, version string) (*weirv1.ServedVersion, []*weirv1.ServedVersion, error) {
 	if err := n.ready(); err != nil {
 		return nil, nil, err
 	}
@@ -104,7 +106,7 @@ func (n *names) find(deployment, version string) (*weirv1.ServedVersion, []*weir
 	a := n.deployments[deployment]
 	n.mu.RUnlock()
 	if a == nil {
-		if known := n.known(); len(known) == 1 {
+		if known := n.names(); len(known) == 1 {
 			return nil, nil, protocol.Refuse(http.StatusNotFound, "model %q not found; this process serves only %q", deployment, known[0])
 		}
 		return nil, nil, protocol.Refuse(http.StatusNotFound, "model %q not found in this process", deployment)

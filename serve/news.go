@@ -10,62 +10,63 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// news is what the coordinators have not been told yet. Only the newest of each deployment's versions counts, so much of it goes in one
-// report.
-type news struct {
-	ready chan struct{} // has a token if there is any
+// statusQueue holds the status updates that have not been sent to the coordinators. It keeps only the latest per
+// deployment and version, and sends them in batches.
+type statusQueue struct {
+	ready chan struct{} // signaled when updates are pending
 
 	mu     sync.Mutex // guards the fields below
-	single *weirv1.ServingStatus
+	legacy *weirv1.ServingStatus
 	held   map[heldKey]*weirv1.HeldStatus
 }
 
 type heldKey struct {
 	deployment string
-	volume     volumeKey
+	volume     cacheKey
 }
 
-// maxTold is how much goes in one report.
-const maxTold = 5000
+// maxStatusesPerReport bounds the size of one report.
+const maxStatusesPerReport = 5000
 
-func newNews() *news {
-	return &news{ready: make(chan struct{}, 1), held: make(map[heldKey]*weirv1.HeldStatus)}
+func newStatusQueue() *statusQueue {
+	return &statusQueue{ready: make(chan struct{}, 1), held: make(map[heldKey]*weirv1.HeldStatus)}
 }
 
-// tell lets the coordinators know what became of a wish, unless they do.
-func (o *orders) tell(w *wish) {
+// reportStatus queues the status of a desired version, unless it is unchanged since the last report.
+func (o *reconciler) reportStatus(w *desiredVersion) {
 	var status proto.Message
-	if o.isFirstRelease {
-		status = o.single(w)
+	if o.isLegacy {
+		status = o.legacyStatus(w)
 	} else {
 		status = o.status(w)
 	}
-	if proto.Equal(status, w.told) {
+	if proto.Equal(status, w.reported) {
 		return
 	}
-	w.told = status
-	o.news.mu.Lock()
+	w.reported = status
+	o.statuses.mu.Lock()
 	switch status := status.(type) {
 	case *weirv1.ServingStatus:
-		o.news.single = status
+		o.statuses.legacy = status
 	case *weirv1.HeldStatus:
-		o.news.held[heldKey{w.deployment, keyOf(w.version)}] = status
+		o.statuses.held[heldKey{w.deployment, keyOf(w.version)}] = status
 	}
-	o.news.mu.Unlock()
-	o.news.wake()
+	o.statuses.mu.Unlock()
+	o.statuses.wake()
 }
 
-func (n *news) wake() {
+func (n *statusQueue) wake() {
 	select {
 	case n.ready <- struct{}{}:
 	default:
 	}
 }
 
-// single says what the process answers with, and why that is not what is wished.
-func (o *orders) single(w *wish) *weirv1.ServingStatus {
+// legacyStatus returns the status in the form for one model per process: the version being served, and the error if the
+// desired version failed to load.
+func (o *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 	status := new(weirv1.ServingStatus)
-	if v, _, err := o.process.names.find(w.deployment, ""); err == nil {
+	if v, _, err := o.process.index.find(w.deployment, ""); err == nil {
 		status.Version, status.Digest = v.GetVersion(), o.process.digestOf(v)
 	}
 	if w.err != nil {
@@ -74,14 +75,14 @@ func (o *orders) single(w *wish) *weirv1.ServingStatus {
 	return status
 }
 
-func (o *orders) status(w *wish) *weirv1.HeldStatus {
+func (o *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: o.process.digestOf(w.version)}
-	room := (*roomError)(nil)
+	memErr := (*memoryError)(nil)
 	switch {
-	case errors.As(w.err, &room):
-		status.MemoryBytes = uint64(room.bytes)
-	case w.volume != nil:
-		status.MemoryBytes = uint64(o.process.shelf.bytesOf(w.volume))
+	case errors.As(w.err, &memErr):
+		status.MemoryBytes = uint64(memErr.bytes)
+	case w.entry != nil:
+		status.MemoryBytes = uint64(o.process.cache.bytesOf(w.entry))
 	}
 	if w.err != nil {
 		status.Error = wrapLoading(w.version, w.err).Error()
@@ -89,8 +90,8 @@ func (o *orders) status(w *wish) *weirv1.HeldStatus {
 	return status
 }
 
-// report tells all news until ctx ends.
-func (n *news) report(ctx context.Context, session Session) {
+// run sends pending updates until ctx is done.
+func (n *statusQueue) run(ctx context.Context, session Session) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -98,21 +99,21 @@ func (n *news) report(ctx context.Context, session Session) {
 		case <-n.ready:
 		}
 		n.mu.Lock()
-		status := n.single
+		status := n.legacy
 		if status == nil {
 			status = new(weirv1.ServingStatus)
 		}
 		for key, held := range n.held {
-			if len(status.Models) == maxTold {
+			if len(status.Models) == maxStatusesPerReport {
 				n.wake()
 				break
 			}
 			status.Models = append(status.Models, held)
 			delete(n.held, key)
 		}
-		n.single = nil
+		n.legacy = nil
 		n.mu.Unlock()
-		// An error means that ctx has ended.
+		// Deliver fails only if ctx is done.
 		_ = session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Serving{Serving: status}})
 	}
 }

@@ -13,72 +13,72 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
-// A version that could not be loaded is tried again after a pause, which doubles: the store may only be out of reach.
+// A failed load is retried with exponential backoff, because the blob store may be only temporarily unavailable.
 const (
-	firstRetry = time.Second
-	lastRetry  = time.Minute
+	minBackoff = time.Second
+	maxBackoff = time.Minute
 )
 
-// errStopped ends a replica that was told to stop.
+// errStopped is returned when the coordinators order the task to stop.
 var errStopped = errors.New("stop requested")
 
-// orders makes the process have in memory what the coordinators wish, and tells them what became of it. One goroutine runs follow and owns
-// the wishes; what it has to tell waits in news.
-type orders struct {
+// reconciler loads the versions that the coordinators request and reports their status (RT3). The goroutine in run owns
+// all of its state. Reports go through a statusQueue, so that sending them never blocks it.
+type reconciler struct {
 	process  *Process
-	wishes   map[string][]*wish // of each deployment
-	waiting  []*wish            // to be loaded, the first one next
+	desired  map[string][]*desiredVersion // by deployment
+	waiting  []*desiredVersion            // FIFO of versions to load
 	loading  int
-	outcomes chan outcome
-	again    chan *wish // those whose pause is over
+	results  chan loadResult
+	retries  chan *desiredVersion // receives versions whose backoff has expired
 	tasks    sync.WaitGroup
-	news     *news
-	// isFirstRelease says that the coordinators know one model a process.
-	isFirstRelease bool
+	statuses *statusQueue
+	// isLegacy is set if the coordinators are of the first release, which assigns one model per process.
+	isLegacy bool
 }
 
-// wish is a version that a deployment shall have in memory.
-type wish struct {
+// desiredVersion is a version that must stay in memory for a deployment.
+type desiredVersion struct {
 	deployment string
 	version    *weirv1.ServedVersion
-	isGone     bool
+	isDropped  bool
 	isLoading  bool
-	volume     *volume // held if it is loaded
-	err        error   // of the last attempt
-	pause      time.Duration
-	told       proto.Message // what the coordinators know of it
+	entry      *cacheEntry // pinned; nil until loaded
+	err        error       // from the last attempt
+	backoff    time.Duration
+	reported   proto.Message // the last status that was queued
 }
 
-// outcome is what became of loading a version.
-type outcome struct {
-	wish   *wish
-	volume *volume
-	err    error
+// loadResult is the result of loading a version.
+type loadResult struct {
+	desired *desiredVersion
+	entry   *cacheEntry
+	err     error
 }
 
-func newOrders(p *Process) *orders {
-	return &orders{process: p, wishes: make(map[string][]*wish), outcomes: make(chan outcome), again: make(chan *wish), news: newNews()}
+func newReconciler(p *Process) *reconciler {
+	return &reconciler{process: p, desired: make(map[string][]*desiredVersion), results: make(chan loadResult), retries: make(chan *desiredVersion), statuses: newStatusQueue()}
 }
 
-// follow does what is ordered until ctx ends or the coordinators tell the task to stop.
-func (o *orders) follow(ctx context.Context, orders <-chan *weirv1.TaskOrder) error {
+// run applies orders until ctx is done or the coordinators stop the task.
+func (o *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) error {
 	loading, cancel := context.WithCancel(ctx)
 	defer o.tasks.Wait()
 	defer cancel()
 	for {
 		for len(o.waiting) > 0 && o.loading < maxLoads {
-			o.begin(loading, o.waiting[0])
+			o.startLoad(loading, o.waiting[0])
 			o.waiting = o.waiting[1:]
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case got := <-o.outcomes:
-			o.end(loading, got)
-		case v := <-o.process.struck:
-			o.strike(v)
-		case w := <-o.again:
-			if !w.isGone {
+		case got := <-o.results:
+			o.finishLoad(loading, got)
+		case v := <-o.process.blocked:
+			o.reportBlocked(v)
+		case w := <-o.retries:
+			if !w.isDropped {
 				o.waiting = append(o.waiting, w)
 			}
 		case order := <-orders:
@@ -88,61 +88,61 @@ func (o *orders) follow(ctx context.Context, orders <-chan *weirv1.TaskOrder) er
 			case *weirv1.TaskOrder_Spec:
 				o.process.rules.Store(auth.New(order.Spec.GetDoors()))
 			case *weirv1.TaskOrder_Deployment:
-				o.isFirstRelease = true
-				o.takeDeployment(order.Deployment)
+				o.isLegacy = true
+				o.applyLegacy(order.Deployment)
 			case *weirv1.TaskOrder_Held:
-				o.isFirstRelease = false
-				o.takeHeld(order.Held)
+				o.isLegacy = false
+				o.applyHeld(order.Held)
 			}
 		}
 	}
 }
 
-// takeDeployment takes the one wish of coordinators of the first release.
-func (o *orders) takeDeployment(d *weirv1.Deployment) {
-	for deployment := range o.wishes {
+// applyLegacy applies the single deployment that coordinators of the first release assign.
+func (o *reconciler) applyLegacy(d *weirv1.Deployment) {
+	for deployment := range o.desired {
 		if deployment != d.GetName() {
-			o.change(deployment, nil)
+			o.setDesired(deployment, nil)
 		}
 	}
-	o.change(d.GetName(), []*weirv1.ServedVersion{{Model: d.GetModel(), Version: d.GetVersion(), Prefix: d.GetPrefix(), Digest: d.GetDigest()}})
+	o.setDesired(d.GetName(), []*weirv1.ServedVersion{{Model: d.GetModel(), Version: d.GetVersion(), Prefix: d.GetPrefix(), Digest: d.GetDigest()}})
 }
 
-// takeHeld takes all wishes, or those that have changed.
-func (o *orders) takeHeld(held *weirv1.HeldModels) {
+// applyHeld applies a full or incremental update of the desired versions.
+func (o *reconciler) applyHeld(held *weirv1.HeldModels) {
 	if memory := held.GetMemoryBytes(); memory > 0 {
-		o.process.shelf.resize(int64(memory))
+		o.process.cache.resize(int64(memory))
 	}
-	o.process.metrics.wanted.take(held)
+	o.process.metrics.configs.update(held)
 	named := make(map[string]bool)
 	for _, m := range held.GetModels() {
 		named[m.GetDeployment()] = true
-		o.change(m.GetDeployment(), m.GetVersions())
+		o.setDesired(m.GetDeployment(), m.GetVersions())
 	}
 	for _, deployment := range held.GetGone() {
-		o.change(deployment, nil)
+		o.setDesired(deployment, nil)
 	}
 	if held.GetOnlyChanges() {
 		return
 	}
-	for deployment := range o.wishes {
+	for deployment := range o.desired {
 		if !named[deployment] {
-			o.change(deployment, nil)
+			o.setDesired(deployment, nil)
 		}
 	}
 }
 
-// change replaces the versions that a deployment shall have in memory.
-func (o *orders) change(deployment string, versions []*weirv1.ServedVersion) {
-	before := o.wishes[deployment]
-	next := make([]*wish, len(versions))
+// setDesired replaces the desired versions of a deployment.
+func (o *reconciler) setDesired(deployment string, versions []*weirv1.ServedVersion) {
+	before := o.desired[deployment]
+	next := make([]*desiredVersion, len(versions))
 	for i, v := range versions {
-		same := func(w *wish) bool { return isSameVersion(w.version, v) }
-		if place := slices.IndexFunc(before, same); place >= 0 {
-			next[i] = before[place]
+		same := func(w *desiredVersion) bool { return isSameVersion(w.version, v) }
+		if index := slices.IndexFunc(before, same); index >= 0 {
+			next[i] = before[index]
 			continue
 		}
-		next[i] = &wish{deployment: deployment, version: v, pause: firstRetry, isLoading: true}
+		next[i] = &desiredVersion{deployment: deployment, version: v, backoff: minBackoff, isLoading: true}
 		o.waiting = append(o.waiting, next[i])
 	}
 	for _, w := range before {
@@ -150,17 +150,17 @@ func (o *orders) change(deployment string, versions []*weirv1.ServedVersion) {
 			o.drop(w)
 		}
 	}
-	o.wishes[deployment] = next
+	o.desired[deployment] = next
 	if len(next) == 0 {
-		delete(o.wishes, deployment)
-		o.process.names.set(deployment, nil)
+		delete(o.desired, deployment)
+		o.process.index.set(deployment, nil)
 		return
 	}
-	o.announce(deployment)
+	o.publish(deployment)
 	for _, w := range next {
 		if !w.isLoading {
-			w.told = nil // Whoever wishes it again waits for an answer.
-			o.tell(w)
+			w.reported = nil // The coordinators expect a status for every request, even if it is unchanged.
+			o.reportStatus(w)
 		}
 	}
 }
@@ -169,84 +169,86 @@ func isSameVersion(a, b *weirv1.ServedVersion) bool {
 	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && keyOf(a) == keyOf(b)
 }
 
-// drop gives up a wish.
-func (o *orders) drop(w *wish) {
-	w.isGone = true
-	if w.volume != nil {
-		o.process.shelf.hold(w.volume, -1)
-		w.volume = nil
+// drop marks a version as no longer desired and unpins it.
+func (o *reconciler) drop(w *desiredVersion) {
+	w.isDropped = true
+	if w.entry != nil {
+		o.process.cache.pin(w.entry, -1)
+		w.entry = nil
 	}
 }
 
-// announce lets callers who come here have the loaded versions of a deployment. Until there is one, what answered before goes on.
-func (o *orders) announce(deployment string) {
+// publish makes a deployment's loaded versions available to direct clients. Until one is loaded, the previous versions
+// keep serving.
+func (o *reconciler) publish(deployment string) {
 	var loaded []*weirv1.ServedVersion
-	for _, w := range o.wishes[deployment] {
-		if w.volume != nil {
+	for _, w := range o.desired[deployment] {
+		if w.entry != nil {
 			loaded = append(loaded, w.version)
 		}
 	}
 	if len(loaded) > 0 {
-		o.process.names.set(deployment, loaded)
+		o.process.index.set(deployment, loaded)
 	}
 }
 
-// begin loads a version.
-func (o *orders) begin(ctx context.Context, w *wish) {
+// startLoad loads and pins a version in the background.
+func (o *reconciler) startLoad(ctx context.Context, w *desiredVersion) {
 	o.loading++
 	o.tasks.Go(func() {
-		v, err := o.process.shelf.take(ctx, w.version, false)
+		v, err := o.process.cache.acquire(ctx, w.version, false)
 		if err == nil {
-			o.process.shelf.hold(v, 1)
-			o.process.shelf.release(v)
+			o.process.cache.pin(v, 1)
+			o.process.cache.release(v)
 		}
 		select {
-		case o.outcomes <- outcome{w, v, err}:
+		case o.results <- loadResult{w, v, err}:
 		case <-ctx.Done():
 		}
 	})
 }
 
-// end takes what became of loading a version.
-func (o *orders) end(ctx context.Context, got outcome) {
-	w := got.wish
+// finishLoad records the result of a load, schedules a retry if it failed, and reports the status.
+func (o *reconciler) finishLoad(ctx context.Context, got loadResult) {
+	w := got.desired
 	o.loading--
-	w.isLoading, w.volume, w.err = false, got.volume, got.err
-	if w.isGone {
+	w.isLoading, w.entry, w.err = false, got.entry, got.err
+	if w.isDropped {
 		o.drop(w)
 		return
 	}
 	logger := o.process.cfg.Logger.With("deployment", w.deployment, "model", w.version.GetModel(), "version", w.version.GetVersion())
 	if w.err != nil {
 		err := wrapLoading(w.version, w.err)
-		o.process.names.explain(err.Error())
-		logger.Warn("cannot load the model", "error", err, "retry", w.pause)
-		time.AfterFunc(w.pause, func() {
+		o.process.index.setNotReadyReason(err.Error())
+		logger.Warn("cannot load the model", "error", err, "retry", w.backoff)
+		time.AfterFunc(w.backoff, func() {
 			select {
-			case o.again <- w:
+			case o.retries <- w:
 			case <-ctx.Done():
 			}
 		})
-		w.pause = min(2*w.pause, lastRetry)
+		w.backoff = min(2*w.backoff, maxBackoff)
 	} else {
 		logger.Info("model ready")
-		o.announce(w.deployment)
+		o.publish(w.deployment)
 	}
-	o.tell(w)
+	o.reportStatus(w)
 }
 
-// strike tells of a model that is refused, and when it is not any more.
-func (o *orders) strike(v *volume) {
-	err := v.strikes.check(time.Now())
-	for _, wishes := range o.wishes {
-		for _, w := range wishes {
-			if w.volume == v {
+// reportBlocked reports whether a model is blocked after repeated panics. If it is, another report is scheduled for
+// when the block expires.
+func (o *reconciler) reportBlocked(v *cacheEntry) {
+	err := v.panics.check(time.Now())
+	for _, desired := range o.desired {
+		for _, w := range desired {
+			if w.entry == v {
 				w.err = err
-				o.tell(w)
+				o.reportStatus(w)
 			}
 		}
 	}
 	if err != nil {
-		time.AfterFunc(refusalTime, func() { o.process.strike(v) })
+		time.AfterFunc(blockDuration, func() { o.process.notifyBlocked(v) })
 	}
 }

@@ -20,8 +20,8 @@ type runOwners struct {
 	teams map[uint64]string
 }
 
-// check refuses a checkpoint whose run belongs to none of the caller's teams, with the error for one that does not exist.
-// It runs before the checkpoint is looked up, so that neither an error nor the time to load it reveals anything.
+// check rejects a checkpoint whose run belongs to none of the caller's teams, with the same error as for a missing
+// checkpoint. It runs before the checkpoint is looked up, so that neither an error nor the load time reveals anything.
 func (o *runOwners) check(ctx context.Context, store blob.Store, version *weirv1.ServedVersion) error {
 	if len(version.GetCallerTeams()) == 0 {
 		return nil
@@ -29,7 +29,7 @@ func (o *runOwners) check(ctx context.Context, store blob.Store, version *weirv1
 	point, _ := model.ParsePoint(version.GetPoint()) // Run 0 has no owner.
 	team, err := o.find(ctx, store, point.Run)
 	if err == nil && !slices.Contains(version.CallerTeams, team) {
-		return absence(reader.NoCheckpoint(point))
+		return asNotFound(reader.NoCheckpoint(point))
 	}
 	return err
 }

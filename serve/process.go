@@ -16,85 +16,85 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// Process answers requests for many models. It loads a version when it is asked for it, whatever it was told to have ready. Its methods may
-// be called from several goroutines.
+// Process serves predictions for many models. It loads any requested version on demand, in addition to those that the
+// coordinators ask it to preload. Its methods are safe for concurrent use.
 type Process struct {
-	cfg      Config
-	shelf    *shelf
-	desk     *desk
-	names    names
-	metrics  *metrics
-	keeper   *keeper
-	owners   runOwners
-	draining atomic.Bool
-	// rules say who may come in.
+	cfg        Config
+	cache      *modelCache
+	batcher    *batcher
+	index      versionIndex
+	metrics    *metrics
+	requestLog *requestLogger
+	owners     runOwners
+	draining   atomic.Bool
+	// rules is the authentication policy.
 	rules atomic.Pointer[auth.Rules]
-	// struck has models that are refused from now on, for whoever tells the coordinators.
-	struck chan *volume
+	// blocked notifies the reconciler of models that were blocked or unblocked after repeated panics.
+	blocked chan *cacheEntry
 }
 
-// New returns a process without models. Close it when no request is in progress any more.
+// New returns a Process with no models loaded. Call Close after the last request has completed.
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
-	p := &Process{cfg: cfg, shelf: newShelf(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Folder: cfg.Folder}), struck: make(chan *volume, 1)}
-	p.desk = newDesk(cfg.Places, int(cfg.MaxBodyBytes), p.shelf)
-	p.names.deployments = make(map[string]*answering)
-	p.names.explain("no model is loaded yet")
+	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Folder: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
+	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
+	p.index.deployments = make(map[string]*servedVersions)
+	p.index.setNotReadyReason("no model is loaded yet")
 	p.metrics = newMetrics(cfg.Registry, p)
-	p.keeper = newKeeper(cfg.Store, cfg.Logger)
+	p.requestLog = newRequestLogger(cfg.Store, cfg.Logger)
 	p.rules.Store(auth.New(&weirv1.Doors{Closed: cfg.Closed}))
 	return p
 }
 
-// Close ends what is being loaded.
-func (p *Process) Close() { p.shelf.close() }
+// Close cancels loads in progress and releases all models.
+func (p *Process) Close() { p.cache.close() }
 
-// tend looks after models now and then until ctx ends.
-func (p *Process) tend(ctx context.Context) {
-	ticker := time.NewTicker(tendEvery)
+// maintain periodically updates the metric series and evicts idle versions, until ctx is done.
+func (p *Process) maintain(ctx context.Context) {
+	ticker := time.NewTicker(maintenanceInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-ticker.C:
-			p.metrics.rank(p.shelf.accounts)
-			p.metrics.showDrift(p.shelf.accounts())
-			p.shelf.sweep(now.Add(-unusedTime))
+			p.metrics.rank(p.cache.allStats)
+			p.metrics.updateDrift(p.cache.allStats())
+			p.cache.sweep(now.Add(-idleTimeout))
 		}
 	}
 }
 
 const (
-	tendEvery = time.Minute
-	// unusedTime is how long a version stays in memory that nobody asks, and no deployment needs.
-	unusedTime = 10 * time.Minute
+	maintenanceInterval = time.Minute
+	// idleTimeout is how long an unpinned version stays cached without requests.
+	idleTimeout = 10 * time.Minute
 )
 
-// drain tells whoever asks that the process is ending. It goes on answering what comes nevertheless.
+// drain makes readiness checks fail. Requests that still arrive are served.
 func (p *Process) drain() { p.draining.Store(true) }
 
-// ready returns an error if callers who come here themselves find no model.
+// ready returns an error if the process is draining or has no model for direct clients.
 func (p *Process) ready() error {
 	if p.draining.Load() {
-		return errEnding
+		return errShuttingDown
 	}
-	return p.names.ready()
+	return p.index.ready()
 }
 
-// open returns the version that a request names, loaded; the caller closes it.
+// open returns the requested version, loading it if necessary. The caller must pass the result to close.
 func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
-	v, err := p.shelf.take(ctx, r.Version, true)
+	v, err := p.cache.acquire(ctx, r.Version, true)
 	if err != nil {
 		return servable{}, wrapLoading(r.Version, err)
 	}
-	if err := v.strikes.check(time.Now()); err != nil {
-		p.shelf.release(v)
+	if err := v.panics.check(time.Now()); err != nil {
+		p.cache.release(v)
 		return servable{}, err
 	}
 	if r.Version.GetPoint() != "" {
 		if r.Version.GetModel() == "" && v.workflow != r.Deployment {
-			p.shelf.release(v)
+			p.cache.release(v)
 			return servable{}, protocol.Refuse(http.StatusNotFound, "no deployment or model is named %q; checkpoint %s belongs to workflow %s, so request it from %[3]s",
 				r.Deployment, r.Version.Point, v.workflow)
 		}
@@ -103,30 +103,31 @@ func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 			r.Version.Digest = v.digest
 		}
 	}
-	return servable{volume: v, name: r.Deployment, version: r.Version, account: v.account(p.metrics, r.Deployment, r.Version.GetVersion())}, nil
+	return servable{cacheEntry: v, name: r.Deployment, version: r.Version, stats: v.statsFor(p.metrics, r.Deployment, r.Version.GetVersion())}, nil
 }
 
-func (p *Process) close(s servable) { p.shelf.release(s.volume) }
+func (p *Process) close(s servable) { p.cache.release(s.cacheEntry) }
 
-// Answer answers a request. What it refuses without having begun is marked untouched.
+// Answer handles a request and returns the response. Rejections that can be retried on another process are marked
+// Untouched.
 func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
-	var answer *mux.Answer
+	var response *mux.Answer
 	var err error = errBusy
-	if !r.Shadow || p.desk.isIdle() {
-		answer, err = p.answer(ctx, r)
+	if !r.Shadow || p.batcher.isIdle() {
+		response, err = p.handle(ctx, r)
 	}
 	if err != nil {
-		answer = p.refuse(r, err)
+		response = p.errorResponse(r, err)
 	}
-	working, waiting := p.desk.load()
-	answer.Working, answer.Waiting = uint32(working), uint32(waiting)
-	return answer
+	working, waiting := p.batcher.load()
+	response.Working, response.Waiting = uint32(working), uint32(waiting)
+	return response
 }
 
-// infer answers a request for predictions.
+// infer handles a prediction request.
 func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	arrived := time.Now()
-	if len(r.Body) > smallBytes { // Small ones never take long, nor wait for it.
+	if len(r.Body) > smallBytes { // Small requests neither run nor queue for long, so they skip the timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, p.cfg.RequestTimeout)
 		defer cancel()
@@ -140,61 +141,62 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	j := newJob(ctx, s, r)
 	defer j.release()
 	j.times.arrived, j.times.began = arrived, arrived
-	err = p.desk.do(j)
-	s.account.note(j, codeOf(err), time.Since(arrived))
-	if errors.As(err, new(*panicError)) && s.strikes.add(time.Now()) {
-		p.strike(s.volume)
+	err = p.batcher.do(j)
+	s.stats.record(j, codeOf(err), time.Since(arrived))
+	if errors.As(err, new(*panicError)) && s.panics.add(time.Now()) {
+		p.notifyBlocked(s.cacheEntry)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if r.Keep {
-		p.keeper.add(j)
+		p.requestLog.add(j)
 	}
-	j.answer.Took = j.times.computed
-	return j.answer, nil
+	j.response.Took = j.times.computed
+	return j.response, nil
 }
 
-// strike lets the coordinators hear whether a model is refused.
-func (p *Process) strike(v *volume) {
+// notifyBlocked asks the reconciler to report whether a model is blocked.
+func (p *Process) notifyBlocked(v *cacheEntry) {
 	select {
-	case p.struck <- v:
-	default: // Nobody listens, or hears of another one: then this one is told when it happens again.
+	case p.blocked <- v:
+	default: // The reconciler is busy or not running. The next panic triggers another notification.
 	}
 }
 
-// refuse tells a caller what is wrong. What only we can mend is logged.
-func (p *Process) refuse(r *mux.Request, err error) *mux.Answer {
-	var refusal *protocol.Refusal
+// errorResponse converts an error to a response. Internal errors are logged and hidden from the client.
+func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
+	var rejection *protocol.Refusal
 	switch {
-	case errors.As(err, &refusal):
+	case errors.As(err, &rejection):
 	case errors.Is(err, context.DeadlineExceeded):
-		refusal = protocol.Refuse(http.StatusServiceUnavailable, "the prediction timed out; send fewer records per request")
+		rejection = protocol.Refuse(http.StatusServiceUnavailable, "the prediction timed out; send fewer records per request")
 	case errors.Is(err, context.Canceled):
-		refusal = protocol.Refuse(protocol.CodeClientGone, "the client disconnected")
+		rejection = protocol.Refuse(protocol.CodeClientGone, "the client disconnected")
 	default:
 		p.cfg.Logger.Error("request failed", "deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
-		refusal = protocol.Refuse(http.StatusInternalServerError, "internal error; see the log of this serving process")
+		rejection = protocol.Refuse(http.StatusInternalServerError, "internal error; see the log of this serving process")
 	}
-	answer := refusal.Answer()
-	if refusal.Code == http.StatusTooManyRequests || refusal.Code == http.StatusServiceUnavailable {
-		answer.Untouched, answer.RetryAfter = true, 1
+	response := rejection.Answer()
+	if rejection.Code == http.StatusTooManyRequests || rejection.Code == http.StatusServiceUnavailable {
+		response.Untouched, response.RetryAfter = true, 1
 	}
-	return answer
+	return response
 }
 
-// wrapLoading says which version could not be loaded.
+// wrapLoading adds the version to a load error and gives it status 503. Context errors and 404s are returned unchanged.
 func wrapLoading(version *weirv1.ServedVersion, err error) error {
-	var refusal *protocol.Refusal
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &refusal) && refusal.Code == http.StatusNotFound {
+	var rejection *protocol.Refusal
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &rejection) && rejection.Code == http.StatusNotFound {
 		return err
 	}
 	return protocol.Refuse(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)
 }
 
-// digestOf returns the digest of a version's parameters. Coordinators of the first release do not say it.
+// digestOf returns the digest of a version's parameters. It prefers the loaded model's, because coordinators of the
+// first release do not send one.
 func (p *Process) digestOf(version *weirv1.ServedVersion) string {
-	if v := p.shelf.find(version); v != nil {
+	if v := p.cache.find(version); v != nil {
 		return v.digest
 	}
 	return version.GetDigest()

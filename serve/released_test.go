@@ -12,9 +12,10 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// A model that the first release (commit fb8299c) has exported answers as it did there, byte by byte. The requests spell values in ways
-// that later editions read anew. testdata has each request and then the answer of the release, a line each.
-func TestReleasedModelsAnswerAsTheyDid(t *testing.T) {
+// A model exported by the first release (commit fb8299c) must return byte-identical responses. The requests spell
+// values in ways that later editions interpret differently. The test data alternates request lines with that release's
+// responses.
+func TestFirstReleaseModelResponsesAreUnchanged(t *testing.T) {
 	r := start(t, serve.Config{})
 	for _, name := range []string{model.DescriptionFile, model.WeightsFile} {
 		content, err := os.ReadFile(path.Join("testdata/released", name))
@@ -25,7 +26,7 @@ func TestReleasedModelsAnswerAsTheyDid(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if status := r.wish("trips", 1, "models/trips/1"); status.GetVersion() != 1 {
+	if status := r.assign("trips", 1, "models/trips/1"); status.GetVersion() != 1 {
 		t.Fatalf("not loaded: %v", status)
 	}
 	content, err := os.ReadFile("testdata/released/answers.jsonl")
@@ -43,7 +44,7 @@ func TestReleasedModelsAnswerAsTheyDid(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := lines[i+1]; response.StatusCode != http.StatusOK || !bytes.Equal(bytes.TrimSpace(answer), bytes.Replace(want, []byte(`"trips"`), []byte(`"shapes"`), 1)) {
-			t.Errorf("asked %s\ngot  %s\nwant %s", lines[i], answer, want)
+			t.Errorf("request %s\ngot  %s\nwant %s", lines[i], answer, want)
 		}
 	}
 }

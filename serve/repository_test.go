@@ -10,11 +10,11 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-func TestStatisticsCountWhatWasAsked(t *testing.T) {
+func TestStatisticsCountRequests(t *testing.T) {
 	r := start(t, serve.Config{})
 	r.deploy(7)
 	for _, body := range []string{oneRecord, oneRecord, `{}`} {
-		if _, _, err := r.ask(strings.NewReader(body)); err != nil {
+		if _, _, err := r.infer(strings.NewReader(body)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -53,18 +53,18 @@ func TestStatisticsCountWhatWasAsked(t *testing.T) {
 	}
 }
 
-// Whoever learned of a version before a swap can ask it for a while; others get the new one.
-func TestThePreviousVersionAnswersThoseWhoNameIt(t *testing.T) {
+// After a swap, clients can still request the previous version explicitly. Others get the new one.
+func TestPreviousVersionIsServedOnRequest(t *testing.T) {
 	r := start(t, serve.Config{})
 	client := r.dial()
 	r.deploy(1)
 	r.deploy(2)
 	for version, want := range map[string]string{"": "2", "1": "1", "2": "2"} {
-		request := question()
+		request := inferRequest()
 		request.ModelVersion = version
-		answer, err := client.ModelInfer(t.Context(), request)
-		if err != nil || answer.ModelVersion != want || string(answer.Outputs[0].Contents.BytesContents[0]) != "v"+want {
-			t.Errorf("asked for version %q: %v, %v", version, answer, err)
+		response, err := client.ModelInfer(t.Context(), request)
+		if err != nil || response.ModelVersion != want || string(response.Outputs[0].Contents.BytesContents[0]) != "v"+want {
+			t.Errorf("request for version %q: %v, %v", version, response, err)
 		}
 	}
 	index, err := client.RepositoryIndex(t.Context(), &inferencev2.RepositoryIndexRequest{})
@@ -76,9 +76,9 @@ func TestThePreviousVersionAnswersThoseWhoNameIt(t *testing.T) {
 		t.Errorf("config: %v, %v", config, err)
 	}
 	r.deploy(3)
-	request := question()
+	request := inferRequest()
 	request.ModelVersion = "1"
-	if answer, err := client.ModelInfer(t.Context(), request); err == nil {
-		t.Errorf("three versions are kept: %v", answer)
+	if response, err := client.ModelInfer(t.Context(), request); err == nil {
+		t.Errorf("version 1 is still served after two swaps: %v", response)
 	}
 }

@@ -5,48 +5,49 @@ import (
 	"time"
 )
 
-// roomError says that a version does not fit.
-type roomError struct {
-	// bytes is what it needs, and room what models may have.
-	bytes, room int64
+// memoryError is returned if a version does not fit in the cache.
+type memoryError struct {
+	// bytes is what the version needs, and capacity is the limit for all models.
+	bytes, capacity int64
 }
 
-func (e *roomError) Error() string {
-	if e.bytes > e.room {
+func (e *memoryError) Error() string {
+	if e.bytes > e.capacity {
 		return fmt.Sprintf("the model needs %d MiB of memory, but this process has %d MiB for models; increase --memory or the deploy step's 'memory' setting",
-			mebibytes(e.bytes), e.room>>20)
+			mebibytes(e.bytes), e.capacity>>20)
 	}
 	return fmt.Sprintf("the model needs %d MiB of memory, but other models that are in use leave too little free", mebibytes(e.bytes))
 }
 
 func mebibytes(n int64) int64 { return (n + 1<<20 - 1) >> 20 }
 
-// makeRoom claims memory for a volume, and gives up others for it.
-func (s *shelf) makeRoom(v *volume, need int64) error {
+// reserveMemory reserves memory for an entry, evicting others if necessary.
+func (s *modelCache) reserveMemory(v *cacheEntry, need int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	room := s.limit - s.reserve
-	if need > room || !s.giveUp(need, room-s.models, v.isWanted) {
-		return &roomError{need, room}
+	capacity := s.limit - s.reserve
+	if need > capacity || !s.evict(need, capacity-s.models, v.isRequested) {
+		return &memoryError{need, capacity}
 	}
 	s.models += need
 	v.bytes = need
 	return nil
 }
 
-// giveUp gives up idle volumes until need fits into what is free, and reports whether it does. It gives up none in vain.
-func (s *shelf) giveUp(need, free int64, heldToo bool) bool {
+// evict removes idle entries in LRU order until need bytes are free, and reports whether it succeeded. It evicts
+// nothing if it cannot free enough. The caller holds mu.
+func (s *modelCache) evict(need, free int64, includePinned bool) bool {
 	rows := 1
-	if heldToo {
+	if includePinned {
 		rows = 2
 	}
-	if spare := s.spare[0] + s.spare[1]*int64(rows-1); need > free+spare {
+	if spare := s.idleBytes[0] + s.idleBytes[1]*int64(rows-1); need > free+spare {
 		return false
 	}
 	for row := range rows {
-		for place := s.rows[row].Front(); place != nil && need > free; {
-			v := place.Value.(*volume)
-			place = place.Next()
+		for element := s.lru[row].Front(); element != nil && need > free; {
+			v := element.Value.(*cacheEntry)
+			element = element.Next()
 			if v.users == 0 {
 				free += v.bytes
 				s.remove(v)
@@ -56,44 +57,44 @@ func (s *shelf) giveUp(need, free int64, heldToo bool) bool {
 	return true
 }
 
-// fits reports whether a request can have this memory. Versions that are not held would give way.
-func (s *shelf) fits(need int64) bool {
+// fits reports whether a request can get need bytes, if necessary by evicting unpinned versions.
+func (s *modelCache) fits(need int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return need <= s.limit-s.models-s.requests+s.spare[0]
+	return need <= s.limit-s.models-s.requests+s.idleBytes[0]
 }
 
-// claim takes memory for a request, and gives up what it can for it.
-func (s *shelf) claim(need int64) {
+// claim accounts for a request's working memory, and evicts unpinned versions to cover it if possible.
+func (s *modelCache) claim(need int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.giveUp(need, s.limit-s.models-s.requests, false)
+	s.evict(need, s.limit-s.models-s.requests, false)
 	s.requests += need
 }
 
-func (s *shelf) unclaim(bytes int64) {
+func (s *modelCache) unclaim(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests -= bytes
 }
 
-// resize lets models have so much memory in all.
-func (s *shelf) resize(models int64) {
+// resize sets the memory limit for models.
+func (s *modelCache) resize(models int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.limit = models + s.reserve
 }
 
-// sweep gives up versions that nobody holds or has used since a time.
-func (s *shelf) sweep(since time.Time) {
+// sweep evicts the unpinned versions that have not been used since the given time.
+func (s *modelCache) sweep(since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for place := s.rows[0].Front(); place != nil; {
-		v := place.Value.(*volume)
-		if v.since.After(since) {
+	for element := s.lru[0].Front(); element != nil; {
+		v := element.Value.(*cacheEntry)
+		if v.lastUsed.After(since) {
 			return
 		}
-		if place = place.Next(); v.users == 0 {
+		if element = element.Next(); v.users == 0 {
 			s.remove(v)
 		}
 	}

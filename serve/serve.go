@@ -1,9 +1,9 @@
-// Package serve loads model versions and serves predictions. One process has many models: the coordinators say which
-// versions it shall have ready, and it loads all others when it is asked for them. Requests come as frames from gateways
-// (see package link), and from callers themselves over the Open Inference Protocol v2, HTTP and gRPC, all to one port.
+// Package serve loads model versions and serves predictions. One process serves many models: it preloads the versions
+// that the coordinators assign to it and loads others on demand. A single port accepts frames from gateways (see
+// package mux) and direct requests in the Open Inference Protocol v2, over HTTP or gRPC.
 //
-// A request is answered by exactly one model version, which the answer names. A version that cannot be loaded
-// changes nothing: the one before it goes on answering, and the coordinators hear why. Start with Run, and Process.Answer.
+// Each request is served by exactly one model version, which the response identifies. If a new version fails to load,
+// the previous one keeps serving and the error is reported to the coordinators. Start with Run and Process.Answer.
 package serve
 
 import (
@@ -28,32 +28,34 @@ import (
 	"github.com/weir-ml/weir/serve/front"
 )
 
-// Config is what a serving replica needs from its process. Zero limits mean the defaults.
+// Config configures a serving process. A zero limit selects the default.
 type Config struct {
-	// Listener takes the requests. Run closes it.
+	// Listener accepts client connections. Run closes it.
 	Listener net.Listener
 	Store    blob.Store
 	Logger   *slog.Logger
-	// Registry takes the series of this process; nil means none.
+	// Registry receives the process's metrics. It may be nil.
 	Registry prometheus.Registerer
-	// Version of the program, for the server's metadata.
+	// Version is the program version reported in the server metadata.
 	Version string
-	// TLS is how to answer gateways on other machines; nil for none.
+	// TLS is used for connections from gateways on other machines. It may be nil.
 	TLS *tls.Config
-	// Closed keeps everybody out until the coordinators have said who may come in.
+	// Closed rejects all clients until the coordinators have sent the authentication policy.
 	Closed bool
-	// Folder is where files of models from elsewhere lie. Empty stands for a temporary one.
+	// Folder is the directory for the files of imported models. If it is empty, a temporary directory is used.
 	Folder string
 	// MaxBodyBytes bounds a request after decompression. Default 16 MiB.
 	MaxBodyBytes int64
-	// MemoryBytes is what models and requests may take. Default: nine tenths of what the garbage collector keeps to (GOMEMLIMIT), or
-	// 4 GiB if it has no limit.
+	// MemoryBytes limits the memory of models and requests together. The default is 90% of GOMEMLIMIT, or 4 GiB if that
+	// is not set.
 	MemoryBytes int64
-	// Places is how many batches of requests are worked on at once. Default: the number of processors that Go uses.
+	// Places is the number of batches that are computed concurrently. The default is GOMAXPROCS.
 	Places int
-	// RequestTimeout bounds reading a request, and again waiting and computing its answer, and again sending it. Default 10 s.
+	// RequestTimeout applies separately to reading a request, to queuing and computing it, and to writing the response.
+	// Default 10 s.
 	RequestTimeout time.Duration
-	// DrainTimeout is how long requests in progress may go on after the end. Default 4 s: an agent kills after 5.
+	// DrainTimeout is how long in-flight requests may run during shutdown. Default 4 s, because the agent kills the
+	// process after 5 s.
 	DrainTimeout time.Duration
 }
 
@@ -61,7 +63,7 @@ func (c Config) withDefaults() Config {
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 16<<20)
 	if c.MemoryBytes == 0 {
 		c.MemoryBytes = 4 << 30
-		if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 { // A negative limit only asks.
+		if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 { // A negative argument only queries the limit.
 			c.MemoryBytes = limit / 10 * 9
 		}
 	}
@@ -71,47 +73,47 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Session is the connection to the coordinators that Run uses; *control.Session is one.
+// Session is Run's connection to the coordinators. *control.Session implements it.
 type Session interface {
 	Orders() <-chan *weirv1.TaskOrder
 	Deliver(ctx context.Context, report *weirv1.TaskReport) error
 }
 
-// Run serves until ctx ends or the coordinators tell the task to stop, and then lets the requests in progress finish. It
-// returns nil in both cases.
+// Run serves until ctx is done or the coordinators stop the task, and then drains in-flight requests. It returns nil in
+// both cases.
 func Run(ctx context.Context, cfg Config, session Session) error {
 	cfg = cfg.withDefaults()
 	p := New(cfg)
 	defer p.Close()
-	door := front.New(front.Config{
+	server := front.New(front.Config{
 		Handler: p, Logger: cfg.Logger, Frames: true, Room: mux.NewRoom(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
-		// Waiting and computing have a limit of their own, which says more.
+		// Longer than the timeout in Process.infer, which gives a more helpful error.
 		AnswerTimeout: 2 * cfg.RequestTimeout,
 		Rules:         p.rules.Load, TLS: func() *tls.Config { return cfg.TLS },
 	})
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var owned sync.WaitGroup
-	defer owned.Wait()
-	owned.Go(func() {
-		if err := door.Serve(cfg.Listener); err != nil {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		if err := server.Serve(cfg.Listener); err != nil {
 			cancel(fmt.Errorf("serve: %w", err))
 		}
 	})
-	keeping, stopKeeping := context.WithCancel(context.WithoutCancel(ctx)) // until all are answered
-	defer stopKeeping()
-	owned.Go(func() { p.keeper.run(keeping) })
-	orders := newOrders(p)
-	owned.Go(func() { orders.news.report(ctx, session) })
-	owned.Go(func() { p.tend(ctx) })
-	owned.Go(func() { cancel(orders.follow(ctx, session.Orders())) })
+	logCtx, stopLog := context.WithCancel(context.WithoutCancel(ctx)) // The request log must outlive the drain.
+	defer stopLog()
+	wg.Go(func() { p.requestLog.run(logCtx) })
+	orders := newReconciler(p)
+	wg.Go(func() { orders.statuses.run(ctx, session) })
+	wg.Go(func() { p.maintain(ctx) })
+	wg.Go(func() { cancel(orders.run(ctx, session.Orders())) })
 
 	<-ctx.Done()
 	p.drain()
-	ending, stop := context.WithTimeout(context.WithoutCancel(ctx), cfg.DrainTimeout)
+	drainCtx, stop := context.WithTimeout(context.WithoutCancel(ctx), cfg.DrainTimeout)
 	defer stop()
-	if err := door.Shutdown(ending); err != nil {
+	if err := server.Shutdown(drainCtx); err != nil {
 		cfg.Logger.Warn("drain timed out; in-flight requests were aborted", "after", cfg.DrainTimeout)
 	}
 	if err := context.Cause(ctx); !errors.Is(err, errStopped) && !errors.Is(err, context.Canceled) {

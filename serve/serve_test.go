@@ -26,10 +26,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what must happen; it only ends tests that have failed.
-const patience = time.Minute
+// testTimeout bounds waits that end promptly unless the test fails.
+const testTimeout = time.Minute
 
-// session plays the coordinators.
+// session is a fake connection to the coordinators.
 type session struct {
 	orders   chan *weirv1.TaskOrder
 	statuses chan *weirv1.ServingStatus
@@ -46,14 +46,14 @@ func (s *session) Deliver(ctx context.Context, report *weirv1.TaskReport) error 
 	}
 }
 
-// replica is a running server and everything around it.
+// replica is a running server with its store, session and client.
 type replica struct {
 	t       *testing.T
 	store   blob.Store
 	session *session
 	address string
 	client  *http.Client
-	// stop ends the server and returns what Run did.
+	// stop shuts down the server and returns Run's error.
 	stop func() error
 }
 
@@ -69,7 +69,7 @@ func start(t *testing.T, cfg serve.Config) *replica {
 	}
 	cfg.Listener, cfg.Store, cfg.Version = listener, store, "v1.2.3"
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	cfg.DrainTimeout = patience
+	cfg.DrainTimeout = testTimeout
 	r := &replica{
 		t: t, store: store, address: listener.Addr().String(), client: &http.Client{Transport: &http.Transport{DisableCompression: true}},
 		session: &session{orders: make(chan *weirv1.TaskOrder), statuses: make(chan *weirv1.ServingStatus)},
@@ -90,7 +90,7 @@ func start(t *testing.T, cfg serve.Config) *replica {
 	return r
 }
 
-// deploy writes a model that gives every record the class "v<version>" and orders it. It returns what the process reports.
+// deploy stores and deploys a model that predicts the class "v<version>". It returns the reported status.
 func (r *replica) deploy(version uint64) *weirv1.ServingStatus {
 	r.t.Helper()
 	return r.deployBundle(version, newBundle(r.t, fmt.Sprintf("v%d", version)))
@@ -113,18 +113,18 @@ func (r *replica) deployBundle(version uint64, b model.Bundle) *weirv1.ServingSt
 
 func (r *replica) order(version uint64, prefix string) *weirv1.ServingStatus {
 	r.t.Helper()
-	return r.wish("shapes", version, prefix)
+	return r.assign("shapes", version, prefix)
 }
 
-func (r *replica) wish(name string, version uint64, prefix string) *weirv1.ServingStatus {
+func (r *replica) assign(name string, version uint64, prefix string) *weirv1.ServingStatus {
 	r.t.Helper()
-	wish := &weirv1.Deployment{Name: "shapes", Model: name, Version: version, Prefix: prefix}
-	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: wish}}
+	desired := &weirv1.Deployment{Name: "shapes", Model: name, Version: version, Prefix: prefix}
+	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: desired}}
 	select {
 	case status := <-r.session.statuses:
 		return status
-	case <-time.After(patience):
-		r.t.Fatalf("no word of version %d", version)
+	case <-time.After(testTimeout):
+		r.t.Fatalf("no status for version %d", version)
 		return nil
 	}
 }
@@ -149,8 +149,8 @@ func newBundle(t *testing.T, winner string) model.Bundle {
 	return b
 }
 
-// newTableBundle returns a model of one feature and some categories. It knows one row for each key of a record with these fields,
-// and its weight. The logit of "late" is the sum of the weights that a record names, and of its feature.
+// newTableBundle returns a model with one feature and the given categories. Its embedding table has one row per key of
+// the record in fields, with the given weights. The logit of "late" is the feature plus the weights of a record's keys.
 func newTableBundle(t *testing.T, categories, fields []string, weights []float32) model.Bundle {
 	t.Helper()
 	b := model.Bundle{
@@ -190,24 +190,24 @@ func newTableBundle(t *testing.T, categories, fields []string, weights []float32
 
 const oneRecord = `{"inputs":[{"name":"features","datatype":"FP32","shape":[1,2],"data":[3,1]}]}`
 
-type answer struct {
+type inferResponse struct {
 	Version string `json:"model_version"`
 	Outputs []struct{ Data []any }
 	Error   string
 }
 
-// ask sends one record and returns the answer.
-func (r *replica) ask(body io.Reader) (*answer, int, error) {
+// infer posts an inference request and returns the response and its status.
+func (r *replica) infer(body io.Reader) (*inferResponse, int, error) {
 	response, err := r.client.Post("http://"+r.address+"/v2/models/shapes/infer", "", body)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer response.Body.Close()
-	a := new(answer)
+	a := new(inferResponse)
 	return a, response.StatusCode, json.NewDecoder(response.Body).Decode(a)
 }
 
-// A swap fails no request, and each answer comes from exactly the version that it names.
+// Swapping versions fails no request, and each response comes from the version that it names.
 func TestSwapUnderLoad(t *testing.T) {
 	r := start(t, serve.Config{})
 	if status := r.deploy(1); status.Version != 1 || status.Error != "" {
@@ -215,24 +215,24 @@ func TestSwapUnderLoad(t *testing.T) {
 	}
 	const clients, swaps = 4, 30
 	var wg sync.WaitGroup
-	done, answered := make(chan struct{}), make(chan string)
+	done, served := make(chan struct{}), make(chan string)
 	for range clients {
 		wg.Go(func() {
 			for {
-				a, code, err := r.ask(strings.NewReader(oneRecord))
+				a, code, err := r.infer(strings.NewReader(oneRecord))
 				if err != nil || code != http.StatusOK {
 					t.Errorf("a request failed: %d %v %+v", code, err, a)
 					return
 				}
 				if label := a.Outputs[0].Data[0]; label != "v"+a.Version {
-					t.Errorf("version %s answered with %v", a.Version, label)
+					t.Errorf("version %s predicted %v", a.Version, label)
 					return
 				}
 				select {
-				case answered <- a.Version:
+				case served <- a.Version:
 				case <-done:
 					return
-				default: // nobody waits: ask on
+				default: // The test is not waiting for a response.
 				}
 			}
 		})
@@ -241,29 +241,29 @@ func TestSwapUnderLoad(t *testing.T) {
 		if status := r.deploy(version); status.Version != version || status.Error != "" {
 			t.Errorf("version %d is not loaded: %v", version, status)
 		}
-		awaitAnswer(t, answered, fmt.Sprint(version))
+		awaitVersion(t, served, fmt.Sprint(version))
 	}
 	close(done)
 	wg.Wait()
 }
 
-// awaitAnswer returns when the clients get answers of this version.
-func awaitAnswer(t *testing.T, answered <-chan string, version string) {
+// awaitVersion waits until a client gets a response from the given version.
+func awaitVersion(t *testing.T, served <-chan string, version string) {
 	t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(testTimeout)
 	for {
 		select {
-		case got := <-answered:
+		case got := <-served:
 			if got == version {
 				return
 			}
 		case <-timeout:
-			t.Fatalf("version %s never answers", version)
+			t.Fatalf("no response from version %s", version)
 		}
 	}
 }
 
-// A model that predicts a number answers in the units of its label.
+// A regression model's predictions are in the units of its label.
 func TestNumbersArePredicted(t *testing.T) {
 	r := start(t, serve.Config{})
 	b := newBundle(t, "")
@@ -277,41 +277,41 @@ func TestNumbersArePredicted(t *testing.T) {
 	if status := r.deployBundle(1, b); status.Error != "" {
 		t.Fatal(status)
 	}
-	// The features are 2·(3-1) and 1, so the output is 1 + 2 + 2, and 5/0.5 + 10 the number.
-	a, code, err := r.ask(strings.NewReader(oneRecord))
+	// The features are 2·(3-1) and 1, so the output is 1 + 2 + 2 and the prediction is 5/0.5 + 10.
+	a, code, err := r.infer(strings.NewReader(oneRecord))
 	if err != nil || code != http.StatusOK || len(a.Outputs) != 1 || a.Outputs[0].Data[0] != 20.0 {
-		t.Errorf("answer %+v, code %d, error %v", a, code, err)
+		t.Errorf("response %+v, code %d, error %v", a, code, err)
 	}
-	wish := strings.TrimSuffix(oneRecord, "}") + `,"outputs":[{"name":"label"}]}`
-	if a, _, err := r.ask(strings.NewReader(wish)); err != nil || !strings.Contains(a.Error, `output "label" in the request; the model has "prediction"`) {
-		t.Errorf("asked for a label: %+v, error %v", a, err)
+	desired := strings.TrimSuffix(oneRecord, "}") + `,"outputs":[{"name":"label"}]}`
+	if a, _, err := r.infer(strings.NewReader(desired)); err != nil || !strings.Contains(a.Error, `output "label" in the request; the model has "prediction"`) {
+		t.Errorf("request for a label: %+v, error %v", a, err)
 	}
 }
 
-// Version 1 of one model follows version 1 of another, and may even have the same parameters.
-func TestEveryWishIsAnswered(t *testing.T) {
+// Switching models must be reported even if the version number and the parameters are the same.
+func TestEveryAssignmentGetsAStatus(t *testing.T) {
 	r := start(t, serve.Config{})
 	first := r.deploy(1)
 	b := newBundle(t, "v1")
 	if first.Digest != b.Digest {
-		t.Errorf("it answers with %s, not with %s", first.Digest, b.Digest)
+		t.Errorf("got digest %s, want %s", first.Digest, b.Digest)
 	}
-	if second := r.wish("other", 1, "models/shapes/1"); second.Version != 1 || second.Digest != b.Digest || second.Error != "" {
+	if second := r.assign("other", 1, "models/shapes/1"); second.Version != 1 || second.Digest != b.Digest || second.Error != "" {
 		t.Errorf("got %v", second)
 	}
 }
 
-func TestAVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
+func TestFailedLoadKeepsCurrentVersion(t *testing.T) {
 	r := start(t, serve.Config{})
 	if status := r.order(1, "models/shapes/absent"); status.Version != 0 || !strings.Contains(status.Error, "models/shapes/absent/model.json") {
 		t.Errorf("status of a model without files: %v", status)
 	}
-	if a, code, err := r.ask(strings.NewReader(oneRecord)); err != nil || code != http.StatusServiceUnavailable || !strings.Contains(a.Error, "absent") {
-		t.Errorf("answer without a model: %d %v %v", code, a, err)
+	if a, code, err := r.infer(strings.NewReader(oneRecord)); err != nil || code != http.StatusServiceUnavailable || !strings.Contains(a.Error, "absent") {
+		t.Errorf("response without a model: %d %v %v", code, a, err)
 	}
 	r.deploy(2)
 
-	// Weights of another model: their digest is not that of the description.
+	// Corrupt the weights, so that their digest does not match the description.
 	prefix := "models/shapes/damaged"
 	description, weights, err := newBundle(t, "v3").Marshal()
 	if err != nil {
@@ -326,14 +326,14 @@ func TestAVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 	if status := r.order(3, prefix); status.Version != 2 || !strings.Contains(status.Error, "digest") {
 		t.Errorf("status after a damaged model: %v", status)
 	}
-	if a, code, err := r.ask(strings.NewReader(oneRecord)); err != nil || code != http.StatusOK || a.Version != "2" {
-		t.Errorf("answer after a damaged model: %d %v %v", code, a, err)
+	if a, code, err := r.infer(strings.NewReader(oneRecord)); err != nil || code != http.StatusOK || a.Version != "2" {
+		t.Errorf("response after a corrupt model: %d %v %v", code, a, err)
 	}
 }
 
-// gate is a request body that the server waits for.
+// gate is a request body that blocks until it is opened.
 type gate struct {
-	reached chan struct{} // closed when the server wants the body
+	reached chan struct{} // closed when the server requests the body
 	open    chan struct{} // closed to send it
 	body    io.Reader
 	once    sync.Once
@@ -349,16 +349,16 @@ func (g *gate) Read(p []byte) (int, error) {
 	return g.body.Read(p)
 }
 
-// askSlowly sends a request that is in progress when it returns, and ends when the gate is opened.
-func (r *replica) askSlowly() (*gate, <-chan error) {
+// startBlockedRequest returns once a request is in flight. The request completes after the gate is opened.
+func (r *replica) startBlockedRequest() (*gate, <-chan error) {
 	g, ended := newGate(), make(chan error, 1)
 	request, err := http.NewRequest(http.MethodPost, "http://"+r.address+"/v2/models/shapes/infer", g)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	// The client sends the body only when the server has begun to work and asks for it.
+	// With Expect, the client sends the body only after the server has started to handle the request.
 	request.Header.Set("Expect", "100-continue")
-	r.client.Transport.(*http.Transport).ExpectContinueTimeout = patience
+	r.client.Transport.(*http.Transport).ExpectContinueTimeout = testTimeout
 	go func() {
 		response, err := r.client.Do(request)
 		if err == nil {
@@ -375,14 +375,14 @@ func (r *replica) askSlowly() (*gate, <-chan error) {
 	return g, ended
 }
 
-func TestTheEndWaitsForRequestsInProgress(t *testing.T) {
-	r := start(t, serve.Config{RequestTimeout: patience})
+func TestShutdownDrainsInFlightRequests(t *testing.T) {
+	r := start(t, serve.Config{RequestTimeout: testTimeout})
 	r.deploy(1)
-	g, answered := r.askSlowly()
+	g, served := r.startBlockedRequest()
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.stop() }()
 	for {
-		// New connections are refused as soon as the end has begun.
+		// New connections are refused once shutdown has begun.
 		conn, err := net.Dial("tcp", r.address)
 		if err != nil {
 			break
@@ -390,7 +390,7 @@ func TestTheEndWaitsForRequestsInProgress(t *testing.T) {
 		conn.Close()
 	}
 	close(g.open)
-	if err := <-answered; err != nil {
+	if err := <-served; err != nil {
 		t.Errorf("the request in progress: %v", err)
 	}
 	if err := <-stopped; err != nil {
@@ -398,7 +398,7 @@ func TestTheEndWaitsForRequestsInProgress(t *testing.T) {
 	}
 }
 
-func TestTheReplicaEndsWhenToldTo(t *testing.T) {
+func TestStopOrderShutsDownReplica(t *testing.T) {
 	r := start(t, serve.Config{})
 	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{Reason: "test"}}}
 	for {
@@ -410,10 +410,10 @@ func TestTheReplicaEndsWhenToldTo(t *testing.T) {
 	}
 }
 
-func TestARequestThatIsTooLargeIsRefused(t *testing.T) {
+func TestOversizedRequestIsRejected(t *testing.T) {
 	r := start(t, serve.Config{MaxBodyBytes: 1000})
 	r.deploy(1)
-	if a, code, err := r.ask(bytes.NewReader(make([]byte, 1001))); err != nil || code != http.StatusRequestEntityTooLarge || a.Error == "" {
+	if a, code, err := r.infer(bytes.NewReader(make([]byte, 1001))); err != nil || code != http.StatusRequestEntityTooLarge || a.Error == "" {
 		t.Errorf("%d %v %v", code, a, err)
 	}
 }

@@ -17,94 +17,95 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// shelf has the model versions that are in memory. Each is loaded once, however many ask for it, and given up when others need its room:
-// those first that nobody has used for longest, and never one that is in use.
-type shelf struct {
+// modelCache is an LRU cache of loaded model versions (Z1). Concurrent requests for a version share one load. A version
+// in use is never evicted.
+type modelCache struct {
 	store    blob.Store
 	runtimes runtime.Config
-	// reserve is the part of limit that models leave to requests.
+	// reserve is the part of limit that is set aside for requests.
 	reserve int64
-	tasks   sync.WaitGroup // loading, and ending processes of models
-	loads   chan struct{}  // holds a token for each version that is being loaded
+	tasks   sync.WaitGroup // loads in progress, and evicted models that are closing
+	loads   chan struct{}  // semaphore that bounds concurrent loads
 
-	mu       sync.Mutex // guards the fields below
-	limit    int64      // of all models, and what requests have claimed
-	closed   bool
-	volumes  map[volumeKey]*volume
-	tables   map[string]*reader.Table // by training, see tableOf
-	rows     [2]list.List             // of *volume, the longest unused first: those that are not held, and those that are
-	spare    [2]int64                 // bytes of the volumes in these lists that nobody uses
-	models   int64                    // bytes of all volumes
-	requests int64                    // bytes that requests have claimed
+	mu        sync.Mutex // guards the fields below
+	limit     int64      // bytes for models and requests together
+	closed    bool
+	entries   map[cacheKey]*cacheEntry
+	tables    map[string]*reader.Table // by training job; see tableOf
+	lru       [2]list.List             // of *cacheEntry, least recently used first: unpinned entries, then pinned ones
+	idleBytes [2]int64                 // bytes of the idle entries in each list
+	models    int64                    // bytes of all entries
+	requests  int64                    // bytes claimed by requests
 }
 
-// volumeKey names the content of a version, whatever it is called.
-type volumeKey struct{ prefix, digest, point string }
+// cacheKey identifies a version by its content, independently of its name.
+type cacheKey struct{ prefix, digest, point string }
 
-func keyOf(v *weirv1.ServedVersion) volumeKey {
-	return volumeKey{v.GetPrefix(), v.GetDigest(), v.GetPoint()}
+func keyOf(v *weirv1.ServedVersion) cacheKey {
+	return cacheKey{v.GetPrefix(), v.GetDigest(), v.GetPoint()}
 }
 
-// volume is a version on the shelf.
-type volume struct {
-	key  volumeKey
-	done chan struct{} // closed when it is loaded or err is set
-	*loaded
-	err      error
-	strikes  strikes
-	suspects suspects
+// cacheEntry is a version that is loaded or being loaded.
+type cacheEntry struct {
+	key  cacheKey
+	done chan struct{} // closed when loading has succeeded or failed
+	*loadedModel
+	err     error
+	panics  panicCounter
+	crashes crashTracker
 
-	counting sync.Mutex // guards accounts
-	accounts map[shownKey]*account
+	statsMu sync.Mutex // guards stats
+	stats   map[seriesKey]*versionStats
 
-	// Guarded by the shelf.
-	cancel context.CancelFunc // of loading
-	bytes  int64
-	users  int           // also while it is loaded
-	since  time.Time     // when it was used last
-	held   int           // how many deployments want it to be in memory
-	place  *list.Element // in one of the rows of the shelf; nil if it is not there any more
-	// isWanted says that a request waits for it. For its sake held versions may go, for others not.
-	isWanted bool
+	// Guarded by modelCache.mu.
+	cancel   context.CancelFunc // cancels the load
+	bytes    int64
+	users    int           // reference count; the load holds one reference
+	lastUsed time.Time     // time of the last use
+	pins     int           // number of deployments that pin the entry
+	element  *list.Element // position in an LRU list; nil after eviction
+	// isRequested is set once a client request needs the entry. Only then may loading it evict pinned versions.
+	isRequested bool
 }
 
 const (
-	// maxLoads is how many versions are loaded at once.
+	// maxLoads bounds the number of concurrent loads.
 	maxLoads = 8
-	// failureTime is how long a version that could not be loaded is not tried again.
-	failureTime = 500 * time.Millisecond
+	// failureTTL is how long a load error is cached.
+	failureTTL = 500 * time.Millisecond
 )
 
-func newShelf(store blob.Store, limit int64, runtimes runtime.Config) *shelf {
-	return &shelf{
+func newModelCache(store blob.Store, limit int64, runtimes runtime.Config) *modelCache {
+	return &modelCache{
 		store: store, runtimes: runtimes, limit: limit, reserve: min(limit/4, 64<<20),
-		loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume), tables: make(map[string]*reader.Table),
+		loads: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]*reader.Table),
 	}
 }
 
-// take returns a version, loaded, which is in use until release. isRequest says that a caller waits for it.
-func (s *shelf) take(ctx context.Context, version *weirv1.ServedVersion, isRequest bool) (*volume, error) {
+// acquire returns a version, loading it if necessary. The entry cannot be evicted until release. isRequest is true for
+// a client request and false for a preload.
+func (s *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion, isRequest bool) (*cacheEntry, error) {
 	key := keyOf(version)
 	s.mu.Lock()
-	v := s.volumes[key]
-	if v != nil && isRequest && !v.isWanted && v.isRefused() {
-		s.remove(v) // A request may have room that was not there for the one before.
+	v := s.entries[key]
+	if v != nil && isRequest && !v.isRequested && v.isOutOfMemory() {
+		s.remove(v) // Retry: unlike the failed preload, a request may evict pinned versions.
 		v = nil
 	}
 	if v == nil {
 		if s.closed {
 			s.mu.Unlock()
-			return nil, errEnding
+			return nil, errShuttingDown
 		}
-		// It goes on when the one who asked first has gone: others may have come, and the next one will.
+		// The load continues if this caller cancels, because other requests may be waiting for it or follow soon.
 		loading, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		v = &volume{key: key, done: make(chan struct{}), cancel: cancel, users: 1}
-		s.volumes[key] = v
-		v.place = s.rows[0].PushBack(v)
+		v = &cacheEntry{key: key, done: make(chan struct{}), cancel: cancel, users: 1}
+		s.entries[key] = v
+		v.element = s.lru[0].PushBack(v)
 		s.tasks.Go(func() { s.load(loading, version, v) })
 	}
-	v.isWanted = v.isWanted || isRequest
-	s.rest(v, 1, 0)
+	v.isRequested = v.isRequested || isRequest
+	s.adjust(v, 1, 0)
 	s.mu.Unlock()
 	select {
 	case <-v.done:
@@ -119,114 +120,115 @@ func (s *shelf) take(ctx context.Context, version *weirv1.ServedVersion, isReque
 	return v, nil
 }
 
-// isRefused reports whether it was not loaded for want of room.
-func (v *volume) isRefused() bool {
+// isOutOfMemory reports whether the load failed for lack of memory.
+func (v *cacheEntry) isOutOfMemory() bool {
 	select {
 	case <-v.done:
-		return errors.As(v.err, new(*roomError))
+		return errors.As(v.err, new(*memoryError))
 	default:
 		return false
 	}
 }
 
-func (v *volume) row() int { return min(v.held, 1) }
+// listIndex returns the index of the LRU list to which v belongs.
+func (v *cacheEntry) listIndex() int { return min(v.pins, 1) }
 
-// release ends the use of a volume.
-func (s *shelf) release(v *volume) {
+// release drops a reference obtained from acquire.
+func (s *modelCache) release(v *cacheEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rest(v, -1, 0)
+	s.adjust(v, -1, 0)
 }
 
-// hold says that a deployment wants a volume to stay in memory, or by -1 that it does not want it any more.
-func (s *shelf) hold(v *volume, change int) {
+// pin adds change, which is 1 or -1, to the number of deployments that keep v in memory.
+func (s *modelCache) pin(v *cacheEntry, change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rest(v, 0, change)
+	s.adjust(v, 0, change)
 }
 
-// rest changes how often a volume is used and held, and puts it where it belongs then.
-func (s *shelf) rest(v *volume, users, held int) {
-	if v.place == nil {
-		v.users, v.held = v.users+users, v.held+held
+// adjust changes v's reference and pin counts and moves it to the back of the matching LRU list. The caller holds mu.
+func (s *modelCache) adjust(v *cacheEntry, users, held int) {
+	if v.element == nil {
+		v.users, v.pins = v.users+users, v.pins+held
 		return
 	}
-	before := v.row()
+	before := v.listIndex()
 	if v.users == 0 {
-		s.spare[before] -= v.bytes
+		s.idleBytes[before] -= v.bytes
 	}
-	v.users, v.held = v.users+users, v.held+held
+	v.users, v.pins = v.users+users, v.pins+held
 	if users != 0 {
-		v.since = time.Now()
+		v.lastUsed = time.Now()
 	}
-	if row := v.row(); row != before {
-		s.rows[before].Remove(v.place)
-		v.place = s.rows[row].PushBack(v)
+	if row := v.listIndex(); row != before {
+		s.lru[before].Remove(v.element)
+		v.element = s.lru[row].PushBack(v)
 	} else {
-		s.rows[row].MoveToBack(v.place)
+		s.lru[row].MoveToBack(v.element)
 	}
 	if v.users == 0 {
-		s.spare[v.row()] += v.bytes
+		s.idleBytes[v.listIndex()] += v.bytes
 	}
 }
 
-// account returns what is counted of a volume under a name.
-func (v *volume) account(m *metrics, name string, version uint64) *account {
-	key := shownKey{name, version}
-	v.counting.Lock()
-	a := v.accounts[key]
-	v.counting.Unlock()
+// statsFor returns v's statistics under a deployment name, creating them if necessary.
+func (v *cacheEntry) statsFor(m *metrics, name string, version uint64) *versionStats {
+	key := seriesKey{name, version}
+	v.statsMu.Lock()
+	a := v.stats[key]
+	v.statsMu.Unlock()
 	if a != nil {
 		return a
 	}
-	series := m.seriesOf(name, version) // Not under the lock: metrics.rank takes that while it holds the one of the series.
-	v.counting.Lock()
-	defer v.counting.Unlock()
-	if a = v.accounts[key]; a == nil {
-		a = &account{name: name, version: version, model: v.loaded}
+	series := m.seriesOf(name, version) // Called without statsMu to avoid a deadlock: metrics.rank takes statsMu while holding metrics.mu.
+	v.statsMu.Lock()
+	defer v.statsMu.Unlock()
+	if a = v.stats[key]; a == nil {
+		a = &versionStats{name: name, version: version, model: v.loadedModel}
 		a.series.Store(series)
-		if v.accounts == nil {
-			v.accounts = make(map[shownKey]*account)
+		if v.stats == nil {
+			v.stats = make(map[seriesKey]*versionStats)
 		}
-		v.accounts[key] = a
+		v.stats[key] = a
 	}
 	return a
 }
 
-// accounts returns those of all volumes.
-func (s *shelf) accounts() []*account {
+// allStats returns the statistics of all entries.
+func (s *modelCache) allStats() []*versionStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]*account, 0, len(s.volumes))
-	for _, v := range s.volumes {
-		v.counting.Lock()
-		for _, a := range v.accounts {
+	all := make([]*versionStats, 0, len(s.entries))
+	for _, v := range s.entries {
+		v.statsMu.Lock()
+		for _, a := range v.stats {
 			all = append(all, a)
 		}
-		v.counting.Unlock()
+		v.statsMu.Unlock()
 	}
 	return all
 }
 
-// size returns how many versions there are, and the memory that they take.
-func (s *shelf) size() (versions int, bytes int64) {
+// size returns the number of entries and their total memory.
+func (s *modelCache) size() (versions int, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.volumes), s.models
+	return len(s.entries), s.models
 }
 
-// bytesOf returns the memory that a volume takes.
-func (s *shelf) bytesOf(v *volume) int64 {
+// bytesOf returns the memory use of an entry.
+func (s *modelCache) bytesOf(v *cacheEntry) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return v.bytes
 }
 
-// find returns a version if it is in memory.
-func (s *shelf) find(version *weirv1.ServedVersion) *volume {
+// find returns the entry of a version, or nil if it is not loaded.
+func (s *modelCache) find(version *weirv1.ServedVersion) *cacheEntry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := s.volumes[keyOf(version)]
+	v := s.entries[keyOf(version)]
 	if v == nil {
 		return nil
 	}
@@ -240,69 +242,69 @@ func (s *shelf) find(version *weirv1.ServedVersion) *volume {
 	return nil
 }
 
-// load brings a version into memory.
-func (s *shelf) load(ctx context.Context, version *weirv1.ServedVersion, v *volume) {
+// load reads a version into v and wakes the callers that wait for it.
+func (s *modelCache) load(ctx context.Context, version *weirv1.ServedVersion, v *cacheEntry) {
 	defer v.cancel()
 	s.loads <- struct{}{}
-	loaded, bytes, err := s.read(ctx, version, func(need int64) error { return s.makeRoom(v, need) })
+	loaded, bytes, err := s.read(ctx, version, func(need int64) error { return s.reserveMemory(v, need) })
 	<-s.loads
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.models += bytes - v.bytes
-	v.loaded, v.bytes, v.err = loaded, bytes, err
+	v.loadedModel, v.bytes, v.err = loaded, bytes, err
 	if err != nil {
-		time.AfterFunc(failureTime, func() { s.forget(v) })
+		time.AfterFunc(failureTTL, func() { s.forget(v) })
 	} else if loaded.table != nil {
 		s.tables[loaded.training] = loaded.table
 	}
 	close(v.done)
-	s.rest(v, -1, 0)
+	s.adjust(v, -1, 0)
 }
 
-// forget takes a volume from the shelf.
-func (s *shelf) forget(v *volume) {
+// forget removes v from the cache, unless it was already replaced.
+func (s *modelCache) forget(v *cacheEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.volumes[v.key] == v {
+	if s.entries[v.key] == v {
 		s.remove(v)
 	}
 }
 
-func (s *shelf) remove(v *volume) {
-	delete(s.volumes, v.key)
-	if v.loaded != nil && s.tables[v.training] == v.table {
+func (s *modelCache) remove(v *cacheEntry) {
+	delete(s.entries, v.key)
+	if v.loadedModel != nil && s.tables[v.training] == v.table {
 		delete(s.tables, v.training)
 	}
-	if v.loaded != nil && !s.closed {
-		s.tasks.Go(v.close) // A process of its own takes a while to end.
+	if v.loadedModel != nil && !s.closed {
+		s.tasks.Go(v.close) // Stopping a model's external process can be slow.
 	}
 	if v.users == 0 {
-		s.spare[v.row()] -= v.bytes
+		s.idleBytes[v.listIndex()] -= v.bytes
 	}
-	s.rows[v.row()].Remove(v.place)
-	v.place = nil
+	s.lru[v.listIndex()].Remove(v.element)
+	v.element = nil
 	s.models -= v.bytes
 	v.bytes = 0
 }
 
-// close ends what is being loaded and all models, and waits for them.
-func (s *shelf) close() {
+// close cancels all loads, closes all models and waits for both.
+func (s *modelCache) close() {
 	s.mu.Lock()
 	s.closed = true
-	for _, v := range s.volumes {
+	for _, v := range s.entries {
 		v.cancel()
 	}
 	s.mu.Unlock()
 	s.tasks.Wait()
 	s.mu.Lock()
-	left := slices.Collect(maps.Values(s.volumes))
+	left := slices.Collect(maps.Values(s.entries))
 	s.mu.Unlock()
 	for _, v := range left {
-		if v.loaded != nil {
+		if v.loadedModel != nil {
 			s.tasks.Go(v.close)
 		}
 	}
 	s.tasks.Wait()
 }
 
-var errEnding = protocol.Refuse(http.StatusServiceUnavailable, "this serving process is shutting down; try another replica")
+var errShuttingDown = protocol.Refuse(http.StatusServiceUnavailable, "this serving process is shutting down; try another replica")

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// slowStore counts what is read, and takes a second for it.
+// slowStore counts reads and delays each by a second.
 type slowStore struct {
 	blob.Store
 	mu    sync.Mutex
@@ -51,7 +51,7 @@ func newSlowStore(t *testing.T) *slowStore {
 	return &slowStore{Store: store, reads: make(map[string]int)}
 }
 
-// versions writes so many to the store.
+// versions stores count model versions and returns them.
 func (s *slowStore) versions(t *testing.T, count int) []*weirv1.ServedVersion {
 	t.Helper()
 	list := make([]*weirv1.ServedVersion, count)
@@ -66,18 +66,18 @@ func TestAVersionIsLoadedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		version := store.versions(t, 1)[0]
-		s := newShelf(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, runtime.Config{})
 		defer s.close()
-		// The first one does not wait for it; the others get what it has asked for.
+		// The first caller cancels. The others share the load that it started.
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := s.take(ctx, version, true); !errors.Is(err, context.Canceled) {
+		if _, err := s.acquire(ctx, version, true); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() {
-				v, err := s.take(t.Context(), version, true)
+				v, err := s.acquire(t.Context(), version, true)
 				if err != nil {
 					t.Error(err)
 					return
@@ -92,27 +92,27 @@ func TestAVersionIsLoadedOnce(t *testing.T) {
 	})
 }
 
-// room returns a shelf with memory for so many versions.
-func room(store blob.Store, t *testing.T, version *weirv1.ServedVersion, count int64) *shelf {
+// newCacheFor returns a cache with enough memory for count versions of the given size.
+func newCacheFor(store blob.Store, t *testing.T, version *weirv1.ServedVersion, count int64) *modelCache {
 	t.Helper()
-	s := newShelf(store, 1<<30, runtime.Config{})
+	s := newModelCache(store, 1<<30, runtime.Config{})
 	defer s.close()
-	v, err := s.take(t.Context(), version, true)
+	v, err := s.acquire(t.Context(), version, true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &shelf{store: store, limit: count*s.bytesOf(v) + 100, loads: make(chan struct{}, maxLoads), volumes: make(map[volumeKey]*volume)}
+	return &modelCache{store: store, limit: count*s.bytesOf(v) + 100, loads: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry)}
 }
 
-func TestTheLongestUnusedVersionGoesFirst(t *testing.T) {
+func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		versions := store.versions(t, 5)
-		s := room(store, t, versions[4], 3)
+		s := newCacheFor(store, t, versions[4], 3)
 		defer s.close()
-		use := func(i int) *volume {
+		use := func(i int) *cacheEntry {
 			t.Helper()
-			v, err := s.take(t.Context(), versions[i], true)
+			v, err := s.acquire(t.Context(), versions[i], true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -122,7 +122,7 @@ func TestTheLongestUnusedVersionGoesFirst(t *testing.T) {
 		s.release(use(1))
 		s.release(use(2))
 		s.release(use(1))
-		s.release(use(3)) // takes the place of 2
+		s.release(use(3)) // evicts version 2
 		s.release(use(1))
 		s.release(use(0))
 		for i, want := range []int{1, 1, 1, 1} {
@@ -132,69 +132,69 @@ func TestTheLongestUnusedVersionGoesFirst(t *testing.T) {
 		}
 		s.release(use(2))
 		if got := store.count(versions[2]); got != 2 {
-			t.Errorf("the version that had to go was read %d times", got)
+			t.Errorf("the evicted version was read %d times, want 2", got)
 		}
-		// Nothing can go while all are in use.
-		others := []*volume{use(1), use(2)}
-		if _, err := s.take(t.Context(), versions[3], true); err == nil || !strings.Contains(err.Error(), "other models that are in use leave too little free") {
+		// Nothing can be evicted while all entries are in use.
+		others := []*cacheEntry{use(1), use(2)}
+		if _, err := s.acquire(t.Context(), versions[3], true); err == nil || !strings.Contains(err.Error(), "other models that are in use leave too little free") {
 			t.Errorf("got %v", err)
 		}
 		for _, v := range append(others, inWork) {
 			s.release(v)
 		}
-		time.Sleep(failureTime)
+		time.Sleep(failureTTL)
 		synctest.Wait()
 		s.release(use(3))
 	})
 }
 
-func TestAVersionThatCannotFitIsRefusedWithItsSize(t *testing.T) {
+func TestOversizedVersionErrorStatesItsSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		version := store.versions(t, 1)[0]
 		if err := store.Put(t.Context(), version.Prefix+"/"+model.WeightsFile, make([]byte, 7<<20)); err != nil {
 			t.Fatal(err)
 		}
-		s := newShelf(store, 8<<20, runtime.Config{})
+		s := newModelCache(store, 8<<20, runtime.Config{})
 		defer s.close()
-		_, err := s.take(t.Context(), version, true)
-		if room := (*roomError)(nil); !errors.As(err, &room) || room.bytes < 7<<20 || !strings.Contains(err.Error(), "needs 8 MiB of memory, but this process has 6 MiB") {
+		_, err := s.acquire(t.Context(), version, true)
+		if memErr := (*memoryError)(nil); !errors.As(err, &memErr) || memErr.bytes < 7<<20 || !strings.Contains(err.Error(), "needs 8 MiB of memory, but this process has 6 MiB") {
 			t.Errorf("got %v", err)
 		}
 		if store.reads[version.Prefix+"/"+model.WeightsFile] != 0 {
-			t.Error("it was read nevertheless")
+			t.Error("the weights were read although they do not fit")
 		}
 	})
 }
 
-// What is held ready does not make room for something else that shall be held, but a request gets its answer.
-func TestHeldVersionsGiveWayToRequestsOnly(t *testing.T) {
+// A pinned version is evicted for a request, but not for another preload.
+func TestPinnedVersionIsEvictedOnlyForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		versions := store.versions(t, 3)
-		s := room(store, t, versions[2], 1)
+		s := newCacheFor(store, t, versions[2], 1)
 		defer s.close()
-		held, err := s.take(t.Context(), versions[0], false)
+		held, err := s.acquire(t.Context(), versions[0], false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.hold(held, 1)
+		s.pin(held, 1)
 		s.release(held)
-		if _, err := s.take(t.Context(), versions[1], false); !errors.As(err, new(*roomError)) {
-			t.Errorf("another one to hold: %v", err)
+		if _, err := s.acquire(t.Context(), versions[1], false); !errors.As(err, new(*memoryError)) {
+			t.Errorf("second preload: got %v, want a memory error", err)
 		}
-		v, err := s.take(t.Context(), versions[1], true)
+		v, err := s.acquire(t.Context(), versions[1], true)
 		if err != nil {
 			t.Fatalf("a request: %v", err)
 		}
 		s.release(v)
 		if s.find(versions[0]) != nil {
-			t.Error("both are in memory")
+			t.Error("the pinned version was not evicted")
 		}
 	})
 }
 
-// What a shelf counts is about what the program takes, for small models, wide ones and tables alike.
+// The cache's memory estimates must be close to the real heap use for tiny, wide and embedding models.
 func TestMemoryOfVersionsIsMeasured(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
@@ -214,11 +214,11 @@ func TestMemoryOfVersionsIsMeasured(t *testing.T) {
 				versions[i] = &weirv1.ServedVersion{Prefix: fmt.Sprintf("%s/%d", name, i)}
 				writeBundle(t, store, versions[i].Prefix, c.bundle)
 			}
-			s := newShelf(store, 1<<40, runtime.Config{})
+			s := newModelCache(store, 1<<40, runtime.Config{})
 			defer s.close()
 			before := heap()
 			for _, version := range versions {
-				v, err := s.take(t.Context(), version, true)
+				v, err := s.acquire(t.Context(), version, true)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -228,22 +228,22 @@ func TestMemoryOfVersionsIsMeasured(t *testing.T) {
 			_, counted := s.size()
 			t.Logf("a version takes %d bytes, counted %d", took/c.count, counted/c.count)
 			if took > counted+counted/20 || counted > 4*took {
-				t.Errorf("%d bytes are counted for %d", counted, took)
+				t.Errorf("estimated %d bytes, measured %d", counted, took)
 			}
 		})
 	}
 }
 
-// heap returns the memory that is in use.
+// heap returns the size of the live heap.
 func heap() int64 {
 	var stats goruntime.MemStats
 	goruntime.GC()
-	goruntime.GC() // What pools had is gone after two.
+	goruntime.GC() // It takes two collections to empty a sync.Pool.
 	goruntime.ReadMemStats(&stats)
 	return int64(stats.HeapAlloc)
 }
 
-// newBundleOf returns a model with so many features, and rows of a category.
+// newBundleOf returns a model with the given numbers of features and embedding rows.
 func newBundleOf(t testing.TB, spec model.Spec, features, rows int) *model.Bundle {
 	t.Helper()
 	b := &model.Bundle{Name: "shapes", Spec: spec, Schema: model.Schema{Label: "shape", Classes: []string{"flat", "tall"}}}
@@ -284,31 +284,31 @@ func writeBundle(t testing.TB, store blob.Store, prefix string, b *model.Bundle)
 	}
 }
 
-// lasting is a model whose process takes a while to end.
-type lasting struct{ engine }
+// slowClosing is an engine that takes a minute to close.
+type slowClosing struct{ engine }
 
-func (l lasting) close() { time.Sleep(time.Minute) }
+func (l slowClosing) close() { time.Sleep(time.Minute) }
 
-func TestModelsThatEndSlowlyHoldUpNobody(t *testing.T) {
+func TestSlowCloseDoesNotBlockEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		versions := store.versions(t, 2)
-		s := newShelf(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, runtime.Config{})
 		for _, version := range versions {
-			v, err := s.take(t.Context(), version, true)
+			v, err := s.acquire(t.Context(), version, true)
 			if err != nil {
 				t.Fatal(err)
 			}
-			v.engine = lasting{v.engine}
+			v.engine = slowClosing{v.engine}
 			s.release(v)
 		}
 		began := time.Now()
 		s.forget(s.find(versions[0]))
 		if s.find(versions[0]) != nil || s.find(versions[1]) == nil || time.Since(began) != 0 {
-			t.Errorf("it took %v", time.Since(began))
+			t.Errorf("eviction took %v", time.Since(began))
 		}
 		if s.close(); time.Since(began) < time.Minute {
-			t.Error("the process ends before its models")
+			t.Error("close returned before the models were closed")
 		}
 	})
 }

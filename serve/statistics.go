@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// statistics are those of a model version, as Triton's clients and tools know them, and more.
+// statistics describes a model version in the format of Triton's statistics extension. Details has Weir's additions.
 type statistics struct {
 	Name           string              `json:"name"`
 	Version        string              `json:"version"`
@@ -24,8 +24,8 @@ type statistics struct {
 	Details        details             `json:"weir"`
 }
 
-// statistics returns those of a version.
-func (a *account) statistics() statistics {
+// statistics returns a snapshot of the counters.
+func (a *versionStats) statistics() statistics {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	result := statistics{
@@ -42,19 +42,19 @@ func (a *account) statistics() statistics {
 	return result
 }
 
-// statisticsOf returns those of one version. They are empty if it is not in memory.
+// statisticsOf returns the statistics of a version. They are empty if it is not loaded.
 func (p *Process) statisticsOf(deployment string, version *weirv1.ServedVersion) statistics {
-	v := p.shelf.find(version)
+	v := p.cache.find(version)
 	if v == nil {
-		return (&account{name: deployment, version: version.GetVersion()}).statistics()
+		return (&versionStats{name: deployment, version: version.GetVersion()}).statistics()
 	}
-	s := v.account(p.metrics, deployment, version.GetVersion()).statistics()
-	s.Details.MemoryBytes = p.shelf.bytesOf(v)
+	s := v.statsFor(p.metrics, deployment, version.GetVersion()).statistics()
+	s.Details.MemoryBytes = p.cache.bytesOf(v)
 	return s
 }
 
-// answerStatistics tells those of some versions of deployments.
-func (p *Process) answerStatistics(r *mux.Request, versions map[string][]*weirv1.ServedVersion) (*mux.Answer, error) {
+// handleStatistics responds with the statistics of the given versions, which are keyed by deployment.
+func (p *Process) handleStatistics(r *mux.Request, versions map[string][]*weirv1.ServedVersion) (*mux.Answer, error) {
 	all := []statistics{}
 	for _, deployment := range slices.Sorted(maps.Keys(versions)) {
 		for _, v := range versions[deployment] {
@@ -62,8 +62,8 @@ func (p *Process) answerStatistics(r *mux.Request, versions map[string][]*weirv1
 		}
 	}
 	if r.Protocol == mux.HTTP {
-		if refusal := r.CheckMethod("GET"); refusal != nil {
-			return refusal, nil
+		if rejection := r.CheckMethod("GET"); rejection != nil {
+			return rejection, nil
 		}
 		return protocol.JSONAnswer(map[string][]statistics{"model_stats": all}), nil
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-func TestAModelThatPanicsAgainAndAgainIsRefused(t *testing.T) {
-	var s strikes
+func TestRepeatedPanicsBlockModel(t *testing.T) {
+	var s panicCounter
 	now := time.Unix(1e9, 0)
 	for i, c := range []struct {
 		after  time.Duration
@@ -14,16 +14,16 @@ func TestAModelThatPanicsAgainAndAgainIsRefused(t *testing.T) {
 	}{
 		{0, false},
 		{50 * time.Second, false},
-		{50 * time.Second, false}, // the first one is long ago
+		{50 * time.Second, false}, // The first panic is outside the window.
 		{5 * time.Second, true},
-		{5 * time.Second, false}, // it is refused already: this one had begun before
+		{5 * time.Second, false}, // already blocked; this request started earlier
 	} {
 		now = now.Add(c.after)
 		if got := s.add(now); got != c.struck {
 			t.Errorf("panic %d: %v", i, got)
 		}
 	}
-	if s.check(now) == nil || s.check(now.Add(refusalTime)) != nil {
-		t.Errorf("refused now: %v, after a while: %v", s.check(now), s.check(now.Add(refusalTime)))
+	if s.check(now) == nil || s.check(now.Add(blockDuration)) != nil {
+		t.Errorf("check now: %v; after the block: %v", s.check(now), s.check(now.Add(blockDuration)))
 	}
 }

@@ -10,42 +10,43 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// suspects are requests during which the process of a model has ended. That may have had another reason, such as another request that was
-// computed with it. One that has ended it by itself as well is refused for a while: whoever asks again and again would keep it from others.
-type suspects struct {
+// crashTracker remembers the requests during which a model's process crashed (Z3). One crash proves nothing, because
+// another request in the batch may have caused it. A request that crashes the process again when it runs alone is
+// blocked for blockDuration, so that its retries cannot make the model unavailable to others.
+type crashTracker struct {
 	mu     sync.Mutex // guards byBody
 	byBody map[uint64]suspect
 }
 
 type suspect struct {
 	at time.Time
-	// verdict is nil until it has ended the process a second time.
-	verdict *protocol.Refusal
+	// blockErr is nil until the request has caused a second crash.
+	blockErr *protocol.Refusal
 }
 
-// maxSuspects bounds what is remembered. Beyond it the process has other troubles, and counting begins anew.
+// maxSuspects bounds the tracker. So many crashes have some other cause, so the tracker is then reset.
 const maxSuspects = 256
 
 var bodySeed = maphash.MakeSeed()
 
-// check returns an error for a request that is refused.
-func (s *suspects) check(body []byte, now time.Time) error {
+// check returns an error if the request is blocked.
+func (s *crashTracker) check(body []byte, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.byBody) == 0 {
 		return nil
 	}
-	if known := s.byBody[maphash.Bytes(bodySeed, body)]; known.verdict != nil && now.Sub(known.at) < refusalTime {
-		return known.verdict
+	if known := s.byBody[maphash.Bytes(bodySeed, body)]; known.blockErr != nil && now.Sub(known.at) < blockDuration {
+		return known.blockErr
 	}
 	return nil
 }
 
-// add notes that the process has ended during a request, which was alone or not. It returns an error if the request is to blame.
-func (s *suspects) add(body []byte, isAlone bool, cause error, now time.Time) error {
+// add records a crash during a request. It returns an error if the request is now blocked.
+func (s *crashTracker) add(body []byte, isAlone bool, cause error, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.byBody, func(_ uint64, known suspect) bool { return now.Sub(known.at) >= refusalTime })
+	maps.DeleteFunc(s.byBody, func(_ uint64, known suspect) bool { return now.Sub(known.at) >= blockDuration })
 	if s.byBody == nil || len(s.byBody) >= maxSuspects {
 		s.byBody = make(map[uint64]suspect)
 	}
@@ -53,18 +54,18 @@ func (s *suspects) add(body []byte, isAlone bool, cause error, now time.Time) er
 	_, again := s.byBody[key]
 	found := suspect{at: now}
 	if again && isAlone {
-		found.verdict = protocol.Refuse(http.StatusInternalServerError,
-			"this request repeatedly crashes the model's process and is blocked for %.0f minutes: %v", refusalTime.Minutes(), cause)
+		found.blockErr = protocol.Refuse(http.StatusInternalServerError,
+			"this request repeatedly crashes the model's process and is blocked for %.0f minutes: %v", blockDuration.Minutes(), cause)
 	}
 	s.byBody[key] = found
-	if found.verdict == nil {
-		return nil // as an error it would not be nil
+	if found.blockErr == nil {
+		return nil // Avoid a non-nil error that holds a nil pointer.
 	}
-	return found.verdict
+	return found.blockErr
 }
 
-// clear forgets a request that was answered.
-func (s *suspects) clear(body []byte) {
+// clear forgets a request after it has succeeded.
+func (s *crashTracker) clear(body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.byBody) > 0 {

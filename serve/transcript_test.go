@@ -17,16 +17,16 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the answers that the server gives to testdata")
+var rewrite = flag.Bool("rewrite", false, "update the expected responses in testdata")
 
-// TestTranscripts sends the requests of testdata and compares the answers, byte by byte. A conversation is
+// TestTranscripts sends the requests in testdata and compares the responses byte for byte. Each exchange has the form
 //
-//	# what it shows
+//	# description
 //	METHOD PATH
 //	Header: value
-//	the body in one line, bytes beyond printable ASCII as \xNN
+//	the body on one line, with non-printable bytes as \xNN
 //	----
-//	the answer in the same form
+//	the response in the same form
 func TestTranscripts(t *testing.T) {
 	for name, deploy := range map[string]func(r *replica){
 		"loading": func(*replica) {},
@@ -52,9 +52,9 @@ func TestTranscripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got strings.Builder
-			for conversation := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n\n") {
-				question, _, _ := strings.Cut(conversation, "\n----")
-				fmt.Fprintf(&got, "%s\n----\n%s\n\n", question, r.converse(question))
+			for exchange := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n\n") {
+				input, _, _ := strings.Cut(exchange, "\n----")
+				fmt.Fprintf(&got, "%s\n----\n%s\n\n", input, r.roundTrip(input))
 			}
 			text := strings.TrimSuffix(got.String(), "\n")
 			if *rewrite {
@@ -62,16 +62,16 @@ func TestTranscripts(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else if text != string(content) {
-				t.Errorf("the answers are not those of %s; -rewrite shows the difference in git\n%s", file, text)
+				t.Errorf("responses differ from %s; run with -rewrite and see git diff\n%s", file, text)
 			}
 		})
 	}
 }
 
-// converse sends a question and returns the answer.
-func (r *replica) converse(question string) string {
+// roundTrip sends a request in transcript form and returns the response in that form.
+func (r *replica) roundTrip(input string) string {
 	r.t.Helper()
-	lines := strings.Split(question, "\n")
+	lines := strings.Split(input, "\n")
 	for strings.HasPrefix(lines[0], "#") {
 		lines = lines[1:]
 	}
@@ -112,7 +112,7 @@ func (r *replica) converse(question string) string {
 	return answer + escape(content)
 }
 
-// escape writes all but printable ASCII as \xNN.
+// escape encodes bytes other than printable ASCII as \xNN.
 func escape(content []byte) string {
 	var text strings.Builder
 	for _, b := range content {

@@ -14,8 +14,9 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// A value has one row however a request writes it. What the model has never seen is told, except by models from before.
-func TestAnswersTellUnknownValues(t *testing.T) {
+// Different spellings of a value map to one embedding row. Responses report unknown values, except for models of the
+// first edition.
+func TestResponsesReportUnknownValues(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	r := start(t, serve.Config{Registry: registry})
 	b := newTableBundle(t, []string{"store", "member"}, []string{"7", "1"}, []float32{2, -1})
@@ -33,23 +34,23 @@ func TestAnswersTellUnknownValues(t *testing.T) {
 		if err != nil || response.StatusCode != http.StatusOK {
 			t.Fatalf("%s, %v", content, err)
 		}
-		const told = `"parameters":{"unknown_categories":"store, member","unknown_share":0.25}`
-		if strings.Contains(string(content), told) != (e == edition.Newest) || e == edition.First && strings.Contains(string(content), "parameters") {
+		const reported = `"parameters":{"unknown_categories":"store, member","unknown_share":0.25}`
+		if strings.Contains(string(content), reported) != (e == edition.Newest) || e == edition.First && strings.Contains(string(content), "parameters") {
 			t.Errorf("edition %d: %s", e, content)
 		}
 	}
-	answer, err := r.dial().ModelInfer(t.Context(), &inferencev2.ModelInferRequest{ModelName: "shapes", Inputs: []*inferencev2.ModelInferRequest_InferInputTensor{
+	response, err := r.dial().ModelInfer(t.Context(), &inferencev2.ModelInferRequest{ModelName: "shapes", Inputs: []*inferencev2.ModelInferRequest_InferInputTensor{
 		{Name: "features", Datatype: "FP32", Shape: []int64{1, 1}, Contents: &inferencev2.InferTensorContents{Fp32Contents: []float32{0}}},
 		{Name: "store", Datatype: "BYTES", Shape: []int64{1}, Contents: &inferencev2.InferTensorContents{BytesContents: [][]byte{[]byte("8")}}},
 		{Name: "member", Datatype: "BYTES", Shape: []int64{1}, Contents: &inferencev2.InferTensorContents{BytesContents: [][]byte{[]byte("TRUE")}}},
 	}})
-	if err != nil || answer.GetParameters()["unknown_share"].GetDoubleParam() != 0.5 || answer.GetParameters()["unknown_categories"].GetStringParam() != "store" {
-		t.Errorf("by gRPC: %v, %v", answer.GetParameters(), err)
+	if err != nil || response.GetParameters()["unknown_share"].GetDoubleParam() != 0.5 || response.GetParameters()["unknown_categories"].GetStringParam() != "store" {
+		t.Errorf("by gRPC: %v, %v", response.GetParameters(), err)
 	}
 	if err := r.stop(); err != nil {
 		t.Error(err)
 	}
-	// In the first edition True and 7.0 are strangers.
+	// The first edition treats True and 7.0 as unknown values.
 	const want = `
 # HELP weir_inference_unknown_values_total Categorical input values that the model did not see in training.
 # TYPE weir_inference_unknown_values_total counter

@@ -49,7 +49,7 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	version := &weirv1.ServedVersion{Version: 1, Prefix: exported.Prefix}
 	m, err := runtime.Load(t.Context(), runtime.Config{Store: store}, version)
 	check(err)
-	s := servable{volume: &volume{loaded: newForeign(m, "")}, name: "m", version: version, account: new(account)}
+	s := servable{cacheEntry: &cacheEntry{loadedModel: newImported(m, "")}, name: "m", version: version, stats: new(versionStats)}
 	var batch []*item
 	for range 2 {
 		j := newJob(t.Context(), s, &mux.Request{
@@ -62,7 +62,7 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	compute(batch, maxTestBytes)
 	for _, item := range batch {
 		check(item.Value.err)
-		if body := string(item.Value.answer.Body); !strings.Contains(body, "[0.5,0.5]") {
+		if body := string(item.Value.response.Body); !strings.Contains(body, "[0.5,0.5]") {
 			t.Errorf("response: %s", body)
 		}
 	}

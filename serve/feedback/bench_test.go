@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// BenchmarkAnswered is what a trial costs each request: who gets it, the signature, and the note.
-func BenchmarkAnswered(b *testing.B) {
+// BenchmarkRecordPrediction measures the overhead of a rollout per request: assignment, signing and journaling.
+func BenchmarkRecordPrediction(b *testing.B) {
 	j, err := Open(b.TempDir(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		b.Fatal(err)
@@ -33,18 +33,18 @@ func BenchmarkAnswered(b *testing.B) {
 	}
 }
 
-// BenchmarkSums reads the news of a million keys, and counts them.
+// BenchmarkSums decodes and aggregates the events of a million keys.
 func BenchmarkSums(b *testing.B) {
 	r := rand.New(rand.NewPCG(1, 1))
 	a := &weirv1.KeysAnswered{Share: 5000}
-	news := &weirv1.TrialNews{Answered: []*weirv1.KeysAnswered{a}}
+	events := &weirv1.TrialNews{Answered: []*weirv1.KeysAnswered{a}}
 	for i := range 1_000_000 {
 		a.Keys, a.Times = append(a.Keys, r.Uint64()), append(a.Times, 1)
 		if i%10 == 0 {
-			news.Feedback = append(news.Feedback, &weirv1.KeyFeedback{Key: a.Keys[i], Predicted: uint64(i), Time: uint64(i), Values: map[string]float64{"value": 1}})
+			events.Feedback = append(events.Feedback, &weirv1.KeyFeedback{Key: a.Keys[i], Predicted: uint64(i), Time: uint64(i), Values: map[string]float64{"value": 1}})
 		}
 	}
-	content, err := proto.Marshal(news)
+	content, err := proto.Marshal(events)
 	if err != nil {
 		b.Fatal(err)
 	}

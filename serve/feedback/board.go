@@ -17,48 +17,50 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// Every is how often segments reach the blob store, and so how much a lost disk costs.
+// UploadInterval is how often segments are uploaded to the blob store. It bounds the data lost with a disk.
 const Every = 10 * time.Second
 
 const (
-	// What was made of segments is stored this often; then they are deleted.
-	sumEvery = 5 * time.Minute
-	// Objects of trials that have ended are deleted after this time: a trial that is missing in a list may have just begun.
-	keepEnded = time.Hour
+	// checkpointInterval is how often the aggregates are stored and the segments that they include are deleted.
+	checkpointInterval = 5 * time.Minute
+	// finishedRetention is how long the objects of a finished rollout are kept. The delay protects a rollout that has
+	// just started and is not yet in the caller's list.
+	finishedRetention = time.Hour
 
 	maxSegmentBytes = 256 << 20
 	maxSumsBytes    = 1 << 30
 )
 
-// Board reads the segments of trials and keeps their sums. The leader has one; its methods may be called from several goroutines. Sums
-// are numbered, and a number is given once: so a leader that was replaced and does not know it cannot undo what its successor has done.
+// Board is the leader's scoreboard for rollouts: it aggregates their segments. Its methods are safe for concurrent use.
+// Stored aggregates have sequence numbers that can be created only once, which fences a deposed leader from overwriting
+// its successor's work (J4).
 type Board struct {
 	store blob.Store
 
-	mu     sync.Mutex // guards trials
-	trials map[string]*standing
+	mu       sync.Mutex // guards trials
+	rollouts map[string]*rolloutState
 }
 
-// NewBoard returns a board without any trial.
+// NewBoard returns an empty Board.
 func NewBoard(store blob.Store) *Board {
-	return &Board{store: store, trials: make(map[string]*standing)}
+	return &Board{store: store, rollouts: make(map[string]*rolloutState)}
 }
 
-// standing is how far one trial was read.
-type standing struct {
-	mu       sync.Mutex // guards the fields below, also while the store is asked
-	tally    *traffic.Tally
-	compared *weirv1.AnswersCompared
-	segments map[string]uint64 // number of the newest segment of each gateway that is in the sums
-	stored   uint64            // number of the newest sums in the store
-	read     time.Time
-	summed   time.Time
-	verdict  traffic.Verdict // of what was read
+// rolloutState holds the aggregates of one rollout.
+type rolloutState struct {
+	mu             sync.Mutex // guards the fields below; held during blob store calls
+	tally          *traffic.Tally
+	compared       *weirv1.AnswersCompared
+	segments       map[string]uint64 // by gateway session, the number of the last aggregated segment
+	stored         uint64            // sequence number of the latest stored aggregates
+	lastRead       time.Time
+	lastCheckpoint time.Time
+	verdict        traffic.Verdict // cached for the segments read so far
 }
 
-// Verdict says how a trial stands, for its plan of a test or of a canary with a metric; without a plan it compares
-// traffic.DefaultMetric. since is when the trial got its present share: keys that were answered before are left out, since they may have
-// changed sides.
+// Verdict evaluates a rollout by the metric of its A/B test or canary, or by traffic.DefaultMetric if it has neither.
+// since is when the rollout got its current share. Keys served earlier are excluded, because they may have changed
+// arms.
 func (b *Board) Verdict(ctx context.Context, trial *weirv1.Trial, since, now time.Time) (traffic.Verdict, error) {
 	if trial.GetShadow() {
 		return traffic.Verdict{}, errors.New("a shadow rollout has no verdict, because clients never receive its predictions; call Board.Differences instead")
@@ -74,60 +76,60 @@ func (b *Board) Verdict(ctx context.Context, trial *weirv1.Trial, since, now tim
 	case plan.Canary != nil && plan.Canary.Metric != "":
 		test = plan.Canary.Test()
 	}
-	s := b.standing(trial)
+	s := b.stateOf(trial)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	news, err := s.follow(ctx, b.store, trial, traffic.NewTally(test, trial.GetShare(), since), now)
+	refreshed, err := s.refresh(ctx, b.store, trial, traffic.NewTally(test, trial.GetShare(), since), now)
 	if err != nil {
 		return traffic.Verdict{}, fmt.Errorf("verdict of rollout %s: %w", trial.GetId(), err)
 	}
-	if news {
+	if refreshed {
 		s.verdict = traffic.Judge(test, trial.GetShare(), s.tally.Sums(now))
 	}
 	return s.verdict, nil
 }
 
-// Differences says how the answers of a version in the shadow differ from those of the version in place.
+// Differences summarizes how the predictions of a shadow candidate differ from those of the current version.
 func (b *Board) Differences(ctx context.Context, trial *weirv1.Trial, now time.Time) (traffic.Differences, error) {
 	if !trial.GetShadow() {
 		return traffic.Differences{}, errors.New("only shadow rollouts compare individual predictions; call Board.Verdict instead")
 	}
-	s := b.standing(trial)
+	s := b.stateOf(trial)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// No key is answered by a shadow, so nothing depends on its share.
-	if _, err := s.follow(ctx, b.store, trial, traffic.NewTally(traffic.DefaultTest(), 0, time.Time{}), now); err != nil {
+	// A shadow candidate serves no keys, so the share is irrelevant.
+	if _, err := s.refresh(ctx, b.store, trial, traffic.NewTally(traffic.DefaultTest(), 0, time.Time{}), now); err != nil {
 		return traffic.Differences{}, fmt.Errorf("differences of rollout %s: %w", trial.GetId(), err)
 	}
 	return traffic.Describe(proto.CloneOf(s.compared)), nil
 }
 
-func (b *Board) standing(trial *weirv1.Trial) *standing {
+func (b *Board) stateOf(trial *weirv1.Trial) *rolloutState {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := b.trials[trial.GetId()]
+	s := b.rollouts[trial.GetId()]
 	if s == nil {
-		s = &standing{}
-		b.trials[trial.GetId()] = s
+		s = &rolloutState{}
+		b.rollouts[trial.GetId()] = s
 	}
 	return s
 }
 
-// Forget drops all trials but those with these ids, and deletes what is stored of them.
-func (b *Board) Forget(ctx context.Context, living []string, now time.Time) error {
+// Prune forgets all rollouts whose ids are not in active, and deletes their stored objects.
+func (b *Board) Forget(ctx context.Context, active []string, now time.Time) error {
 	ids, prefixes := make(map[string]bool), make(map[string]bool)
-	for _, id := range living {
-		ids[id], prefixes[trialPrefix(traffic.TrialHash(id))] = true, true
+	for _, id := range active {
+		ids[id], prefixes[rolloutPrefix(traffic.TrialHash(id))] = true, true
 	}
 	b.mu.Lock()
-	maps.DeleteFunc(b.trials, func(id string, _ *standing) bool { return !ids[id] })
+	maps.DeleteFunc(b.rollouts, func(id string, _ *rolloutState) bool { return !ids[id] })
 	b.mu.Unlock()
 	objects, err := b.store.List(ctx, prefix)
 	if err != nil {
 		return fmt.Errorf("delete feedback of finished rollouts: %w", err)
 	}
 	for _, o := range objects {
-		if len(o.Key) > len(trialPrefix(0)) && !prefixes[o.Key[:len(trialPrefix(0))]] && now.Sub(o.Modified) > keepEnded {
+		if len(o.Key) > len(rolloutPrefix(0)) && !prefixes[o.Key[:len(rolloutPrefix(0))]] && now.Sub(o.Modified) > finishedRetention {
 			if err := b.store.Delete(ctx, o.Key); err != nil {
 				return fmt.Errorf("delete feedback of finished rollouts: %w", err)
 			}
@@ -136,44 +138,47 @@ func (b *Board) Forget(ctx context.Context, living []string, now time.Time) erro
 	return nil
 }
 
-// follow reads what is new, and reports false if it has just done so. fresh is an empty tally of the purpose that is wanted.
-func (s *standing) follow(ctx context.Context, store blob.Store, trial *weirv1.Trial, fresh *traffic.Tally, now time.Time) (bool, error) {
+// refresh reads new segments. It returns false without reading if it ran recently. fresh is an empty tally with the
+// required settings.
+func (s *rolloutState) refresh(ctx context.Context, store blob.Store, trial *weirv1.Trial, fresh *traffic.Tally, now time.Time) (bool, error) {
 	if s.tally == nil || s.tally.Purpose() != fresh.Purpose() {
-		s.begin(fresh)
-	} else if age := now.Sub(s.read); age >= 0 && age < Every/2 {
+		s.reset(fresh)
+	} else if age := now.Sub(s.lastRead); age >= 0 && age < Every/2 {
 		return false, nil
 	}
-	for try := 1; ; try++ {
-		err := s.readAll(ctx, store, trialPrefix(traffic.TrialHash(trial.GetId())), now)
+	for attempt := 1; ; attempt++ {
+		err := s.readAll(ctx, store, rolloutPrefix(traffic.TrialHash(trial.GetId())), now)
 		if err == nil {
-			s.read = now
+			s.lastRead = now
 			return true, nil
 		}
-		// Another leader has made sums of what was to be read: its sums have it.
-		s.begin(fresh.Empty())
-		if try == 3 || !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errOvertaken) {
+		// Another leader may have aggregated and deleted the segments. Start over from its aggregates.
+		s.reset(fresh.Empty())
+		if attempt == 3 || !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errDeposed) {
 			return false, err
 		}
 	}
 }
 
-// errOvertaken is returned if another leader has stored sums.
-var errOvertaken = errors.New("this coordinator is no longer the leader; the new leader collects the rollout's statistics")
+// errDeposed is returned if another leader has stored newer aggregates.
+var errDeposed = errors.New("this coordinator is no longer the leader; the new leader collects the rollout's statistics")
 
-func (s *standing) begin(fresh *traffic.Tally) {
+func (s *rolloutState) reset(fresh *traffic.Tally) {
 	s.tally, s.compared, s.segments, s.stored = fresh, &weirv1.AnswersCompared{}, make(map[string]uint64), 0
-	s.read, s.summed = time.Time{}, time.Time{}
+	s.lastRead, s.lastCheckpoint = time.Time{}, time.Time{}
 }
 
-func (s *standing) readAll(ctx context.Context, store blob.Store, folder string, now time.Time) error {
-	objects, err := store.List(ctx, folder)
+// readAll restores the latest stored aggregates and adds the newer segments. Every checkpointInterval it stores the
+// result and deletes the objects that this replaces.
+func (s *rolloutState) readAll(ctx context.Context, store blob.Store, dir string, now time.Time) error {
+	objects, err := store.List(ctx, dir)
 	if err != nil {
 		return err
 	}
-	var sums, news []string // keys by gateway and number ascending
+	var sums, segments []string // in key order, so each gateway's segments are ascending
 	for _, o := range objects {
-		if strings.HasPrefix(o.Key, folder+"news/") {
-			news = append(news, o.Key)
+		if strings.HasPrefix(o.Key, dir+"news/") {
+			segments = append(segments, o.Key)
 		} else {
 			sums = append(sums, o.Key)
 		}
@@ -184,7 +189,7 @@ func (s *standing) readAll(ctx context.Context, store blob.Store, folder string,
 		}
 	}
 	added := 0
-	for _, key := range news {
+	for _, key := range segments {
 		session, number, ok := parseSegment(key)
 		if !ok || number <= s.segments[session] {
 			continue
@@ -195,18 +200,18 @@ func (s *standing) readAll(ctx context.Context, store blob.Store, folder string,
 		s.segments[session] = number
 		added++
 	}
-	if s.summed.IsZero() {
-		s.summed = now
+	if s.lastCheckpoint.IsZero() {
+		s.lastCheckpoint = now
 	}
-	if len(news) < 2 || now.Sub(s.summed) < sumEvery {
+	if len(segments) < 2 || now.Sub(s.lastCheckpoint) < checkpointInterval {
 		return nil
 	}
 	s.tally.Sums(now)
-	if err := s.save(ctx, store, folder); err != nil {
+	if err := s.save(ctx, store, dir); err != nil {
 		return err
 	}
-	s.summed = now
-	for _, key := range append(sums, news...) {
+	s.lastCheckpoint = now
+	for _, key := range append(sums, segments...) {
 		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}
@@ -214,51 +219,51 @@ func (s *standing) readAll(ctx context.Context, store blob.Store, folder string,
 	return nil
 }
 
-// parseSegment reads the key of a segment: its gateway and its number.
+// parseSegment extracts the gateway session and the sequence number from a segment's key.
 func parseSegment(key string) (session string, number uint64, ok bool) {
 	session, digits, ok := strings.Cut(key[strings.LastIndexByte(key, '/')+1:], ".")
 	number, err := strconv.ParseUint(digits, 10, 64)
 	return session, number, ok && err == nil
 }
 
-// add reads a segment. One that is damaged is left out for good.
-func (s *standing) add(ctx context.Context, store blob.Store, key string) error {
+// add aggregates one segment. A corrupt segment is counted and permanently skipped.
+func (s *rolloutState) add(ctx context.Context, store blob.Store, key string) error {
 	content, err := store.Get(ctx, key, maxSegmentBytes)
 	if err != nil {
 		return err
 	}
-	news := &weirv1.TrialNews{}
-	if unpack(content, news) != nil {
+	events := &weirv1.TrialNews{}
+	if decompress(content, events) != nil {
 		s.tally.Lose()
 		return nil
 	}
-	s.tally.Add(news)
-	for _, c := range news.Compared {
+	s.tally.Add(events)
+	for _, c := range events.Compared {
 		traffic.AddCompared(s.compared, c)
 	}
 	return nil
 }
 
-// restore takes over sums that are newer than those that were stored or read last.
-func (s *standing) restore(ctx context.Context, store blob.Store, key string) error {
+// restore loads the aggregates at key if they are newer than the last ones stored or loaded.
+func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string) error {
 	number, err := strconv.ParseUint(key[strings.LastIndexByte(key, '/')+1:], 10, 64)
 	if err != nil || number <= s.stored {
 		return err
 	}
 	if s.stored > 0 || len(s.segments) > 0 {
-		return errOvertaken
+		return errDeposed
 	}
 	content, err := store.Get(ctx, key, maxSumsBytes)
 	if err != nil {
 		return err
 	}
 	sums := &weirv1.TrialSums{}
-	if err := unpack(content, sums); err != nil {
+	if err := decompress(content, sums); err != nil {
 		return fmt.Errorf("%s is damaged: %w", key, err)
 	}
 	s.stored = number
 	if err := s.tally.Restore(sums); errors.Is(err, traffic.ErrPurpose) {
-		return nil // The trial has changed since, so it begins anew with the segments that are left.
+		return nil // The rollout's settings have changed, so start over with the remaining segments.
 	} else if err != nil {
 		return err
 	}
@@ -267,23 +272,23 @@ func (s *standing) restore(ctx context.Context, store blob.Store, key string) er
 	return nil
 }
 
-// save stores the sums under the next number.
-func (s *standing) save(ctx context.Context, store blob.Store, folder string) error {
+// save stores the aggregates under the next sequence number. It returns errDeposed if that number is taken.
+func (s *rolloutState) save(ctx context.Context, store blob.Store, dir string) error {
 	sums := s.tally.State()
 	sums.Segments, sums.Compared = s.segments, s.compared
 	content, err := proto.Marshal(sums)
 	if err != nil {
 		return err
 	}
-	if content, err = pack(content); err != nil {
+	if content, err = compress(content); err != nil {
 		return err
 	}
-	created, err := store.Create(ctx, fmt.Sprintf("%ssums/%012d", folder, s.stored+1), content)
+	created, err := store.Create(ctx, fmt.Sprintf("%ssums/%012d", dir, s.stored+1), content)
 	if err != nil {
 		return err
 	}
 	if !created {
-		return errOvertaken
+		return errDeposed
 	}
 	s.stored++
 	return nil

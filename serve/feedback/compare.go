@@ -10,59 +10,59 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// Reply is what one version has answered to a request that both versions of a shadow trial got.
+// Response is one version's response to a request that a shadow rollout sent to both versions.
 type Reply struct {
 	Code int
-	// GRPC says that the body is a message ModelInferResponse.
+	// GRPC is set if the body is a ModelInferResponse message.
 	GRPC bool
-	// ContentEncoding and JSONBytes are as in link.Header.
+	// ContentEncoding and JSONBytes are as in protocol.Header.
 	ContentEncoding string
 	JSONBytes       int
 	Body            []byte
 	Took            time.Duration
 }
 
-// pair is what both versions have answered.
+// pair holds both versions' responses to one request.
 type pair struct {
 	trial           *weirv1.Trial
 	control, shadow Reply
 }
 
-// Compare notes how the answers of the version in place and of its shadow differ. It keeps the bodies until it has looked at them, does
-// not wait, and passes over answers when there are too many.
+// Compare queues the responses of the current version and the shadow candidate for comparison, and retains their bodies
+// until then. It never blocks: if the queue is full, the pair is counted as skipped.
 func (j *Journal) Compare(trial *weirv1.Trial, control, shadow Reply) {
 	select {
 	case j.pairs <- pair{trial, control, shadow}:
 	default:
-		j.compared(trial, &weirv1.AnswersCompared{Passed: 1})
+		j.addComparison(trial, &weirv1.AnswersCompared{Passed: 1})
 	}
 }
 
-// compareAll looks at answers until the context ends.
+// compareAll compares queued pairs until ctx is done.
 func (j *Journal) compareAll(ctx context.Context) {
 	for {
 		select {
 		case p := <-j.pairs:
-			j.compared(p.trial, compare(&p.control, &p.shadow))
+			j.addComparison(p.trial, compare(&p.control, &p.shadow))
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// compared adds sums to what is written next.
-func (j *Journal) compared(trial *weirv1.Trial, sums *weirv1.AnswersCompared) {
+// addComparison adds a comparison to the next journal write.
+func (j *Journal) addComparison(trial *weirv1.Trial, sums *weirv1.AnswersCompared) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n := j.of(trial)
+	n := j.eventsOf(trial)
 	if n.compared == nil {
 		n.compared = &weirv1.AnswersCompared{}
 	}
 	traffic.AddCompared(n.compared, sums)
 }
 
-// compare sums up how two answers to one request differ. Requests that the caller got wrong say nothing of versions, nor do copies for
-// which there was no room.
+// compare summarizes the differences between two responses to one request. It skips requests that the current version
+// failed and copies that were shed under load, because neither reflects on the candidate.
 func compare(control, shadow *Reply) *weirv1.AnswersCompared {
 	switch {
 	case control.Code >= 400, shadow.Code == http.StatusTooManyRequests, shadow.Code == http.StatusServiceUnavailable:
@@ -74,13 +74,13 @@ func compare(control, shadow *Reply) *weirv1.AnswersCompared {
 	if err != nil {
 		return &weirv1.AnswersCompared{Passed: 1}
 	}
-	tried, err := shadow.tensors()
+	candidate, err := shadow.tensors()
 	if err != nil {
 		return &weirv1.AnswersCompared{Passed: 1}
 	}
-	sums := &weirv1.AnswersCompared{Requests: 1, ControlTimes: took(control), TreatmentTimes: took(shadow)}
+	sums := &weirv1.AnswersCompared{Requests: 1, ControlTimes: latencyHistogram(control), TreatmentTimes: latencyHistogram(shadow)}
 	for _, a := range old {
-		for _, b := range tried {
+		for _, b := range candidate {
 			if a.name == b.name {
 				sums.Records = max(sums.Records, uint64(max(a.records, 0)))
 				a.compare(&b, sums)
@@ -90,20 +90,20 @@ func compare(control, shadow *Reply) *weirv1.AnswersCompared {
 	return sums
 }
 
-func took(r *Reply) []uint64 {
+func latencyHistogram(r *Reply) []uint64 {
 	times := make([]uint64, traffic.TimesIndex(r.Took)+1)
 	times[len(times)-1] = 1
 	return times
 }
 
 func (t *tensor) compare(other *tensor, sums *weirv1.AnswersCompared) {
-	for i := range min(len(t.texts), len(other.texts)) {
+	for i := range min(len(t.strings), len(other.strings)) {
 		sums.Classes++
-		if t.texts[i] == other.texts[i] {
+		if t.strings[i] == other.strings[i] {
 			sums.Same++
 		}
 	}
-	if len(t.numbers) != len(other.numbers) { // Probabilities of other classes.
+	if len(t.numbers) != len(other.numbers) { // The versions have different classes.
 		return
 	}
 	for i, x := range t.numbers {

@@ -15,20 +15,20 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-func jsonReply(body string) Reply { return Reply{Code: 200, JSONBytes: -1, Body: []byte(body)} }
+func jsonResponse(body string) Reply { return Reply{Code: 200, JSONBytes: -1, Body: []byte(body)} }
 
 const (
 	digits      = `{"outputs":[{"name":"label","datatype":"BYTES","shape":[2],"data":["7","1"]},{"name":"probabilities","datatype":"FP32","shape":[2,2],"data":[0.5,0.5,0.25,0.75]}]}`
 	otherDigits = `{"outputs":[{"name":"probabilities","datatype":"FP32","shape":[2,2],"data":[[0.25,0.75],[0.25,0.75]]},{"name":"label","datatype":"BYTES","shape":[2],"data":["1","1"]}]}`
 )
 
-// binaryReply is otherDigits with its tensors as bytes.
-func binaryReply() Reply {
+// binaryResponse is otherDigits with binary tensors.
+func binaryResponse() Reply {
 	head := `{"outputs":[{"name":"label","datatype":"BYTES","shape":[2],"parameters":{"binary_data_size":10}},{"name":"probabilities","datatype":"FP32","shape":[2,2],"parameters":{"binary_data_size":16}}]}`
-	return Reply{Code: 200, JSONBytes: len(head), Body: append([]byte(head), append(rawTexts("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)...)...)}
+	return Reply{Code: 200, JSONBytes: len(head), Body: append([]byte(head), append(rawStrings("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)...)...)}
 }
 
-func rawTexts(texts ...string) (b []byte) {
+func rawStrings(texts ...string) (b []byte) {
 	for _, text := range texts {
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(text))), text...)
 	}
@@ -42,13 +42,13 @@ func rawFloats(values ...float32) (b []byte) {
 	return b
 }
 
-func message(t *testing.T, raw bool) Reply {
+func grpcResponse(t *testing.T, raw bool) Reply {
 	t.Helper()
 	m := &inferencev2.ModelInferResponse{Outputs: []*inferencev2.ModelInferResponse_InferOutputTensor{
 		{Name: "label", Datatype: "BYTES", Shape: []int64{2}}, {Name: "probabilities", Datatype: "FP32", Shape: []int64{2, 2}},
 	}}
 	if raw {
-		m.RawOutputContents = [][]byte{rawTexts("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)}
+		m.RawOutputContents = [][]byte{rawStrings("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)}
 	} else {
 		m.Outputs[0].Contents = &inferencev2.InferTensorContents{BytesContents: [][]byte{[]byte("1"), []byte("1")}}
 		m.Outputs[1].Contents = &inferencev2.InferTensorContents{Fp32Contents: []float32{0.25, 0.75, 0.25, 0.75}}
@@ -60,7 +60,7 @@ func message(t *testing.T, raw bool) Reply {
 	return Reply{Code: 200, GRPC: true, Body: body}
 }
 
-func packed(t *testing.T, r Reply) Reply {
+func gzipped(t *testing.T, r Reply) Reply {
 	t.Helper()
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
@@ -74,14 +74,14 @@ func packed(t *testing.T, r Reply) Reply {
 	return r
 }
 
-// TestAnswersAreCompared takes the same two answers in every form in which a caller may have asked for them.
-func TestAnswersAreCompared(t *testing.T) {
+// The comparison must not depend on the encoding that the client requested.
+func TestCompareInEveryEncoding(t *testing.T) {
 	want := &weirv1.AnswersCompared{Requests: 1, Records: 2, Classes: 2, Same: 1, Scores: 4, Distance: 0.5, Largest: 0.25}
 	for name, shadow := range map[string]Reply{
-		"JSON": jsonReply(otherDigits), "binary": binaryReply(), "packed": packed(t, binaryReply()),
-		"gRPC, raw": message(t, true), "gRPC": message(t, false),
+		"JSON": jsonResponse(otherDigits), "binary": binaryResponse(), "packed": gzipped(t, binaryResponse()),
+		"gRPC, raw": grpcResponse(t, true), "gRPC": grpcResponse(t, false),
 	} {
-		control := jsonReply(digits)
+		control := jsonResponse(digits)
 		control.Took, shadow.Took = time.Millisecond, 2*time.Millisecond
 		got := compare(&control, &shadow)
 		if len(got.ControlTimes) != traffic.TimesIndex(time.Millisecond)+1 || len(got.TreatmentTimes) != traffic.TimesIndex(2*time.Millisecond)+1 {
@@ -94,22 +94,22 @@ func TestAnswersAreCompared(t *testing.T) {
 	}
 }
 
-func TestAnswersThatCannotBeCompared(t *testing.T) {
-	good, bad := jsonReply(digits), jsonReply(`{"error":"…"}`)
+func TestIncomparableResponses(t *testing.T) {
+	good, bad := jsonResponse(digits), jsonResponse(`{"error":"…"}`)
 	wrong, broken := bad, bad
 	wrong.Code, broken.Code = 400, 500
-	short := binaryReply()
+	short := binaryResponse()
 	short.Body = short.Body[:len(short.Body)-20]
 	for name, c := range map[string]struct {
 		control, shadow Reply
 		want            *weirv1.AnswersCompared
 	}{
-		"the request was wrong":        {wrong, wrong, &weirv1.AnswersCompared{Passed: 1}},
-		"only the shadow failed":       {good, broken, &weirv1.AnswersCompared{Requests: 1, Failed: 1}},
-		"there was no room":            {good, Reply{Code: 429}, &weirv1.AnswersCompared{Passed: 1}},
-		"no outputs":                   {good, bad, &weirv1.AnswersCompared{Passed: 1}},
-		"shorter than it says":         {good, short, &weirv1.AnswersCompared{Passed: 1}},
-		"an encoding that is not read": {good, Reply{Code: 200, ContentEncoding: "br"}, &weirv1.AnswersCompared{Passed: 1}},
+		"invalid request":        {wrong, wrong, &weirv1.AnswersCompared{Passed: 1}},
+		"only the shadow failed": {good, broken, &weirv1.AnswersCompared{Requests: 1, Failed: 1}},
+		"shadow overloaded":      {good, Reply{Code: 429}, &weirv1.AnswersCompared{Passed: 1}},
+		"no outputs":             {good, bad, &weirv1.AnswersCompared{Passed: 1}},
+		"truncated body":         {good, short, &weirv1.AnswersCompared{Passed: 1}},
+		"unsupported encoding":   {good, Reply{Code: 200, ContentEncoding: "br"}, &weirv1.AnswersCompared{Passed: 1}},
 	} {
 		if got := compare(&c.control, &c.shadow); !proto.Equal(got, c.want) {
 			t.Errorf("%s: got %v", name, got)
@@ -118,15 +118,15 @@ func TestAnswersThatCannotBeCompared(t *testing.T) {
 }
 
 func TestDifferencesOfAShadow(t *testing.T) {
-	folder, store := t.TempDir(), openStore(t)
+	dir, store := t.TempDir(), openStore(t)
 	trial := newTrial("")
 	trial.Shadow = true
-	g := start(t, folder)
+	g := start(t, dir)
 	for range 10 {
-		g.compared(trial, compare(&[]Reply{jsonReply(digits)}[0], &[]Reply{jsonReply(otherDigits)}[0]))
+		g.addComparison(trial, compare(&[]Reply{jsonResponse(digits)}[0], &[]Reply{jsonResponse(otherDigits)}[0]))
 	}
 	g.stop()
-	upload(t, folder, store)
+	upload(t, dir, store)
 	d, err := NewBoard(store).Differences(t.Context(), trial, time.Now())
 	want := "Both versions served 10 requests. The predicted class matches for 50% of records. Numeric outputs differ by 0.125 on average and by 0.25 at most. The p99 latency is 130µs for the candidate and 130µs for the current version."
 	if err != nil || d.Text != want {
@@ -136,13 +136,13 @@ func TestDifferencesOfAShadow(t *testing.T) {
 
 func FuzzAnswers(f *testing.F) {
 	f.Add([]byte(digits), -1, false)
-	b := binaryReply()
+	b := binaryResponse()
 	f.Add(b.Body, b.JSONBytes, false)
 	f.Fuzz(func(t *testing.T, body []byte, jsonBytes int, grpc bool) {
 		r := Reply{Code: 200, Body: body, JSONBytes: jsonBytes, GRPC: grpc}
 		all, err := r.tensors()
 		if err == nil && len(all) == 0 {
-			t.Error("an answer without outputs was taken")
+			t.Error("a response without outputs was accepted")
 		}
 	})
 }

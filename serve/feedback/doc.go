@@ -1,7 +1,7 @@
 // Package feedback records the outcomes of a rollout: which version served each key, and the feedback that clients send
 // later.
 //
-// A gateway writes both to a Journal in the folder of its node. The agent of the node moves what is complete to the blob store by
-// Upload, as segments that each count once. The leader has a Board, whose verdicts follow from these segments alone: so no gateway,
-// agent or leader has to live for a test to go on.
+// A gateway writes both to a Journal on its node's disk. The node's agent calls Upload to move completed journals to
+// the blob store as segments, each of which is counted once. The leader's Board computes verdicts from the segments
+// alone, so an A/B test survives the loss of any gateway, agent or leader.
 package feedback

@@ -23,15 +23,15 @@ func newTrial(plan string) *weirv1.Trial {
 	return &weirv1.Trial{Id: "trial-1", Share: 5000, Secret: []byte("secret"), Plan: plan}
 }
 
-// gateway is a journal that runs.
+// gateway is a running Journal.
 type gateway struct {
 	*Journal
 	stop func()
 }
 
-func start(t *testing.T, folder string) gateway {
+func start(t *testing.T, dir string) gateway {
 	t.Helper()
-	j, err := Open(folder, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	j, err := Open(dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,26 +46,26 @@ func start(t *testing.T, folder string) gateway {
 	}}
 }
 
-// ask answers a request for a key, and returns the header Weir-Prediction.
-func (g gateway) ask(trial *weirv1.Trial, name string) string {
+// predict records a prediction for a key and returns its Weir-Prediction token.
+func (g gateway) predict(trial *weirv1.Trial, name string) string {
 	key := traffic.NewKey(trial, name)
 	p := traffic.Prediction{Arm: traffic.Assign(trial, key), Version: 2, Key: key, Time: time.Now().UTC().Truncate(time.Microsecond)}
 	g.Answered(trial, p)
 	return traffic.Sign(trial, p)
 }
 
-func (g gateway) tell(t *testing.T, trial *weirv1.Trial, want int, body string) string {
+func (g gateway) sendFeedback(t *testing.T, trial *weirv1.Trial, want int, body string) string {
 	t.Helper()
-	code, answer := g.Take(t.Context(), trial, []byte(body))
-	if code != want || !json.Valid(answer) {
-		t.Fatalf("%s: got %d %s, want %d", body, code, answer, want)
+	code, response := g.Take(t.Context(), trial, []byte(body))
+	if code != want || !json.Valid(response) {
+		t.Fatalf("%s: got %d %s, want %d", body, code, response, want)
 	}
-	return string(answer)
+	return string(response)
 }
 
-func upload(t *testing.T, folder string, store blob.Store) {
+func upload(t *testing.T, dir string, store blob.Store) {
 	t.Helper()
-	if err := Upload(t.Context(), folder, store, "node-1"); err != nil {
+	if err := Upload(t.Context(), dir, store, "node-1"); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -79,29 +79,29 @@ func openStore(t *testing.T) blob.Store {
 	return store
 }
 
-// TestFromAnswersToAVerdict has two gateways on two nodes: a user asks one and tells the other what became of it.
-func TestFromAnswersToAVerdict(t *testing.T) {
-	folders, store := []string{t.TempDir(), t.TempDir()}, openStore(t)
+// Predictions and their feedback go through different gateways on different nodes.
+func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
+	dirs, store := []string{t.TempDir(), t.TempDir()}, openStore(t)
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		trial := newTrial(`{"test":{"metric":"clicked","window":"1m"}}`)
-		one, other := start(t, folders[0]), start(t, folders[1])
-		clicks, told := [2]int{}, []string(nil)
+		one, other := start(t, dirs[0]), start(t, dirs[1])
+		clicks, items := [2]int{}, []string(nil)
 		for i := range 4000 {
 			key := traffic.NewKey(trial, fmt.Sprint(i))
 			arm := traffic.Assign(trial, key)
-			token := one.ask(trial, fmt.Sprint(i))
-			if i%10 < 2+3*int(arm) { // 20 % of the users of the old version click, and 50 % of those of the new one.
+			token := one.predict(trial, fmt.Sprint(i))
+			if i%10 < 2+3*int(arm) { // The click rate is 20% for the current version and 50% for the candidate.
 				clicks[arm]++
-				told = append(told, fmt.Sprintf(`{"prediction":%q,"values":{"clicked":true}}`, token))
+				items = append(items, fmt.Sprintf(`{"prediction":%q,"values":{"clicked":true}}`, token))
 			}
 		}
-		other.tell(t, trial, http.StatusOK, "["+strings.Join(told, ",")+"]")
+		other.sendFeedback(t, trial, http.StatusOK, "["+strings.Join(items, ",")+"]")
 		board := NewBoard(store)
 		verdict := func() traffic.Verdict {
 			t.Helper()
-			for _, folder := range folders {
-				upload(t, folder, store)
+			for _, dir := range dirs {
+				upload(t, dir, store)
 			}
 			v, err := board.Verdict(t.Context(), trial, begin, time.Now())
 			if err != nil {
@@ -119,12 +119,12 @@ func TestFromAnswersToAVerdict(t *testing.T) {
 			t.Errorf("after 2 minutes: %+v, clicks %v", v, clicks)
 		}
 
-		// A new leader has the same verdict from the segments, and from sums that the first one has stored.
+		// A new leader must reach the same verdict, first from the segments and then from the stored aggregates.
 		again, err := NewBoard(store).Verdict(t.Context(), trial, begin, time.Now())
 		if err != nil || again.Text != v.Text {
 			t.Errorf("%+v, %v", again, err)
 		}
-		time.Sleep(sumEvery)
+		time.Sleep(checkpointInterval)
 		one.stop()
 		other.stop()
 		verdict()
@@ -139,32 +139,32 @@ func TestFromAnswersToAVerdict(t *testing.T) {
 	})
 }
 
-// TestLeadersThatOverlap lets a leader go on that was replaced. Nothing counts twice, and nothing is lost.
+// Deposed leaders keep aggregating. No key may be counted twice or lost.
 func TestLeadersThatOverlap(t *testing.T) {
-	folder, store := t.TempDir(), openStore(t)
+	dir, store := t.TempDir(), openStore(t)
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		trial := newTrial(`{"test":{"window":"1s"}}`)
-		g := start(t, folder)
+		g := start(t, dir)
 		boards := []*Board{NewBoard(store), NewBoard(store), NewBoard(store)}
-		asked := 0
+		requests := 0
 		for round := range 60 {
 			for range 20 {
-				g.ask(trial, fmt.Sprint(asked))
-				asked++
+				g.predict(trial, fmt.Sprint(requests))
+				requests++
 			}
 			time.Sleep(30 * time.Second)
-			upload(t, folder, store)
+			upload(t, dir, store)
 			for i, b := range boards {
-				if (round+i)%(i+1) != 0 { // They look at different times.
+				if (round+i)%(i+1) != 0 { // The leaders poll at different intervals.
 					continue
 				}
 				v, err := b.Verdict(t.Context(), trial, begin, time.Now())
 				if err != nil {
 					t.Fatalf("round %d, leader %d: %v", round, i, err)
 				}
-				if seen := v.Sums.Control.Seen + v.Sums.Treatment.Seen; seen != uint64(asked) {
-					t.Fatalf("round %d, leader %d: %d keys of %d", round, i, seen, asked)
+				if seen := v.Sums.Control.Seen + v.Sums.Treatment.Seen; seen != uint64(requests) {
+					t.Fatalf("round %d, leader %d: %d keys of %d", round, i, seen, requests)
 				}
 			}
 		}
@@ -172,19 +172,19 @@ func TestLeadersThatOverlap(t *testing.T) {
 	})
 }
 
-// TestKilledGatewaysLoseNothingThatWasAcknowledged copies what a gateway has written when it dies in the middle of a write.
-func TestKilledGatewaysLoseNothingThatWasAcknowledged(t *testing.T) {
-	folder, left, store := t.TempDir(), t.TempDir(), openStore(t)
+// The test simulates a crash during a write by copying a live journal and appending a partial frame.
+func TestAcknowledgedFeedbackSurvivesCrash(t *testing.T) {
+	dir, left, store := t.TempDir(), t.TempDir(), openStore(t)
 	trial := newTrial("")
-	g := start(t, folder)
+	g := start(t, dir)
 	defer g.stop()
-	g.tell(t, trial, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, g.ask(trial, "a")))
+	g.sendFeedback(t, trial, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, g.predict(trial, "a")))
 
-	upload(t, folder, store)
+	upload(t, dir, store)
 	if objects, err := store.List(t.Context(), ""); err != nil || len(objects) != 0 {
-		t.Fatalf("a journal that is written to was taken: %v, %v", objects, err)
+		t.Fatalf("an open journal was uploaded: %v, %v", objects, err)
 	}
-	names, err := filepath.Glob(filepath.Join(folder, "*"+suffix))
+	names, err := filepath.Glob(filepath.Join(dir, "*"+suffix))
 	if err != nil || len(names) != 1 {
 		t.Fatalf("%v, %v", names, err)
 	}
@@ -206,12 +206,12 @@ func TestKilledGatewaysLoseNothingThatWasAcknowledged(t *testing.T) {
 	}
 }
 
-func TestFeedbackThatIsRefused(t *testing.T) {
+func TestFeedbackValidation(t *testing.T) {
 	trial := newTrial("")
 	g := start(t, t.TempDir())
-	token := g.ask(trial, "a")
-	other := g.ask(&weirv1.Trial{Id: "other", Secret: []byte("x")}, "a")
-	forged := g.ask(&weirv1.Trial{Id: trial.Id, Secret: []byte("x")}, "a")
+	token := g.predict(trial, "a")
+	other := g.predict(&weirv1.Trial{Id: "other", Secret: []byte("x")}, "a")
+	forged := g.predict(&weirv1.Trial{Id: trial.Id, Secret: []byte("x")}, "a")
 	for _, c := range []struct {
 		body string
 		code int
@@ -234,46 +234,46 @@ func TestFeedbackThatIsRefused(t *testing.T) {
 		{`{"prediction":"TOKEN","value":1} {}`, 400, `more than one JSON value`},
 	} {
 		body := strings.NewReplacer("TOKEN", token, "OTHER", other, "FORGED", forged).Replace(c.body)
-		if answer := g.tell(t, trial, c.code, body); !strings.Contains(answer, c.want) {
-			t.Errorf("%s: got %s, want %s", c.body, answer, c.want)
+		if response := g.sendFeedback(t, trial, c.code, body); !strings.Contains(response, c.want) {
+			t.Errorf("%s: got %s, want %s", c.body, response, c.want)
 		}
 	}
-	if answer := g.tell(t, nil, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, token)); answer != `{"kept":0,"ended":1}` {
-		t.Errorf("without a trial: %s", answer)
+	if response := g.sendFeedback(t, nil, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, token)); response != `{"kept":0,"ended":1}` {
+		t.Errorf("without a rollout: %s", response)
 	}
 	g.stop()
-	g.tell(t, trial, http.StatusServiceUnavailable, fmt.Sprintf(`{"prediction":%q,"value":1}`, token))
+	g.sendFeedback(t, trial, http.StatusServiceUnavailable, fmt.Sprintf(`{"prediction":%q,"value":1}`, token))
 }
 
-// Feedback may have values that do not decide, but if a request has no others, that is often a misspelling.
-func TestFeedbackAboutSomethingElseIsSaid(t *testing.T) {
+// Feedback may include other values, but a request without the deciding metric often has a typo.
+func TestFeedbackWithoutDecidingMetricGetsNote(t *testing.T) {
 	trial := newTrial(`{"test":{"metric":"sold"}}`)
 	g := start(t, t.TempDir())
-	token := g.ask(trial, "a")
+	token := g.predict(trial, "a")
 	for values, want := range map[string]string{
 		`{"sold":true}`:             `{"kept":1}`,
 		`{"sould":true}`:            `{"kept":1,"note":"the feedback has no value for \"sold\", the metric that decides the rollout"}`,
 		`{"sold":true,"price":3.5}`: `{"kept":1}`,
 	} {
-		if got := g.tell(t, trial, 200, fmt.Sprintf(`{"prediction":%q,"values":%s}`, token, values)); got != want {
+		if got := g.sendFeedback(t, trial, 200, fmt.Sprintf(`{"prediction":%q,"values":%s}`, token, values)); got != want {
 			t.Errorf("%s: got %s, want %s", values, got, want)
 		}
 	}
 }
 
-func TestEndedTrialsAreForgotten(t *testing.T) {
-	folder, store := t.TempDir(), openStore(t)
-	g := start(t, folder)
+func TestFinishedRolloutsArePruned(t *testing.T) {
+	dir, store := t.TempDir(), openStore(t)
+	g := start(t, dir)
 	for _, id := range []string{"old", "living"} {
-		g.ask(&weirv1.Trial{Id: id}, "a")
+		g.predict(&weirv1.Trial{Id: id}, "a")
 	}
 	g.stop()
-	upload(t, folder, store)
+	upload(t, dir, store)
 	board := NewBoard(store)
 	for _, c := range []struct {
 		after time.Duration
 		want  int
-	}{{0, 2}, {2 * keepEnded, 1}} {
+	}{{0, 2}, {2 * finishedRetention, 1}} {
 		if err := board.Forget(t.Context(), []string{"living"}, time.Now().Add(c.after)); err != nil {
 			t.Fatal(err)
 		}
@@ -288,8 +288,8 @@ func FuzzJournals(f *testing.F) {
 	f.Add([]byte{255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, content []byte) {
 		read := 0
-		for _, news := range byTrial(content, "n") {
-			read += len(news)
+		for _, events := range splitByRollout(content, "n") {
+			read += len(events)
 		}
 		if read > len(content)*4 {
 			t.Errorf("%d bytes came from %d", read, len(content))

@@ -18,24 +18,24 @@ import (
 
 const suffix = ".journal"
 
-// files writes the journals of one gateway, one after the other. Whoever writes to one holds its lock, so one that can be locked is
-// complete, however its gateway has ended.
-type files struct {
-	folder  string
+// journalFiles writes the sequence of journal files of one gateway. The writer holds a lock on the open file, so a file
+// that can be locked is complete, however its gateway exited (J3).
+type journalFiles struct {
+	dir     string
 	session string
 	number  int
 	file    *os.File // nil if none is open
 }
 
-func newFiles(folder string) *files {
-	// Names sort by the time at which gateways began.
-	return &files{folder: folder, session: fmt.Sprintf("%012x-%s", time.Now().UnixMilli(), strings.ToLower(rand.Text()[:8]))}
+func newJournalFiles(dir string) *journalFiles {
+	// Names sort by the gateway's start time.
+	return &journalFiles{dir: dir, session: fmt.Sprintf("%012x-%s", time.Now().UnixMilli(), strings.ToLower(rand.Text()[:8]))}
 }
 
-// write appends news by the hashes of their trials, and returns when they are on the disk.
-func (f *files) write(news map[uint64]*weirv1.TrialNews) error {
+// write appends one frame per rollout, keyed by the hash of its id, and syncs the file.
+func (f *journalFiles) write(events map[uint64]*weirv1.TrialNews) error {
 	var content []byte
-	for hash, n := range news {
+	for hash, n := range events {
 		encoded, err := proto.Marshal(n)
 		if err != nil {
 			return fmt.Errorf("encode rollout feedback: %w", err)
@@ -50,19 +50,20 @@ func (f *files) write(news map[uint64]*weirv1.TrialNews) error {
 		err = f.file.Sync()
 	}
 	if err != nil {
-		// It may end in the middle of a frame, so nothing may follow there.
+		// The file may end in a partial frame, so nothing more may be appended to it.
 		return errors.Join(err, f.rotate())
 	}
 	return nil
 }
 
-// open begins the next journal if none is open. It gets its name when it is locked.
-func (f *files) open() error {
+// open starts the next file if none is open. The file gets its final name only after it is locked, so Upload never
+// takes it early.
+func (f *journalFiles) open() error {
 	if f.file != nil {
 		return nil
 	}
 	f.number++
-	name := filepath.Join(f.folder, fmt.Sprintf("%s.%08d", f.session, f.number))
+	name := filepath.Join(f.dir, fmt.Sprintf("%s.%08d", f.session, f.number))
 	file, err := os.OpenFile(name+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -72,7 +73,7 @@ func (f *files) open() error {
 		err = os.Rename(name+".new", name+suffix)
 	}
 	if err == nil {
-		err = atomicfile.SyncFolder(f.folder)
+		err = atomicfile.SyncFolder(f.dir)
 	}
 	if err != nil {
 		return errors.Join(err, file.Close())
@@ -81,8 +82,8 @@ func (f *files) open() error {
 	return nil
 }
 
-// rotate ends the open journal, if there is one.
-func (f *files) rotate() error {
+// rotate closes the open file, if any, which releases its lock.
+func (f *journalFiles) rotate() error {
 	if f.file == nil {
 		return nil
 	}
@@ -91,5 +92,5 @@ func (f *files) rotate() error {
 	return file.Close()
 }
 
-// lock takes the lock of a file, or fails at once if another process has it.
+// lock takes an exclusive lock on a file without blocking.
 func lock(file *os.File) error { return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) }

@@ -13,102 +13,103 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// Folder is the name of the folder below the serving folder of a node in which its gateways write.
+// DirName is the subdirectory of a node's serving directory that holds the journals.
 const Folder = "feedback"
 
 const (
-	// Which keys were answered reaches the disk this often. A gateway that is killed loses what came since.
-	flushEvery = time.Second
-	// A trial whose gateway has nothing to tell is mentioned this often, so that a lost node is noticed, and no more after some time.
-	mentionEvery = 30 * time.Second
-	forgetAfter  = 10 * time.Minute
-	// More keys of a trial than this in one journal are sampled.
+	// flushInterval is how often served keys are written to disk. A killed gateway loses those since the last flush.
+	flushInterval = time.Second
+	// An idle rollout gets an empty record every heartbeatInterval, so that the leader can detect a lost node. After
+	// idleTimeout it is marked done and forgotten.
+	heartbeatInterval = 30 * time.Second
+	idleTimeout       = 10 * time.Minute
+	// maxKeys bounds the keys per rollout and journal file. Beyond it, keys are sampled.
 	maxKeys = 1 << 17
 )
 
-// Journal writes what a gateway learns of trials to the disk. All methods may be called from several goroutines.
+// Journal records a gateway's rollout events on disk. Its methods are safe for concurrent use.
 type Journal struct {
-	files  *files
+	files  *journalFiles
 	logger *slog.Logger
-	wake   chan struct{} // has a value while somebody waits for the disk
-	pairs  chan pair     // answers to compare; when it is full, more are passed over
-	ended  chan struct{} // closed when nothing is written any more
+	wake   chan struct{} // signaled when a caller is waiting for a sync
+	pairs  chan pair     // responses to compare; overflow is skipped
+	ended  chan struct{} // closed when Run returns
 
-	mu      sync.Mutex // guards the fields below
-	trials  map[uint64]*notes
-	waiting *write // what those wait for whose feedback goes to the disk next
+	mu         sync.Mutex // guards the fields below
+	rollouts   map[uint64]*pendingEvents
+	nextCommit *groupCommit // the next write, which callers with pending feedback wait for
 }
 
-// write is one write to the disk. err may be read when done is closed.
-type write struct {
+// groupCommit is one synced write, shared by all callers that wait for it. err is valid once done is closed.
+type groupCommit struct {
 	done chan struct{}
 	err  error
 }
 
-// notes are what is to be written of one trial.
-type notes struct {
-	answered []*weirv1.KeysAnswered
-	last     map[*weirv1.KeysAnswered]int64 // time of the newest key of each
+// pendingEvents holds the unwritten events of one rollout.
+type pendingEvents struct {
+	served   []*weirv1.KeysAnswered
+	last     map[*weirv1.KeysAnswered]int64 // time of each group's latest key, for delta encoding
 	feedback []*weirv1.KeyFeedback
 	compared *weirv1.AnswersCompared
-	// seen has the keys that the present journal tells, and every how many of them there are.
+	// seen deduplicates keys within the current file. One in every keys is sampled.
 	seen  map[uint64]struct{}
 	every uint32
-	// heard is when something came, and told when something was written.
-	heard, told time.Time
+	// lastEvent is the time of the latest event, and lastWrite that of the latest write.
+	lastEvent, lastWrite time.Time
 }
 
-// Open returns a journal in a folder, which is made if it is missing. Several journals may write to one folder. Nothing reaches the disk
-// before Run.
-func Open(folder string, logger *slog.Logger) (*Journal, error) {
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+// Open returns a Journal that writes to dir, creating it if necessary. Several journals may share a directory. Nothing
+// is written until Run is called.
+func Open(dir string, logger *slog.Logger) (*Journal, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("feedback: %w", err)
 	}
 	return &Journal{
-		files: newFiles(folder), logger: logger,
+		files: newJournalFiles(dir), logger: logger,
 		wake: make(chan struct{}, 1), pairs: make(chan pair, 64), ended: make(chan struct{}),
-		trials: make(map[uint64]*notes), waiting: &write{done: make(chan struct{})},
+		rollouts: make(map[uint64]*pendingEvents), nextCommit: &groupCommit{done: make(chan struct{})},
 	}, nil
 }
 
-// of returns the notes of a trial. The caller holds mu.
-func (j *Journal) of(trial *weirv1.Trial) *notes {
+// eventsOf returns the pending events of a rollout and marks it active. The caller holds mu.
+func (j *Journal) eventsOf(trial *weirv1.Trial) *pendingEvents {
 	hash := traffic.TrialHash(trial.GetId())
-	n := j.trials[hash]
+	n := j.rollouts[hash]
 	if n == nil {
-		n = &notes{seen: make(map[uint64]struct{}), last: make(map[*weirv1.KeysAnswered]int64)}
-		j.trials[hash] = n
+		n = &pendingEvents{seen: make(map[uint64]struct{}), last: make(map[*weirv1.KeysAnswered]int64)}
+		j.rollouts[hash] = n
 	}
-	n.heard = time.Now()
+	n.lastEvent = time.Now()
 	return n
 }
 
-// Answered notes that a version has answered for a key. It neither waits nor fails.
+// RecordPrediction records which version served a key. It never blocks on I/O.
 func (j *Journal) Answered(trial *weirv1.Trial, p traffic.Prediction) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n := j.of(trial)
+	n := j.eventsOf(trial)
 	if _, known := n.seen[p.Key.Hash]; known || !traffic.Sampled(p.Key.Hash, n.every) {
 		return
 	}
 	if len(n.seen) >= maxKeys {
 		n.every = max(2*n.every, 2)
-		clear(n.seen) // Telling a key twice does no harm.
+		clear(n.seen) // Duplicate keys are harmless.
 	}
 	n.seen[p.Key.Hash] = struct{}{}
-	n.answer(trial.GetShare(), p)
+	n.addKey(trial.GetShare(), p)
 }
 
-func (n *notes) answer(share uint32, p traffic.Prediction) {
+func (n *pendingEvents) addKey(share uint32, p traffic.Prediction) {
 	var group *weirv1.KeysAnswered
-	for _, a := range n.answered {
+	for _, a := range n.served {
 		if a.Treatment == (p.Arm == traffic.Treatment) && a.Random == p.Key.Random && a.Share == share && a.Every == n.every {
 			group = a
 		}
 	}
 	if group == nil {
 		group = &weirv1.KeysAnswered{Treatment: p.Arm == traffic.Treatment, Random: p.Key.Random, Share: share, Every: n.every}
-		n.answered = append(n.answered, group)
+		n.served = append(n.served, group)
 	}
 	at := p.Time.UnixMicro()
 	group.Keys = append(group.Keys, p.Key.Hash)
@@ -116,16 +117,16 @@ func (n *notes) answer(share uint32, p traffic.Prediction) {
 	n.last[group] = at
 }
 
-// keep gives feedback to the next write, and returns when that is done.
-func (j *Journal) keep(ctx context.Context, trial *weirv1.Trial, feedback []*weirv1.KeyFeedback) error {
+// commit adds feedback to the next write and waits until that is synced.
+func (j *Journal) commit(ctx context.Context, trial *weirv1.Trial, feedback []*weirv1.KeyFeedback) error {
 	j.mu.Lock()
-	n := j.of(trial)
+	n := j.eventsOf(trial)
 	for _, f := range feedback {
 		if traffic.Sampled(f.Key, n.every) {
 			n.feedback = append(n.feedback, f)
 		}
 	}
-	w := j.waiting
+	w := j.nextCommit
 	j.mu.Unlock()
 	select {
 	case j.wake <- struct{}{}:
@@ -135,7 +136,7 @@ func (j *Journal) keep(ctx context.Context, trial *weirv1.Trial, feedback []*wei
 	case <-w.done:
 		return w.err
 	case <-j.ended:
-		// The last write may have taken it along.
+		// The final write may have included this feedback.
 		select {
 		case <-w.done:
 			return w.err
@@ -147,10 +148,10 @@ func (j *Journal) keep(ctx context.Context, trial *weirv1.Trial, feedback []*wei
 	}
 }
 
-// Run writes until the context ends. Then all is on the disk, and complete parts can be handed to the agent.
+// Run writes and rotates the journal until ctx is done. When it returns, all events are on disk and ready for upload.
 func (j *Journal) Run(ctx context.Context) error {
 	defer close(j.ended)
-	flush, rotate := time.NewTicker(flushEvery), time.NewTicker(Every)
+	flush, rotate := time.NewTicker(flushInterval), time.NewTicker(Every)
 	defer flush.Stop()
 	defer rotate.Stop()
 	compared := make(chan struct{})
@@ -176,44 +177,45 @@ func (j *Journal) Run(ctx context.Context) error {
 	}
 }
 
-// write brings all notes to the disk, and tells those who wait for it. At the last time each trial is told to be done.
+// write flushes the pending events and wakes the callers that wait for them. If last is set, it marks every rollout as
+// done.
 func (j *Journal) write(now time.Time, last bool) {
 	j.mu.Lock()
-	w := j.waiting
-	j.waiting = &write{done: make(chan struct{})}
-	news := make(map[uint64]*weirv1.TrialNews)
-	for hash, n := range j.trials {
-		done := last || now.Sub(n.heard) > forgetAfter
-		if len(n.answered)+len(n.feedback) == 0 && n.compared == nil && !done && now.Sub(n.told) < mentionEvery {
+	w := j.nextCommit
+	j.nextCommit = &groupCommit{done: make(chan struct{})}
+	events := make(map[uint64]*weirv1.TrialNews)
+	for hash, n := range j.rollouts {
+		done := last || now.Sub(n.lastEvent) > idleTimeout
+		if len(n.served)+len(n.feedback) == 0 && n.compared == nil && !done && now.Sub(n.lastWrite) < heartbeatInterval {
 			continue
 		}
-		news[hash] = &weirv1.TrialNews{Answered: n.answered, Feedback: n.feedback, Time: uint64(now.UnixMicro()), Done: done}
+		events[hash] = &weirv1.TrialNews{Answered: n.served, Feedback: n.feedback, Time: uint64(now.UnixMicro()), Done: done}
 		if n.compared != nil {
-			news[hash].Compared = []*weirv1.AnswersCompared{n.compared}
+			events[hash].Compared = []*weirv1.AnswersCompared{n.compared}
 		}
-		n.answered, n.feedback, n.compared, n.told = nil, nil, nil, now
+		n.served, n.feedback, n.compared, n.lastWrite = nil, nil, nil, now
 		clear(n.last)
 		if done {
-			delete(j.trials, hash)
+			delete(j.rollouts, hash)
 		}
 	}
 	j.mu.Unlock()
-	if len(news) > 0 {
-		if w.err = j.files.write(news); w.err != nil {
+	if len(events) > 0 {
+		if w.err = j.files.write(events); w.err != nil {
 			j.logger.Error("cannot write feedback", "error", w.err)
 		}
 	}
 	close(w.done)
 }
 
-// rotate ends the present journal, so that the agent can take it.
+// rotate closes the current file, so that the agent can upload it.
 func (j *Journal) rotate() {
 	if err := j.files.rotate(); err != nil {
 		j.logger.Error("cannot close a feedback journal", "error", err)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for _, n := range j.trials {
+	for _, n := range j.rollouts {
 		clear(n.seen)
 	}
 }

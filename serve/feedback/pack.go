@@ -7,8 +7,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// pack compresses what goes to the blob store. Keys are hashes, so there is little to win by more effort.
-func pack(content []byte) ([]byte, error) {
+// compress compresses an object for the blob store. It uses the fastest level, because keys are hashes and compress
+// poorly.
+func compress(content []byte) ([]byte, error) {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return nil, fmt.Errorf("compress: %w", err)
@@ -17,8 +18,8 @@ func pack(content []byte) ([]byte, error) {
 	return encoder.EncodeAll(content, nil), nil
 }
 
-// unpack reads a message that was packed.
-func unpack(content []byte, m proto.Message) error {
+// decompress decompresses content and unmarshals it into m.
+func decompress(content []byte, m proto.Message) error {
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxSumsBytes))
 	if err != nil {
 		return fmt.Errorf("decompress: %w", err)

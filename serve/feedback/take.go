@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	maxItems  = 10_000 // in one request
-	maxValues = 32     // of one prediction
+	maxItems  = 10_000 // per request
+	maxValues = 32     // per prediction
 	maxName   = 64     // bytes
 )
 
-// item is what a caller says of one prediction.
+// item is a client's feedback on one prediction.
 type item struct {
-	// Prediction is the header Weir-Prediction of the answer.
+	// Prediction is the value of the Weir-Prediction response header.
 	Prediction string `json:"prediction"`
 	// Value is short for Values with the name traffic.DefaultMetric.
 	Value  *value           `json:"value"`
 	Values map[string]value `json:"values"`
-	// Time is when it happened; now if it is missing.
+	// Time is when the outcome occurred. It defaults to the current time.
 	Time *time.Time `json:"time"`
 }
 
-// value is a number. Its JSON may also be true or false.
+// value is a number that also accepts true and false in JSON.
 type value float64
 
 func (v *value) UnmarshalJSON(content []byte) error {
@@ -48,46 +48,47 @@ func (v *value) UnmarshalJSON(content []byte) error {
 	return nil
 }
 
-// Take keeps the body of a request POST /v2/models/NAME/feedback, and returns when it is on the disk. trial is that of the
-// deployment, nil if it has none. The answer is a status of HTTP and a body of JSON.
+// HandleFeedback stores the body of a POST /v2/models/NAME/feedback request, and returns an HTTP status and a JSON body
+// once it is on disk. trial is the deployment's rollout, or nil if it has none.
 //
-// A request is kept whole or not at all, and may be repeated: of several things that are said of one prediction the newest counts.
-// What belongs to a trial that has ended is no mistake of the caller, and counted apart.
-func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (code int, answer []byte) {
+// Requests are atomic and idempotent: the latest feedback for a prediction wins. Feedback for a finished rollout is not
+// an error, and is counted separately in the response.
+func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (code int, response []byte) {
 	items, err := parse(body)
 	if err != nil {
-		return refuse(http.StatusBadRequest, err)
+		return errorResponse(http.StatusBadRequest, err)
 	}
 	var kept []*weirv1.KeyFeedback
 	ended := 0
 	for i, it := range items {
-		f, err := it.read(trial, time.Now())
+		f, err := it.validate(trial, time.Now())
 		switch {
-		case errors.Is(err, errEnded):
+		case errors.Is(err, errRolloutFinished):
 			ended++
 		case err != nil && len(items) > 1:
-			return refuse(http.StatusBadRequest, fmt.Errorf("item %d: %w", i+1, err))
+			return errorResponse(http.StatusBadRequest, fmt.Errorf("item %d: %w", i+1, err))
 		case err != nil:
-			return refuse(http.StatusBadRequest, err)
+			return errorResponse(http.StatusBadRequest, err)
 		default:
 			kept = append(kept, f)
 		}
 	}
 	if len(kept) > 0 {
-		if err := j.keep(ctx, trial, kept); err != nil {
-			return refuse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
+		if err := j.commit(ctx, trial, kept); err != nil {
+			return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
 		}
 	}
-	answer, _ = json.Marshal(struct { // This always marshals.
+	response, _ = json.Marshal(struct { // Marshaling this struct cannot fail.
 		Kept  int    `json:"kept"`
 		Ended int    `json:"ended,omitempty"`
 		Note  string `json:"note,omitempty"`
-	}{len(kept), ended, passedBy(trial, kept)})
-	return http.StatusOK, answer
+	}{len(kept), ended, missingMetricNote(trial, kept)})
+	return http.StatusOK, response
 }
 
-// passedBy says that nothing in a request is what the trial is decided by. That is no mistake if other values come by themselves.
-func passedBy(trial *weirv1.Trial, kept []*weirv1.KeyFeedback) string {
+// missingMetricNote returns a warning if no item has the metric that decides the rollout. This is not an error, because
+// clients may send other values separately.
+func missingMetricNote(trial *weirv1.Trial, kept []*weirv1.KeyFeedback) string {
 	plan, err := traffic.ParsePlan(trial.GetPlan())
 	metric := plan.Metric()
 	if err != nil || metric == "" || len(kept) == 0 {
@@ -101,12 +102,12 @@ func passedBy(trial *weirv1.Trial, kept []*weirv1.KeyFeedback) string {
 	return fmt.Sprintf("the feedback has no value for %q, the metric that decides the rollout", metric)
 }
 
-func refuse(code int, err error) (int, []byte) {
-	answer, _ := json.Marshal(map[string]string{"error": err.Error()}) // A text always marshals.
-	return code, answer
+func errorResponse(code int, err error) (int, []byte) {
+	response, _ := json.Marshal(map[string]string{"error": err.Error()}) // Marshaling a string cannot fail.
+	return code, response
 }
 
-// parse reads one item, or a list of them.
+// parse decodes one item or a list of items.
 func parse(body []byte) ([]item, error) {
 	body = bytes.TrimSpace(body)
 	if len(body) == 0 {
@@ -143,10 +144,10 @@ func fieldName(name string) string {
 	return name
 }
 
-var errEnded = errors.New("the rollout has finished")
+var errRolloutFinished = errors.New("the rollout has finished")
 
-// read checks an item, and says what it tells.
-func (it *item) read(trial *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, error) {
+// validate checks an item and its token, and converts it to a journal record.
+func (it *item) validate(trial *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, error) {
 	if it.Prediction == "" {
 		return nil, errors.New("the 'prediction' field is missing; set it to the value of the Weir-Prediction response header")
 	}
@@ -173,7 +174,7 @@ func (it *item) read(trial *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, e
 		}
 	}
 	if trial == nil || hash != traffic.TrialHash(trial.GetId()) {
-		return nil, errEnded
+		return nil, errRolloutFinished
 	}
 	p, err := traffic.Verify(trial, it.Prediction)
 	if err != nil {

@@ -16,20 +16,20 @@ import (
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 )
 
-// tensor is an output of an answer: numbers or texts.
+// tensor is one output of a response. It has either numbers or strings.
 type tensor struct {
 	name    string
 	records int
 	numbers []float64
-	texts   []string
+	strings []string
 }
 
-// maxAnswerBytes bounds what is unpacked of an answer to compare it.
-const maxAnswerBytes = 16 << 20
+// maxResponseBytes bounds the decompressed size of a response that is compared.
+const maxResponseBytes = 16 << 20
 
-var errKind = errors.New("cannot compare the responses: unsupported response format")
+var errUnsupportedFormat = errors.New("cannot compare the responses: unsupported response format")
 
-// tensors reads the outputs of an answer of the Open Inference Protocol.
+// tensors decodes the outputs of an Open Inference Protocol response.
 func (r *Reply) tensors() ([]tensor, error) {
 	body, text := r.Body, r.JSONBytes
 	switch strings.ToLower(r.ContentEncoding) {
@@ -39,11 +39,11 @@ func (r *Reply) tensors() ([]tensor, error) {
 		if err != nil {
 			return nil, err
 		}
-		if body, err = io.ReadAll(io.LimitReader(unpacked, maxAnswerBytes)); err != nil {
+		if body, err = io.ReadAll(io.LimitReader(unpacked, maxResponseBytes)); err != nil {
 			return nil, err
 		}
 	default:
-		return nil, errKind
+		return nil, errUnsupportedFormat
 	}
 	if r.GRPC {
 		return fromMessage(body)
@@ -55,7 +55,7 @@ func (r *Reply) tensors() ([]tensor, error) {
 }
 
 func fromJSON(text, rest []byte) ([]tensor, error) {
-	var answer struct {
+	var response struct {
 		Outputs []struct {
 			Name, Datatype string
 			Shape          []int64
@@ -65,24 +65,24 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 			}
 		}
 	}
-	if err := json.Unmarshal(text, &answer); err != nil {
+	if err := json.Unmarshal(text, &response); err != nil {
 		return nil, err
 	}
-	if len(answer.Outputs) == 0 {
-		return nil, errKind
+	if len(response.Outputs) == 0 {
+		return nil, errUnsupportedFormat
 	}
 	var all []tensor
-	for _, output := range answer.Outputs {
-		t := tensor{name: output.Name, records: first(output.Shape)}
+	for _, output := range response.Outputs {
+		t := tensor{name: output.Name, records: firstDimension(output.Shape)}
 		if size := output.Parameters.Size; size != nil {
 			if *size < 0 || *size > len(rest) {
 				return nil, errors.New("the response is shorter than its declared length")
 			}
-			if err := t.raw(output.Datatype, rest[:*size]); err != nil {
+			if err := t.addRaw(output.Datatype, rest[:*size]); err != nil {
 				return nil, err
 			}
 			rest = rest[*size:]
-		} else if err := t.add(output.Data); err != nil {
+		} else if err := t.addJSON(output.Data); err != nil {
 			return nil, err
 		}
 		all = append(all, t)
@@ -90,51 +90,51 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 	return all, nil
 }
 
-func first(shape []int64) int {
+func firstDimension(shape []int64) int {
 	if len(shape) == 0 {
 		return 0
 	}
 	return int(shape[0])
 }
 
-// add takes values as JSON has them, in lists of lists or not.
-func (t *tensor) add(data any) error {
+// addJSON appends decoded JSON values, flattening nested lists.
+func (t *tensor) addJSON(data any) error {
 	switch v := data.(type) {
 	case []any:
 		for _, element := range v {
-			if err := t.add(element); err != nil {
+			if err := t.addJSON(element); err != nil {
 				return err
 			}
 		}
 	case float64:
 		t.numbers = append(t.numbers, v)
 	case string:
-		t.texts = append(t.texts, v)
+		t.strings = append(t.strings, v)
 	case bool:
-		t.texts = append(t.texts, fmt.Sprint(v))
+		t.strings = append(t.strings, fmt.Sprint(v))
 	case nil:
 		t.numbers = append(t.numbers, math.NaN())
 	default:
-		return errKind
+		return errUnsupportedFormat
 	}
 	return nil
 }
 
-// raw takes values in little-endian bytes; texts have their length before them.
-func (t *tensor) raw(datatype string, b []byte) error {
+// addRaw appends values in the binary format: little-endian numbers or length-prefixed strings.
+func (t *tensor) addRaw(datatype string, b []byte) error {
 	if datatype == "BYTES" {
 		for len(b) > 0 {
 			if len(b) < 4 || uint64(binary.LittleEndian.Uint32(b)) > uint64(len(b)-4) {
 				return errors.New("corrupt BYTES tensor: a string is shorter than its declared length")
 			}
 			end := 4 + int(binary.LittleEndian.Uint32(b))
-			t.texts, b = append(t.texts, string(b[4:end])), b[end:]
+			t.strings, b = append(t.strings, string(b[4:end])), b[end:]
 		}
 		return nil
 	}
-	size, read := element(datatype)
+	size, read := elementDecoder(datatype)
 	if size == 0 {
-		return errKind
+		return errUnsupportedFormat
 	}
 	for ; len(b) >= size; b = b[size:] {
 		t.numbers = append(t.numbers, read(b))
@@ -142,8 +142,8 @@ func (t *tensor) raw(datatype string, b []byte) error {
 	return nil
 }
 
-// element returns the size of a number and how to read it; 0 for a type that is not compared.
-func element(datatype string) (size int, read func([]byte) float64) {
+// elementDecoder returns the element size and decoder of a numeric datatype. The size is 0 for an unsupported type.
+func elementDecoder(datatype string) (size int, read func([]byte) float64) {
 	le := binary.LittleEndian
 	switch datatype {
 	case "FP32":
@@ -171,18 +171,18 @@ func element(datatype string) (size int, read func([]byte) float64) {
 }
 
 func fromMessage(body []byte) ([]tensor, error) {
-	answer := &inferencev2.ModelInferResponse{}
-	if err := proto.Unmarshal(body, answer); err != nil {
+	response := &inferencev2.ModelInferResponse{}
+	if err := proto.Unmarshal(body, response); err != nil {
 		return nil, err
 	}
-	if len(answer.Outputs) == 0 {
-		return nil, errKind
+	if len(response.Outputs) == 0 {
+		return nil, errUnsupportedFormat
 	}
 	var all []tensor
-	for i, output := range answer.Outputs {
-		t := tensor{name: output.Name, records: first(output.Shape)}
-		if i < len(answer.RawOutputContents) {
-			if err := t.raw(output.Datatype, answer.RawOutputContents[i]); err != nil {
+	for i, output := range response.Outputs {
+		t := tensor{name: output.Name, records: firstDimension(output.Shape)}
+		if i < len(response.RawOutputContents) {
+			if err := t.addRaw(output.Datatype, response.RawOutputContents[i]); err != nil {
 				return nil, err
 			}
 			all = append(all, t)
@@ -190,7 +190,7 @@ func fromMessage(body []byte) ([]tensor, error) {
 		}
 		c := output.GetContents()
 		for _, text := range c.GetBytesContents() {
-			t.texts = append(t.texts, string(text))
+			t.strings = append(t.strings, string(text))
 		}
 		addNumbers(&t, c.GetFp32Contents())
 		addNumbers(&t, c.GetFp64Contents())

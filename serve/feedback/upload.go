@@ -16,11 +16,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Upload moves what gateways have completed in the folder to the blob store, under the name of the node, and also what those have left
-// that live no more. The agent calls it every Every; an error leaves the rest for the next time. A journal that is uploaded twice, since
-// the agent died in between, has the same names.
-func Upload(ctx context.Context, folder string, store blob.Store, node string) error {
-	entries, err := os.ReadDir(folder) // by name, so the journals of a gateway come in their order
+// Upload moves the completed journals in dir, including those of gateways that crashed, to the blob store and tags them
+// with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. It is
+// idempotent: a journal that is uploaded again after a crash gets the same keys.
+func Upload(ctx context.Context, dir string, store blob.Store, node string) error {
+	entries, err := os.ReadDir(dir) // sorted by name, so each gateway's journals are in order
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -32,14 +32,14 @@ func Upload(ctx context.Context, folder string, store blob.Store, node string) e
 		if !isJournal {
 			continue
 		}
-		if err := uploadFile(ctx, filepath.Join(folder, entry.Name()), name, store, node); err != nil {
+		if err := uploadFile(ctx, filepath.Join(dir, entry.Name()), name, store, node); err != nil {
 			return fmt.Errorf("feedback: upload %s: %w", entry.Name(), err)
 		}
 	}
 	return nil
 }
 
-// uploadFile moves one journal, unless a gateway writes to it.
+// uploadFile uploads and deletes one journal, unless a gateway is still writing to it.
 func uploadFile(ctx context.Context, path, name string, store blob.Store, node string) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -55,8 +55,8 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 	if err != nil {
 		return err
 	}
-	for trial, news := range byTrial(content, node) {
-		packed, err := pack(news)
+	for trial, events := range splitByRollout(content, node) {
+		packed, err := compress(events)
 		if err != nil {
 			return err
 		}
@@ -67,27 +67,28 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 	return os.Remove(path)
 }
 
-// byTrial puts the news of each trial together.
-func byTrial(journal []byte, node string) map[uint64][]byte {
+// splitByRollout concatenates a journal's payloads per rollout and appends the node's name. Concatenated protobuf
+// messages decode as one merged message.
+func splitByRollout(journal []byte, node string) map[uint64][]byte {
 	all := make(map[uint64][]byte)
 	for {
-		trial, news, rest, ok := nextFrame(journal)
+		trial, events, rest, ok := nextFrame(journal)
 		if !ok {
 			break
 		}
-		all[trial], journal = append(all[trial], news...), rest
+		all[trial], journal = append(all[trial], events...), rest
 	}
-	from, _ := proto.Marshal(&weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}) // Valid text always marshals.
+	from, _ := proto.Marshal(&weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}) // Marshaling valid UTF-8 cannot fail.
 	for trial := range all {
 		all[trial] = append(all[trial], from...)
 	}
 	return all
 }
 
-// prefix is where all trials are in the blob store. Below the hash of one lie its segments, news/GATEWAY.NUMBER, and what was made of
-// them so far, sums/NUMBER.
+// prefix is the blob store directory for rollouts. Each has a subdirectory, named by the hash of its id, with segments
+// in news/GATEWAY.NUMBER and aggregates in sums/NUMBER.
 const prefix = "trials/"
 
-func trialPrefix(trial uint64) string { return fmt.Sprintf("%s%016x/", prefix, trial) }
+func rolloutPrefix(trial uint64) string { return fmt.Sprintf("%s%016x/", prefix, trial) }
 
-func segmentKey(trial uint64, name string) string { return trialPrefix(trial) + "news/" + name }
+func segmentKey(trial uint64, name string) string { return rolloutPrefix(trial) + "news/" + name }

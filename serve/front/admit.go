@@ -12,29 +12,29 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// Callers are let in before anything of their requests but the head is read.
+// Clients are authenticated from the request headers, before any of the body is read.
 
-// callerKey is where the context of a request has the door.Caller of its connection.
+// callerKey is the context key for the connection's auth.Caller.
 type callerKey struct{}
 
-// admit returns who asks, or the answer for those who may not.
+// admit authenticates a client. It returns the client's identity, or an error response if access is denied.
 func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *mux.Answer) {
 	rules := s.cfg.Rules()
 	if rules == nil || caller.Encrypted && isHealth(path) {
 		return nil, nil
 	}
 	caller.Token = token
-	visitor, refusal := rules.Admit(caller, time.Now())
+	visitor, rejection := rules.Admit(caller, time.Now())
 	switch {
-	case refusal == nil:
+	case rejection == nil:
 		return visitor, nil
-	case refusal.Unknown:
-		return nil, protocol.Refuse(http.StatusUnauthorized, "%s", refusal.Message).Answer()
+	case rejection.Unknown:
+		return nil, protocol.Refuse(http.StatusUnauthorized, "%s", rejection.Message).Answer()
 	}
-	return nil, protocol.Refuse(http.StatusForbidden, "%s", refusal.Message).Answer()
+	return nil, protocol.Refuse(http.StatusForbidden, "%s", rejection.Message).Answer()
 }
 
-// isHealth reports whether a path says no more than whether the process works. Load balancers have no tokens.
+// isHealth reports whether path is a health check. These need no token, because load balancers have none.
 func isHealth(path string) bool {
 	return path == "/v2/health/live" || path == "/v2/health/ready" || strings.HasPrefix(path, healthService)
 }
@@ -44,18 +44,18 @@ func (s *Server) admitRequest(r *http.Request) (*auth.Visitor, *mux.Answer) {
 	return s.admit(caller, auth.Bearer(r.Header.Get("Authorization")), r.URL.Path)
 }
 
-// errEncrypted says that a connection begins with a handshake.
+// errEncrypted indicates that a connection starts with a TLS handshake.
 var errEncrypted = errors.New("the connection is encrypted")
 
-// decrypt answers the requests within a connection by TLS.
-func (s *Server) decrypt(conn *passed, caller auth.Caller) {
+// serveTLS performs the TLS handshake and serves the connection.
+func (s *Server) serveTLS(conn *handoffConn, caller auth.Caller) {
 	caller.Encrypted = true
 	encrypted := tls.Server(conn, s.cfg.TLS())
 	err := conn.SetDeadline(time.Now().Add(s.cfg.ReadTimeout))
 	if err = errors.Join(err, encrypted.Handshake(), conn.SetDeadline(time.Time{})); err != nil {
 		s.cfg.Logger.Debug("TLS handshake failed", "caller", conn.RemoteAddr(), "error", err)
-		_ = conn.Close() // it was of no use
+		_ = conn.Close() // The handshake error is already logged.
 		return
 	}
-	s.converse(encrypted, caller)
+	s.serveConn(encrypted, caller)
 }

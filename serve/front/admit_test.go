@@ -19,21 +19,21 @@ import (
 	"github.com/weir-ml/weir/serve/front"
 )
 
-// elsewhere makes all callers of a listener come from another machine.
-type elsewhere struct{ net.Listener }
+// remoteListener makes every connection appear to come from another machine.
+type remoteListener struct{ net.Listener }
 
-func (l elsewhere) Accept() (net.Conn, error) {
+func (l remoteListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return stranger{conn.(*net.TCPConn)}, nil
+	return remoteConn{conn.(*net.TCPConn)}, nil
 }
 
-// stranger can be closed for writing alone, as any connection by TCP.
-type stranger struct{ *net.TCPConn }
+// remoteConn embeds *net.TCPConn to keep its CloseWrite method.
+type remoteConn struct{ *net.TCPConn }
 
-func (stranger) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 9, 8, 7), Port: 4711} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 9, 8, 7), Port: 4711} }
 
 func TestCallersFromOtherMachines(t *testing.T) {
 	certificate, digest, err := pki.NewBare()
@@ -53,9 +53,9 @@ func TestCallersFromOtherMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	go func() { served <- server.Serve(elsewhere{listener}) }()
+	go func() { served <- server.Serve(remoteListener{listener}) }()
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		if err := server.Shutdown(ctx); err != nil {
 			t.Error(err)
@@ -67,18 +67,18 @@ func TestCallersFromOtherMachines(t *testing.T) {
 	address := listener.Addr().String()
 
 	large := strings.Repeat("x", 100_000)
-	for _, version := range []string{"http/1.1", "h2"} { // The first is read here, the second by package net/http.
+	for _, version := range []string{"http/1.1", "h2"} { // HTTP/1.1 takes the fast path, and HTTP/2 goes to net/http.
 		transport := &http.Transport{TLSClientConfig: pki.Bare(digest, version), ForceAttemptHTTP2: version == "h2"}
 		client := http.Client{Transport: transport}
 		for _, test := range []struct {
 			scheme, token string
 			code          int
 		}{
-			{"http", "gate", http.StatusForbidden}, // said in clear
+			{"http", "gate", http.StatusForbidden}, // token sent without TLS
 			{"https", "", http.StatusUnauthorized},
 			{"https", "another", http.StatusUnauthorized},
 			{"https", "gate", http.StatusOK},
-			{"https", "gate", http.StatusOK}, // with the same head
+			{"https", "gate", http.StatusOK}, // reuses the cached head
 		} {
 			request, err := http.NewRequest(http.MethodPost, test.scheme+"://"+address+"/v2/models/digits/infer", strings.NewReader(large))
 			if err != nil {
@@ -115,7 +115,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 	}
 	for secret, ok := range map[string]bool{"gate": true, "": false} {
 		gateway := mux.NewClient(mux.ClientConfig{Address: address, Certificate: digest, Secret: func() string { return secret }, Dial: dial})
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		_, err := gateway.Answer(ctx, &mux.Request{Deployment: "digits", Path: "infer"})
 		cancel()
 		if (err == nil) != ok {
@@ -125,8 +125,8 @@ func TestCallersFromOtherMachines(t *testing.T) {
 	}
 }
 
-// A caller who leaves while the answer is computed ends the request, also where the connection is encrypted.
-func TestLeavingAnEncryptedConnection(t *testing.T) {
+// A disconnect must cancel the request's context over TLS too.
+func TestTLSDisconnectCancelsRequest(t *testing.T) {
 	certificate, digest, err := pki.NewBare()
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestLeavingAnEncryptedConnection(t *testing.T) {
 	}
 	select {
 	case <-left:
-	case <-time.After(patience / 4): // The answer would take twice as long.
-		t.Error("the request goes on without its caller")
+	case <-time.After(testTimeout / 4): // The response timeout would fire after twice as long.
+		t.Error("the request was not canceled after the client disconnected")
 	}
 }

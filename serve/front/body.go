@@ -10,15 +10,17 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// body is what has come of a request. The first bytes are not counted: their number follows from that of the connections.
+// body buffers a request body. Its first mux.SmallBytes are not charged to the limiter, because the number of
+// connections already bounds them.
 type body struct {
-	room  *mux.Room
-	taken int
-	bytes []byte
+	limiter *mux.Room
+	charged int
+	bytes   []byte
 }
 
-// read reads size bytes, or all there are if size is below 0, and at most limit. A large body takes room when its beginning is there, so
-// that a client that promises much and sends little takes nothing from others.
+// read reads size bytes, or until EOF if size is negative, and fails above limit. A large body is charged to the
+// limiter only after its first mux.SmallBytes have arrived, so a client that declares a large size and sends little
+// cannot starve others (X1).
 func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 	if size > limit {
 		return tooLarge(limit)
@@ -35,15 +37,15 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 		if int64(len(b.bytes)) > limit {
 			return tooLarge(limit)
 		}
-		if len(b.bytes) >= mux.SmallBytes && len(b.bytes) >= b.taken {
+		if len(b.bytes) >= mux.SmallBytes && len(b.bytes) >= b.charged {
 			next := int(size)
 			if size < 0 {
 				next = min(2*len(b.bytes), int(limit)+1)
 			}
-			if !b.room.Take(next-b.taken, next) {
+			if !b.limiter.Take(next-b.charged, next) {
 				return protocol.Refuse(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
 			}
-			b.taken = next
+			b.charged = next
 			larger := append(mux.Borrow(next)[:0], b.bytes...)
 			mux.Return(b.bytes)
 			b.bytes = larger
@@ -51,8 +53,8 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 		end := cap(b.bytes)
 		if size >= 0 {
 			end = min(end, int(size))
-		} else if b.taken > 0 {
-			end = min(end, b.taken)
+		} else if b.charged > 0 {
+			end = min(end, b.charged)
 		}
 		n, err := r.Read(b.bytes[len(b.bytes):end])
 		b.bytes = b.bytes[:len(b.bytes)+n]
@@ -64,28 +66,29 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.Refusal {
 			}
 			return nil
 		case err == io.EOF:
-			return readRefusal(io.ErrUnexpectedEOF, len(b.bytes))
+			return readError(io.ErrUnexpectedEOF, len(b.bytes))
 		default:
-			return readRefusal(err, len(b.bytes))
+			return readError(err, len(b.bytes))
 		}
 	}
 }
 
-// release gives back the room when the request has been answered, and the memory unless somebody may still look at it.
+// release returns the body's bytes to the limiter, and its buffer to the pool unless the handler may still be reading
+// it.
 func (b *body) release(inUse bool) {
-	b.room.Give(b.taken)
+	b.limiter.Give(b.charged)
 	if !inUse {
 		mux.Return(b.bytes)
 	}
-	b.bytes, b.taken = nil, 0
+	b.bytes, b.charged = nil, 0
 }
 
 func tooLarge(limit int64) *protocol.Refusal {
 	return protocol.Refuse(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", limit)
 }
 
-// readRefusal says why a body could not be read after some bytes.
-func readRefusal(err error, n int) *protocol.Refusal {
+// readError converts an error that occurred after n bytes of a body to a client error.
+func readError(err error, n int) *protocol.Refusal {
 	switch {
 	case err == nil:
 		return nil

@@ -9,20 +9,21 @@ import (
 )
 
 const (
-	// quietTime is how long a connection must have been silent to be cut off. Whoever asks more often than that is answered, and told
-	// that the connection ends: so no request meets a closed one.
-	quietTime     = time.Second
+	// drainIdleTime is how long a connection must be idle before shutdown closes it. Busier clients get "Connection:
+	// close" in their next response instead, so no request races with the close (X5).
+	drainIdleTime = time.Second
 	drainInterval = 20 * time.Millisecond
 )
 
-// conns are the open connections, each with the time since when it is idle; 0 while a request is in progress.
-type conns struct {
+// connTracker tracks the connections of the net/http server. It maps each to the time at which it became idle, or to
+// the zero time during a request.
+type connTracker struct {
 	mu   sync.Mutex // guards open
 	open map[net.Conn]time.Time
 }
 
-// note follows the states of connections.
-func (c *conns) note(conn net.Conn, state http.ConnState) {
+// setState is the http.Server.ConnState hook.
+func (c *connTracker) setState(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch state {
@@ -38,16 +39,16 @@ func (c *conns) note(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// drain cuts off connections as they fall silent, and returns when there are none, or ctx ends.
-func (c *conns) drain(ctx context.Context) {
+// drain closes connections as they become idle, until none is left or ctx is done.
+func (c *connTracker) drain(ctx context.Context) {
 	ticker := time.NewTicker(drainInterval)
 	defer ticker.Stop()
 	for {
 		c.mu.Lock()
 		left := len(c.open)
 		for conn, idle := range c.open {
-			if !idle.IsZero() && time.Since(idle) > quietTime {
-				_ = conn.Close() // nothing is under way
+			if !idle.IsZero() && time.Since(idle) > drainIdleTime {
+				_ = conn.Close() // No request is in flight.
 			}
 		}
 		c.mu.Unlock()

@@ -1,8 +1,8 @@
-// Package front accepts HTTP and gRPC requests on one port, passes them to a link.Handler, and writes the responses. It
-// does not look into their content. Gateways and serving processes have the same door.
+// Package front accepts HTTP and gRPC requests on one port, passes them to a mux.Handler, and writes the responses. It
+// does not parse request bodies. Gateways and serving processes both use it.
 //
-// A request reaches the handler when its body is there, so slow clients take no room from others; its context ends when the caller has
-// gone. Start with New.
+// The handler is called only after the whole body has arrived, so slow clients do not tie it up. Its context is
+// canceled when the client disconnects. Start with New.
 package front
 
 import (
@@ -21,21 +21,22 @@ import (
 	transport "github.com/weir-ml/weir/internal/transport"
 )
 
-// Config says how requests are taken. Zero limits mean the defaults.
+// Config configures a Server. A zero limit selects the default.
 type Config struct {
 	Handler mux.Handler
 	Logger  *slog.Logger
-	// Frames lets gateways come, too: see package link.
+	// Frames also accepts multiplexed connections from gateways. See package mux.
 	Frames bool
-	// Room bounds the bytes of all requests together. Default 1 GiB.
+	// Limiter bounds the total size of in-flight requests. Default 1 GiB.
 	Room *mux.Room
 	// MaxBodyBytes bounds one request, before and after decompression. Default 16 MiB.
 	MaxBodyBytes int64
-	// Rules say who may come in; nil, or a nil result, lets everybody in.
+	// Rules returns the authentication policy. A nil function or result admits every client.
 	Rules func() *auth.Rules
-	// TLS returns how to answer callers who encrypt; nil, or a nil result, for not at all.
+	// TLS returns the configuration for TLS clients. A nil function or result disables TLS.
 	TLS func() *tls.Config
-	// ReadTimeout bounds reading a request, AnswerTimeout the time from then to its answer. Default 10 s and 30 s.
+	// ReadTimeout bounds reading a request, and ResponseTimeout the time from then until the response. Defaults 10 s
+	// and 30 s.
 	ReadTimeout, AnswerTimeout time.Duration
 }
 
@@ -55,48 +56,48 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Server takes requests from listeners.
+// Server accepts requests on one or more listeners.
 type Server struct {
 	cfg      Config
-	frames   *mux.Server // nil if gateways do not come
+	frames   *mux.Server // nil unless cfg.Frames is set
 	draining atomic.Bool
 
-	// Plain requests are answered on talks, which watch looks after.
-	watch   watch
-	talking sync.WaitGroup // for each talk, and for each listener
+	// Simple HTTP/1.1 requests take the fast path, whose timeouts the watchdog enforces.
+	watchdog watchdog
+	active   sync.WaitGroup // counts fast-path connections and listeners
 
-	// All others are left to package net/http.
-	http   *http.Server
-	others *passing
-	conns  conns
+	// All other requests fall back to net/http.
+	http     *http.Server
+	fallback *handoffListener
+	conns    connTracker
 
-	owned sync.WaitGroup
+	background sync.WaitGroup
 
-	mu        sync.Mutex // guards the fields below, which stay as they are once it drains
+	mu        sync.Mutex // guards the fields below, which do not change once draining starts
 	listeners []net.Listener
-	stop      context.CancelFunc // ends the watch; nil before the first listener
+	stop      context.CancelFunc // stops the watchdog; nil before the first Serve
 }
 
-// idleTimeout is how long a connection stays that nobody uses.
+// idleTimeout is how long an unused connection is kept open.
 const idleTimeout = 2 * time.Minute
 
 // New returns a server that does not listen yet.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg.withDefaults(), others: newPassing(), watch: watch{talks: make(map[*talk]*watched)}}
+	s := &Server{cfg: cfg.withDefaults(), fallback: newHandoffListener(), watchdog: watchdog{conns: make(map[*fastConn]*observation)}}
 	if cfg.Frames {
 		s.frames = mux.NewServer(mux.ServerConfig{
 			Handler: s.cfg.Handler, Room: s.cfg.Room, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
 		})
 	}
-	var protocols http.Protocols // gRPC is HTTP/2, here without TLS
+	var protocols http.Protocols // gRPC needs HTTP/2, here without TLS.
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
 	s.http = &http.Server{
 		Handler:   http.HandlerFunc(s.serve),
 		Protocols: &protocols,
-		ConnState: s.conns.note,
+		ConnState: s.conns.setState,
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return context.WithValue(ctx, callerKey{}, conn.(*passed).caller)
+			return context.WithValue(ctx, callerKey{}, conn.(*handoffConn).caller)
 		},
 		ReadTimeout:    s.cfg.ReadTimeout,
 		WriteTimeout:   s.cfg.ReadTimeout + s.cfg.AnswerTimeout + s.cfg.ReadTimeout, // counts from the end of the request's header
@@ -107,12 +108,13 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Serve takes requests until Shutdown, and then returns nil. It closes the listener, of which there may be several.
+// Serve accepts connections until Shutdown, and then returns nil. It closes the listener. It may be called for several
+// listeners.
 func (s *Server) Serve(listener net.Listener) error {
 	all := []net.Listener{listener}
 	if tcp, ok := listener.Addr().(*net.TCPAddr); ok && s.frames != nil {
-		if beside := transport.ListenUnix(tcp.String()); beside != nil { // Gateways on this machine have a shorter way.
-			all = append(all, beside)
+		if local := transport.ListenUnix(tcp.String()); local != nil { // Gateways on this machine use the faster Unix socket.
+			all = append(all, local)
 		}
 	}
 	s.mu.Lock()
@@ -120,16 +122,16 @@ func (s *Server) Serve(listener net.Listener) error {
 	if s.draining.Load() {
 		defer s.mu.Unlock()
 		s.closeListeners()
-		return nil // Shutdown may be waiting for those that talk already.
+		return nil // Shutdown may already be waiting on s.active, so it must not be incremented.
 	}
 	if s.stop == nil {
-		s.begin()
+		s.start()
 	}
-	s.talking.Add(1)
+	s.active.Add(1)
 	s.mu.Unlock()
-	defer s.talking.Done()
+	defer s.active.Done()
 	for _, l := range all[1:] {
-		s.talking.Go(func() { _ = s.accept(l) }) // Whoever cannot come here comes by TCP.
+		s.active.Go(func() { _ = s.accept(l) }) // If this fails, gateways fall back to TCP.
 	}
 	if err := s.accept(listener); !s.draining.Load() {
 		return err
@@ -137,16 +139,16 @@ func (s *Server) Serve(listener net.Listener) error {
 	return nil
 }
 
-// begin starts what all listeners share, and what Shutdown ends. The caller holds mu, so it never comes after that.
-func (s *Server) begin() {
+// start starts the goroutines that all listeners share. The caller holds mu, so this cannot happen after Shutdown.
+func (s *Server) start() {
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
-	s.watch.tick()
-	s.owned.Go(func() { s.watch.run(ctx, s) })
-	s.owned.Go(func() { _ = s.http.Serve(s.others) }) // It ends with Shutdown.
+	s.watchdog.updateDate()
+	s.background.Go(func() { s.watchdog.run(ctx, s) })
+	s.background.Go(func() { _ = s.http.Serve(s.fallback) }) // It returns on Shutdown.
 }
 
-// closeListeners lets nobody connect any more. The caller holds mu.
+// closeListeners stops accepting connections. The caller holds mu.
 func (s *Server) closeListeners() {
 	for _, l := range s.listeners {
 		_ = l.Close() // It may be closed already.
@@ -154,7 +156,7 @@ func (s *Server) closeListeners() {
 	s.listeners = nil
 }
 
-// serve answers what package net/http has read.
+// serve is the handler of the net/http server.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case isGRPC(r):
@@ -170,33 +172,34 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Shutdown takes no new connections, answers what is under way, and returns when all connections have ended. A client that goes on
-// asking is told with its next answer to open another connection; one that is silent is cut off. If ctx ends first, all are.
+// Shutdown stops accepting connections, completes in-flight requests and returns when all connections are closed.
+// Active clients are asked to reconnect in their next response, and idle connections are closed. If ctx is done first,
+// all connections are closed.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.draining.Store(true)
 	s.closeListeners()
 	s.mu.Unlock()
-	var owned sync.WaitGroup
+	var wg sync.WaitGroup
 	if s.frames != nil {
-		owned.Go(func() { _ = s.frames.Shutdown(ctx) }) // The error is that of ctx, which counts below.
+		wg.Go(func() { _ = s.frames.Shutdown(ctx) }) // The only error is ctx's, which is reported below.
 	}
-	talked := make(chan struct{})
-	owned.Go(func() { s.talking.Wait(); close(talked) })
+	done := make(chan struct{})
+	wg.Go(func() { s.active.Wait(); close(done) })
 	select {
-	case <-talked:
+	case <-done:
 	case <-ctx.Done():
-		s.watch.cutOff()
+		s.watchdog.closeAll()
 	}
 	s.conns.drain(ctx)
 	err := s.http.Shutdown(ctx)
 	if err != nil {
-		_ = s.http.Close() // nothing depends on how the connections end
+		_ = s.http.Close() // The shutdown error is returned instead.
 	}
-	owned.Wait()
+	wg.Wait()
 	if s.stop != nil {
 		s.stop()
 	}
-	s.owned.Wait()
+	s.background.Wait()
 	return err
 }

@@ -34,14 +34,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience only ends tests that have failed.
-const patience = time.Minute
+// testTimeout bounds waits that end promptly unless the test fails.
+const testTimeout = time.Minute
 
 type handler func(ctx context.Context, r *mux.Request) *mux.Answer
 
 func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
 
-// start returns the address of a server, and what ends it.
+// start starts a server and returns its address and a function that stops it.
 func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
@@ -53,7 +53,7 @@ func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	stop = sync.OnceValue(func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		return errors.Join(server.Shutdown(ctx), <-served)
 	})
@@ -72,8 +72,8 @@ func echo(_ context.Context, r *mux.Request) *mux.Answer {
 	}
 }
 
-// talk sends texts on a connection and returns all that comes back until the server ends it.
-func talk(t *testing.T, address string, texts ...string) string {
+// exchange writes raw data to a new connection and returns everything that the server sends before closing it.
+func exchange(t *testing.T, address string, texts ...string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
@@ -92,25 +92,25 @@ func talk(t *testing.T, address string, texts ...string) string {
 	return string(content)
 }
 
-// Plain requests and others have the same answers, on one connection too.
-func TestAllRequestsAreAnsweredAlike(t *testing.T) {
+// The fast path and net/http must respond identically, also when one connection uses both.
+func TestFastPathMatchesNetHTTP(t *testing.T) {
 	address, _ := start(t, front.Config{Handler: handler(echo), MaxBodyBytes: 1 << 20})
 	const plain = "POST /v2/models/digits/versions/3/infer HTTP/1.1\r\nHost: x\r\nContent-Type: a/b\r\nWeir-Key: me\r\nContent-Length: 4\r\n"
 	const chunked = "POST /v2/models/digits/versions/3/infer HTTP/1.1\r\nHost: x\r\nContent-Type: a/b\r\nWeir-Key: me\r\nTransfer-Encoding: chunked\r\n"
 	const closing = "Connection: close\r\n"
-	got := talk(t, address, plain+"\r\nbody"+plain+"\r\nbody"+chunked+"\r\n4\r\nbody\r\n0\r\n\r\n"+plain+closing+"\r\nbody")
+	got := exchange(t, address, plain+"\r\nbody"+plain+"\r\nbody"+chunked+"\r\n4\r\nbody\r\n0\r\n\r\n"+plain+closing+"\r\nbody")
 	r := bufio.NewReader(strings.NewReader(got))
 	for i := range 4 {
 		response, err := http.ReadResponse(r, nil)
 		if err != nil {
-			t.Fatalf("answer %d of %q: %v", i, got, err)
+			t.Fatalf("response %d of %q: %v", i, got, err)
 		}
 		body, err := io.ReadAll(response.Body)
 		if err != nil || string(body) != "POST digits 3 infer me body" || response.StatusCode != 200 || response.Header.Get("Content-Type") != "a/b" || response.Header.Get("Date") == "" {
-			t.Errorf("answer %d: %s %v %v", i, body, response.Header, err)
+			t.Errorf("response %d: %s %v %v", i, body, response.Header, err)
 		}
 		if response.Close != (i == 3) {
-			t.Errorf("answer %d closes the connection: %v", i, response.Close)
+			t.Errorf("response %d closes the connection: %v", i, response.Close)
 		}
 	}
 }
@@ -145,9 +145,9 @@ func TestBodiesOfAllSizes(t *testing.T) {
 	}
 }
 
-// Many clients that send a byte now and then take nothing from others, whatever they promise.
-func TestSlowClientsLockNobodyOut(t *testing.T) {
-	address, _ := start(t, front.Config{Handler: handler(echo), Room: mux.NewRoom(10 << 20), ReadTimeout: patience})
+// Clients that stall during the body must not block others, whatever Content-Length they declare.
+func TestSlowClientsDoNotBlockOthers(t *testing.T) {
+	address, _ := start(t, front.Config{Handler: handler(echo), Room: mux.NewRoom(10 << 20), ReadTimeout: testTimeout})
 	for i := range 300 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -171,18 +171,18 @@ func TestSlowClientsLockNobodyOut(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-func TestRequestsThatStopAreToldSo(t *testing.T) {
+func TestStalledRequestGets408(t *testing.T) {
 	address, _ := start(t, front.Config{Handler: handler(echo), ReadTimeout: time.Millisecond})
-	if got := talk(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nx"); !strings.HasPrefix(got, "HTTP/1.1 408 ") {
+	if got := exchange(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nx"); !strings.HasPrefix(got, "HTTP/1.1 408 ") {
 		t.Error(got)
 	}
 }
 
-// The context of a request ends when its caller has gone, or has waited long enough.
-func TestWorkEndsWithItsCaller(t *testing.T) {
+// A request's context is canceled when the client disconnects or the response timeout expires.
+func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 	begun, ended := make(chan struct{}), make(chan error)
 	hang := handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
-		below, cancel := context.WithCancel(ctx) // as handlers do
+		below, cancel := context.WithCancel(ctx) // Handlers derive contexts.
 		defer cancel()
 		begun <- struct{}{}
 		<-below.Done()
@@ -190,7 +190,7 @@ func TestWorkEndsWithItsCaller(t *testing.T) {
 		return protocol.Refuse(503, "late").Answer()
 	})
 	address, _ := start(t, front.Config{Handler: hang})
-	for _, header := range []string{"", "Expect: nothing\r\n"} { // plain, and not
+	for _, header := range []string{"", "Expect: nothing\r\n"} { // fast path and net/http
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)
@@ -206,13 +206,13 @@ func TestWorkEndsWithItsCaller(t *testing.T) {
 	}
 	address, _ = start(t, front.Config{Handler: hang, AnswerTimeout: time.Millisecond})
 	go func() { <-begun; <-ended }()
-	if got := talk(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 503 ") {
+	if got := exchange(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 503 ") {
 		t.Error(got)
 	}
 }
 
-// infers answers messages of gRPC.
-func infers(_ context.Context, r *mux.Request) *mux.Answer {
+// grpcEcho is a handler that echoes the id and inputs of a ModelInfer request.
+func grpcEcho(_ context.Context, r *mux.Request) *mux.Answer {
 	if r.Path == "ready" && r.Deployment == "loading" {
 		return protocol.Refuse(503, "not yet").Answer()
 	}
@@ -245,7 +245,7 @@ func dial(t *testing.T, address string) *grpc.ClientConn {
 }
 
 func TestGRPCMessages(t *testing.T) {
-	address, _ := start(t, front.Config{Handler: handler(infers), MaxBodyBytes: 100_000})
+	address, _ := start(t, front.Config{Handler: handler(grpcEcho), MaxBodyBytes: 100_000})
 	client := inferencev2.NewGRPCInferenceServiceClient(dial(t, address))
 	for _, size := range []int{0, 10, 90_000, 200_000} {
 		for name, options := range map[string][]grpc.CallOption{"plain": nil, "gzip": {grpc.UseCompressor(gzip.Name)}} {
@@ -279,9 +279,9 @@ func TestGRPCMessages(t *testing.T) {
 	}
 }
 
-// A stream answers in the order of its requests, and goes on after a wrong one.
+// A stream responds in request order and continues after a failed request.
 func TestStreamsOfRequests(t *testing.T) {
-	address, _ := start(t, front.Config{Handler: handler(infers)})
+	address, _ := start(t, front.Config{Handler: handler(grpcEcho)})
 	stream, err := dial(t, address).NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/inference.GRPCInferenceService/ModelStreamInfer")
 	if err != nil {
 		t.Fatal(err)
@@ -304,10 +304,10 @@ func TestStreamsOfRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a.GetInferResponse().GetId() != fmt.Sprint(i) || (a.GetErrorMessage() != "") != (i%10 == 3) {
-			t.Errorf("answer %d: %v", i, a)
+			t.Errorf("response %d: %v", i, a)
 		}
 	}
 	if err := stream.RecvMsg(new(inferencev2.ModelStreamInferResponse)); err != io.EOF {
-		t.Errorf("after the last answer: %v", err)
+		t.Errorf("after the last response: %v", err)
 	}
 }

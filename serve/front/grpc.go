@@ -23,14 +23,15 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// gRPC is spoken here without its library: that one has read a message before anybody can say that there is no room for it, and
-// decodes what is only passed on. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+// This file implements the gRPC wire protocol directly. The gRPC library reads a whole message before the server can
+// reject it for lack of memory, and decodes messages that only need forwarding. See
+// https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 
 const (
 	inferenceService = "/inference.GRPCInferenceService/"
 	healthService    = "/grpc.health.v1.Health/"
 	acceptedCodings  = "identity,gzip,deflate"
-	prefixBytes      = 5 // whether a message is compressed, and its length
+	prefixBytes      = 5 // compression flag and message length
 	// minCompressedBytes is the size from which compression saves more than it costs.
 	minCompressedBytes = 1024
 )
@@ -39,7 +40,7 @@ func isGRPC(r *http.Request) bool {
 	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
-// grpcCodes translates the codes of HTTP.
+// grpcCodes maps HTTP statuses to gRPC codes.
 var grpcCodes = map[int]codes.Code{
 	http.StatusBadRequest:            codes.InvalidArgument,
 	http.StatusUnauthorized:          codes.Unauthenticated,
@@ -56,34 +57,34 @@ var grpcCodes = map[int]codes.Code{
 	http.StatusMethodNotAllowed:      codes.Unimplemented,
 }
 
-// grpcCall is one call of a client, with its messages.
+// grpcCall is one unary or streaming RPC.
 type grpcCall struct {
-	server *Server
-	w      http.ResponseWriter
-	r      *http.Request
-	coding string // of the request's messages
-	// visitor is who asks, see protocol.Request.
+	server   *Server
+	w        http.ResponseWriter
+	r        *http.Request
+	encoding string // compression of the request messages
+	// visitor is the authenticated client. See protocol.Request.
 	visitor *auth.Visitor
 }
 
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
-	c := &grpcCall{server: s, w: w, r: r, coding: strings.ToLower(r.Header.Get("Grpc-Encoding"))}
+	c := &grpcCall{server: s, w: w, r: r, encoding: strings.ToLower(r.Header.Get("Grpc-Encoding"))}
 	header := w.Header()
 	if s.draining.Load() {
-		header.Set("Connection", "close") // lets the client open another one
+		header.Set("Connection", "close") // Ask the client to reconnect.
 	}
 	header.Set("Content-Type", "application/grpc")
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
-	var refusal *mux.Answer
-	if c.visitor, refusal = s.admitRequest(r); refusal != nil {
-		c.end(codeOf(refusal), problemOf(refusal))
+	var rejection *mux.Answer
+	if c.visitor, rejection = s.admitRequest(r); rejection != nil {
+		c.finish(codeOf(rejection), errorMessage(rejection))
 		return
 	}
 	ctx := r.Context()
 	if text := r.Header.Get("Grpc-Timeout"); text != "" {
 		timeout, err := parseTimeout(text)
 		if err != nil {
-			c.end(codes.InvalidArgument, err.Error())
+			c.finish(codes.InvalidArgument, err.Error())
 			return
 		}
 		var cancel context.CancelFunc
@@ -97,23 +98,23 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	} else if method, ours := strings.CutPrefix(r.URL.Path, healthService); ours {
 		c.health(ctx, method)
 	} else {
-		c.end(codes.Unimplemented, "unknown service at "+r.URL.Path)
+		c.finish(codes.Unimplemented, "unknown service at "+r.URL.Path)
 	}
 }
 
-// unary answers one message with one.
+// unary handles an RPC with one request and one response.
 func (c *grpcCall) unary(ctx context.Context, method string) {
-	message, release, refusal := c.receive()
+	message, release, rejection := c.receive()
 	defer release()
-	if refusal != nil {
-		c.end(grpcCodes[refusal.Code], refusal.Message)
+	if rejection != nil {
+		c.finish(grpcCodes[rejection.Code], rejection.Message)
 		return
 	}
-	r, a := c.ask(ctx, method, message)
+	r, a := c.handle(ctx, method, message)
 	if method == "ModelReady" && (a.Code == http.StatusNotFound || a.Code == http.StatusServiceUnavailable) {
-		// Over HTTP the status code is the verdict. Over gRPC it is the field ready, and an empty message means false.
+		// HTTP reports readiness by status code. gRPC uses the ready field, which is false in an empty message.
 		if c.send(nil) == nil {
-			c.end(codes.OK, "")
+			c.finish(codes.OK, "")
 		}
 		return
 	}
@@ -121,12 +122,12 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 		if a.RetryAfter > 0 {
 			c.w.Header().Set("Retry-After", strconv.Itoa(a.RetryAfter))
 		}
-		c.end(codeOf(a), problemOf(a))
+		c.finish(codeOf(a), errorMessage(a))
 		return
 	}
-	tellVersion(c.w.Header().Set, r)
+	setVersionHeaders(c.w.Header().Set, r)
 	if c.send(a.Body) == nil {
-		c.end(codes.OK, "")
+		c.finish(codes.OK, "")
 	}
 }
 
@@ -138,8 +139,8 @@ func codeOf(a *mux.Answer) codes.Code {
 	return code
 }
 
-// problemOf returns what an answer says is wrong.
-func problemOf(a *mux.Answer) string {
+// errorMessage extracts the message from an error response.
+func errorMessage(a *mux.Answer) string {
 	var content struct{ Error string }
 	if json.Unmarshal(a.Body, &content) != nil || content.Error == "" {
 		return http.StatusText(a.Code)
@@ -147,8 +148,8 @@ func problemOf(a *mux.Answer) string {
 	return content.Error
 }
 
-// ask lets the handler answer a message.
-func (c *grpcCall) ask(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
+// handle passes a message to the server's handler.
+func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
 	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.visitor}
 	r.Header.JSONBytes = -1
 	if strings.HasPrefix(method, "Model") {
@@ -162,7 +163,7 @@ func (c *grpcCall) ask(ctx context.Context, method string, message []byte) (*mux
 	return r, c.server.cfg.Handler.Answer(ctx, r)
 }
 
-// readNames returns the first two fields of a message: in all that are about a model, these are its name and version.
+// readNames returns fields 1 and 2 of a message, which are the model's name and version in every model RPC.
 func readNames(message []byte) (name, version string, err error) {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
@@ -183,7 +184,7 @@ func readNames(message []byte) (name, version string, err error) {
 			message = message[n:]
 			continue
 		}
-		if name != "" && number > 2 { // Writers keep the order of the numbers.
+		if name != "" && number > 2 { // Encoders write fields in ascending order.
 			break
 		}
 		if n = protowire.ConsumeFieldValue(number, kind, message); n < 0 {
@@ -194,61 +195,61 @@ func readNames(message []byte) (name, version string, err error) {
 	return name, version, nil
 }
 
-// errNoMessage ends a stream of messages.
+// errNoMessage is returned at the end of the request stream.
 var errNoMessage = &protocol.Refusal{Code: http.StatusBadRequest, Message: "the call has no message"}
 
-// receive reads a message. Release gives its room back.
-func (c *grpcCall) receive() (message []byte, release func(), refusal *protocol.Refusal) {
+// receive reads and decompresses one message. The caller must call release to return its memory to the limiter.
+func (c *grpcCall) receive() (message []byte, release func(), rejection *protocol.Refusal) {
 	limit := c.server.cfg.MaxBodyBytes
-	b := body{room: c.server.cfg.Room}
-	giveBack := func() { b.release(true) } // The message may have parts that are still in use.
+	b := body{limiter: c.server.cfg.Room}
+	releaseBody := func() { b.release(true) } // Parts of the message may still be referenced, so the buffer is not reused.
 	var prefix [prefixBytes]byte
 	if n, err := io.ReadFull(c.r.Body, prefix[:]); errors.Is(err, io.EOF) {
-		return nil, giveBack, errNoMessage
+		return nil, releaseBody, errNoMessage
 	} else if err != nil {
-		return nil, giveBack, readRefusal(err, n)
+		return nil, releaseBody, readError(err, n)
 	}
 	size := int64(binary.BigEndian.Uint32(prefix[1:]))
-	if refusal := b.read(c.r.Body, size, limit); refusal != nil {
-		return nil, giveBack, refusal
+	if rejection := b.read(c.r.Body, size, limit); rejection != nil {
+		return nil, releaseBody, rejection
 	}
 	if prefix[0] == 0 {
-		return b.bytes, giveBack, nil
+		return b.bytes, releaseBody, nil
 	}
 	var plain io.Reader
 	var err error
-	switch c.coding {
+	switch c.encoding {
 	case "gzip":
 		plain, err = gzip.NewReader(bytes.NewReader(b.bytes))
 	case "deflate":
 		plain, err = zlib.NewReader(bytes.NewReader(b.bytes))
 	default:
-		return nil, giveBack, protocol.Refuse(http.StatusNotImplemented, "unsupported compression %q; use gzip or deflate", c.coding)
+		return nil, releaseBody, protocol.Refuse(http.StatusNotImplemented, "unsupported compression %q; use gzip or deflate", c.encoding)
 	}
 	if err != nil {
-		return nil, giveBack, protocol.Refuse(http.StatusBadRequest, "decompress the message: %v", err)
+		return nil, releaseBody, protocol.Refuse(http.StatusBadRequest, "decompress the message: %v", err)
 	}
-	packed := b
-	b = body{room: packed.room}
-	both := func() { packed.release(false); b.release(true) }
-	refusal = b.read(plain, -1, limit)
-	return b.bytes, both, refusal
+	compressed := b
+	b = body{limiter: compressed.limiter}
+	both := func() { compressed.release(false); b.release(true) }
+	rejection = b.read(plain, -1, limit)
+	return b.bytes, both, rejection
 }
 
-// send writes a message, compressed as those of the client are.
+// send writes one message, compressed with gzip if the client uses gzip and the message is large enough.
 func (c *grpcCall) send(message []byte) error {
 	frame := make([]byte, prefixBytes, prefixBytes+len(message))
-	if c.coding == "gzip" && len(message) >= minCompressedBytes {
-		c.w.Header().Set("Grpc-Encoding", "gzip") // of no effect after the first message
+	if c.encoding == "gzip" && len(message) >= minCompressedBytes {
+		c.w.Header().Set("Grpc-Encoding", "gzip") // ignored after the first message
 		frame[0] = 1
-		packed := bytes.NewBuffer(frame)
-		w, _ := gzip.NewWriterLevel(packed, gzip.BestSpeed) // the level is valid
-		_, _ = w.Write(message)                             // memory takes all
+		compressed := bytes.NewBuffer(frame)
+		w, _ := gzip.NewWriterLevel(compressed, gzip.BestSpeed) // The level is valid.
+		_, _ = w.Write(message)                                 // Writing to memory cannot fail.
 		_ = w.Close()
-		frame = packed.Bytes()
+		frame = compressed.Bytes()
 	} else {
-		if c.coding == "gzip" {
-			c.w.Header().Set("Grpc-Encoding", "gzip") // Later ones may be compressed.
+		if c.encoding == "gzip" {
+			c.w.Header().Set("Grpc-Encoding", "gzip") // Later messages may be compressed.
 		}
 		frame = append(frame, message...)
 	}
@@ -257,17 +258,17 @@ func (c *grpcCall) send(message []byte) error {
 	return err
 }
 
-// end says how the call went.
-func (c *grpcCall) end(code codes.Code, message string) {
+// finish sets the call's status trailers.
+func (c *grpcCall) finish(code codes.Code, message string) {
 	header := c.w.Header()
 	header.Set(http.TrailerPrefix+"Grpc-Status", strconv.Itoa(int(code)))
 	if message != "" {
 		header.Set(http.TrailerPrefix+"Grpc-Message", escape(message))
 	}
-	c.w.WriteHeader(http.StatusOK) // has no effect after a message
+	c.w.WriteHeader(http.StatusOK) // ignored if a message was sent
 }
 
-// escape writes a text as the header grpc-message has it.
+// escape percent-encodes a string for the grpc-message header.
 func escape(text string) string {
 	var b strings.Builder
 	for i := range len(text) {
@@ -280,7 +281,7 @@ func escape(text string) string {
 	return b.String()
 }
 
-// parseTimeout reads the header grpc-timeout: at most eight digits and a unit.
+// parseTimeout parses the grpc-timeout header: at most eight digits and a unit.
 func parseTimeout(text string) (time.Duration, error) {
 	units := map[byte]time.Duration{
 		'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,

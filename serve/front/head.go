@@ -8,16 +8,16 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
-// head is what a request of HTTP/1.1 says before its body.
+// head holds the request line and the relevant headers of an HTTP/1.1 request.
 type head struct {
-	method, path                                 string // without a query
-	length                                       int64  // of the body
+	method, path                                 string // path excludes the query
+	length                                       int64  // Content-Length
 	contentType, contentEncoding, acceptEncoding string
 	jsonLength, key, token                       string
-	closes                                       bool // the client wants no further request on this connection
+	closes                                       bool // the client sent "Connection: close"
 }
 
-// Bytes that may stand in the path of a plain request, in the name of a header, and in the name of a host.
+// The bytes that the fast path allows in a path, a header name and a host name.
 var (
 	pathBytes = newByteSet("!$&'()*+,-./:;=@_~")
 	nameBytes = newByteSet("!#$%&'*+-.^_`|~")
@@ -49,15 +49,15 @@ var (
 	versions = []byte(" HTTP/1.1")
 )
 
-// parse reads the head of a request, up to the empty line. It reports false for all that is not as plain as clients usually write it,
-// valid or not: package net/http knows all of that, and answers it.
+// parse parses a request head without its final blank line. It returns false for anything unusual, valid or not, which
+// the caller leaves to net/http.
 func (h *head) parse(text []byte) bool {
 	line, rest, _ := bytes.Cut(text, lineEnd)
 	line, plain := bytes.CutSuffix(line, versions)
 	method, path, _ := bytes.Cut(line, []byte{' '})
 	path, _, _ = bytes.Cut(path, []byte{'?'})
 	known := methods[string(method)]
-	if !plain || known == "" || len(path) == 0 || path[0] != '/' || bytes.HasPrefix(path, []byte("//")) || !pathBytes.has(path) || !isText(line) {
+	if !plain || known == "" || len(path) == 0 || path[0] != '/' || bytes.HasPrefix(path, []byte("//")) || !pathBytes.has(path) || !isPrintable(line) {
 		return false
 	}
 	*h = head{method: known, path: string(path), length: -1}
@@ -65,36 +65,36 @@ func (h *head) parse(text []byte) bool {
 	for len(rest) > 0 {
 		line, rest, _ = bytes.Cut(rest, lineEnd)
 		name, value, found := bytes.Cut(line, []byte{':'})
-		if value = bytes.Trim(value, " \t"); !found || len(name) == 0 || !nameBytes.has(name) || !isText(value) {
+		if value = bytes.Trim(value, " \t"); !found || len(name) == 0 || !nameBytes.has(name) || !isPrintable(value) {
 			return false
 		}
 		switch {
-		case is(name, "host"):
+		case equalFold(name, "host"):
 			if hasHost || len(value) == 0 || !hostBytes.has(value) {
 				return false
 			}
 			hasHost = true
-		case is(name, "content-length"):
+		case equalFold(name, "content-length"):
 			if h.length >= 0 || !h.setLength(value) {
 				return false
 			}
-		case is(name, "connection"):
-			if h.closes = is(value, "close"); !h.closes && !is(value, "keep-alive") {
+		case equalFold(name, "connection"):
+			if h.closes = equalFold(value, "close"); !h.closes && !equalFold(value, "keep-alive") {
 				return false
 			}
-		case is(name, "transfer-encoding"), is(name, "expect"), is(name, "upgrade"), is(name, "trailer"), is(name, "te"):
+		case equalFold(name, "transfer-encoding"), equalFold(name, "expect"), equalFold(name, "upgrade"), equalFold(name, "trailer"), equalFold(name, "te"):
 			return false
-		case is(name, "content-type"):
-			set(&h.contentType, value)
-		case is(name, "content-encoding"):
-			set(&h.contentEncoding, value)
-		case is(name, "accept-encoding"):
-			set(&h.acceptEncoding, value)
-		case is(name, HeaderLength):
-			set(&h.jsonLength, value)
-		case is(name, HeaderKey):
-			set(&h.key, value)
-		case is(name, "authorization"):
+		case equalFold(name, "content-type"):
+			setFirst(&h.contentType, value)
+		case equalFold(name, "content-encoding"):
+			setFirst(&h.contentEncoding, value)
+		case equalFold(name, "accept-encoding"):
+			setFirst(&h.acceptEncoding, value)
+		case equalFold(name, HeaderLength):
+			setFirst(&h.jsonLength, value)
+		case equalFold(name, HeaderKey):
+			setFirst(&h.key, value)
+		case equalFold(name, "authorization"):
 			h.token = auth.Bearer(string(value))
 		}
 	}
@@ -102,14 +102,14 @@ func (h *head) parse(text []byte) bool {
 	return hasHost
 }
 
-// set takes the first value of a header, as http.Header.Get does.
-func set(field *string, value []byte) {
+// setFirst keeps the first value of a repeated header, as http.Header.Get does.
+func setFirst(field *string, value []byte) {
 	if *field == "" {
 		*field = string(value)
 	}
 }
 
-// setLength takes digits alone.
+// setLength parses a Content-Length that consists only of digits.
 func (h *head) setLength(digits []byte) bool {
 	h.length = 0
 	for _, d := range digits {
@@ -121,13 +121,13 @@ func (h *head) setLength(digits []byte) bool {
 	return len(digits) > 0
 }
 
-// is compares a text with a name, whatever the case of its letters.
-func is(text []byte, name string) bool {
+// equalFold reports whether text equals name, ignoring case.
+func equalFold(text []byte, name string) bool {
 	return len(text) == len(name) && strings.EqualFold(string(text), name)
 }
 
-// isText reports whether a value has no control characters and nothing beyond ASCII.
-func isText(value []byte) bool {
+// isPrintable reports whether value has only printable ASCII and tabs.
+func isPrintable(value []byte) bool {
 	for _, b := range value {
 		if b < ' ' && b != '\t' || b > '~' {
 			return false

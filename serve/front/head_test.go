@@ -31,7 +31,7 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 		}
 		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text + headEnd)))
 		if err != nil {
-			t.Fatalf("%q is taken for plain: %v", text, err)
+			t.Fatalf("the fast path accepted %q, which net/http rejects: %v", text, err)
 		}
 		want := head{
 			method: r.Method, path: r.URL.EscapedPath(), length: r.ContentLength, contentType: r.Header.Get("Content-Type"),
@@ -44,10 +44,10 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 	})
 }
 
-func TestUsualHeadsArePlain(t *testing.T) {
+func TestCommonHeadsTakeFastPath(t *testing.T) {
 	for _, text := range heads {
 		if !new(head).parse([]byte(text)) {
-			t.Errorf("%q is not taken for plain", text)
+			t.Errorf("the fast path rejected %q", text)
 		}
 	}
 }

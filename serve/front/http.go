@@ -9,37 +9,37 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// Headers of requests and answers.
+// Request and response headers.
 const (
-	// HeaderLength says how much of a body is JSON; binary tensors follow it.
+	// HeaderLength is the length of the JSON part of a body. Binary tensors follow it.
 	HeaderLength = "Inference-Header-Content-Length"
-	// HeaderKey names what the caller's request is about, such as a user: see package traffic.
+	// HeaderKey is the routing key of a request, such as a user id. See package traffic.
 	HeaderKey = "Weir-Key"
-	// These name who has answered: the number of the version, its digest, and in a trial what feedback gives back.
+	// These identify the version that served a request and, during a rollout, the token for feedback.
 	headerVersion    = "Weir-Version"
 	headerDigest     = "Weir-Digest"
 	headerCheckpoint = "Weir-Checkpoint"
 	headerPrediction = "Weir-Prediction"
 )
 
-// serveHTTP answers what package net/http has read.
+// serveHTTP handles a non-gRPC request that net/http has parsed.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.draining.Load() {
-		w.Header().Set("Connection", "close") // Over HTTP/2 this lets the client open another one.
+		w.Header().Set("Connection", "close") // Over HTTP/2, this also makes the client reconnect.
 	}
-	body := body{room: s.cfg.Room}
-	inUse := false // after the answer
+	body := body{limiter: s.cfg.Room}
+	inUse := false // whether the handler may still read the body after it returns
 	defer func() { body.release(inUse) }()
 	request, a := newRequest(&head{
 		method: r.Method, path: r.URL.EscapedPath(), contentType: r.Header.Get("Content-Type"), contentEncoding: r.Header.Get("Content-Encoding"),
 		acceptEncoding: r.Header.Get("Accept-Encoding"), jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey),
 	})
-	visitor, refusal := s.admitRequest(r)
-	if refusal != nil {
-		a = refusal
+	visitor, rejection := s.admitRequest(r)
+	if rejection != nil {
+		a = rejection
 	}
 	if a == nil && r.ContentLength != 0 {
-		a = refused(body.read(r.Body, r.ContentLength, s.cfg.MaxBodyBytes))
+		a = errorResponse(body.read(r.Body, r.ContentLength, s.cfg.MaxBodyBytes))
 	}
 	if a == nil {
 		request.Body, request.Visitor = body.bytes, visitor
@@ -48,12 +48,12 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		a = s.cfg.Handler.Answer(ctx, request)
 		inUse = ctx.Err() != nil
 	}
-	fields(request, a, w.Header().Set)
+	setHeaders(request, a, w.Header().Set)
 	w.WriteHeader(a.Code)
-	_, _ = w.Write(a.Body) // a client that has gone needs no answer
+	_, _ = w.Write(a.Body) // An error means that the client disconnected.
 }
 
-// newRequest returns a request without its body, or an answer that refuses it.
+// newRequest converts a head to a request without a body, or returns an error response.
 func newRequest(h *head) (*mux.Request, *mux.Answer) {
 	deployment, version, path, ok := parsePath(h.path)
 	if !ok {
@@ -71,16 +71,16 @@ func newRequest(h *head) (*mux.Request, *mux.Answer) {
 	return r, nil
 }
 
-// refused returns the answer for a refusal; nil for none.
-func refused(r *protocol.Refusal) *mux.Answer {
+// errorResponse converts an error to a response, and nil to nil.
+func errorResponse(r *protocol.Refusal) *mux.Answer {
 	if r == nil {
 		return nil
 	}
 	return r.Answer()
 }
 
-// fields tells the headers of an answer. The request is nil if it could not be read.
-func fields(r *mux.Request, a *mux.Answer, set func(name, value string)) {
+// setHeaders calls set for each response header. r is nil if the request could not be parsed.
+func setHeaders(r *mux.Request, a *mux.Answer, set func(name, value string)) {
 	for _, field := range [...]struct{ name, value string }{
 		{"Content-Type", a.Header.ContentType}, {"Content-Encoding", a.Header.ContentEncoding}, {"Allow", a.Allow},
 	} {
@@ -99,16 +99,16 @@ func fields(r *mux.Request, a *mux.Answer, set func(name, value string)) {
 		set("Retry-After", strconv.Itoa(max(a.RetryAfter, 1)))
 	}
 	if a.Code < http.StatusBadRequest && r != nil {
-		tellVersion(set, r)
+		setVersionHeaders(set, r)
 	}
 }
 
-// tellVersion names who has answered.
-func tellVersion(set func(name, value string), r *mux.Request) {
+// setVersionHeaders sets the headers that identify the serving version.
+func setVersionHeaders(set func(name, value string), r *mux.Request) {
 	if r.Version.GetVersion() > 0 {
 		set(headerVersion, strconv.FormatUint(r.Version.GetVersion(), 10))
 		if digest := r.Version.GetDigest(); digest != "" {
-			set(headerDigest, "sha256-"+digest) // as a path takes it
+			set(headerDigest, "sha256-"+digest) // the form used in URL paths
 		}
 		if point := r.Version.GetPoint(); point != "" {
 			set(headerCheckpoint, point)

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hasLeft reports whether a client has closed its connection. It takes no byte of what the client has sent.
-func hasLeft(conn net.Conn) bool {
+// isDisconnected reports whether the client has closed the connection. It peeks at the socket and consumes no data.
+func isDisconnected(conn net.Conn) bool {
 	_, encrypted := conn.(*tls.Conn)
 	system, ok := socketOf(conn).(syscall.Conn)
 	if !ok {
@@ -23,25 +23,25 @@ func hasLeft(conn net.Conn) bool {
 	}
 	left := false
 	err = raw.Control(func(fd uintptr) {
-		next := make([]byte, len(farewell))
+		next := make([]byte, len(tlsCloseNotify))
 		n, _, err := unix.Recvfrom(int(fd), next, unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		left = n == 0 && err == nil || err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR) ||
-			encrypted && bytes.Equal(next, farewell)
+			encrypted && bytes.Equal(next, tlsCloseNotify)
 	})
 	return left || err != nil
 }
 
-// farewell begins the record of TLS 1.3 that ends a connection: encrypted data of 19 bytes, which are an alert of two, its type and the
-// seal. No request fits into that.
-var farewell = []byte{23, 3, 3, 0, 19}
+// tlsCloseNotify is the header of a TLS 1.3 close_notify record: 19 encrypted bytes, made up of a 2-byte alert, the
+// content type and the authentication tag. No request is that short.
+var tlsCloseNotify = []byte{23, 3, 3, 0, 19}
 
-// socketOf returns what lies below a connection.
+// socketOf unwraps conn down to the network connection.
 func socketOf(conn net.Conn) net.Conn {
 	for {
 		switch c := conn.(type) {
 		case *tls.Conn:
 			conn = c.NetConn()
-		case *passed:
+		case *handoffConn:
 			conn = c.Conn
 		default:
 			return conn

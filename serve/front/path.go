@@ -7,8 +7,8 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// parsePath reads which model a path is about, and what of it; the path is escaped. Without a deployment, the rest is what follows /v2/.
-// It reports false for a path that no protocol has.
+// parsePath splits an escaped URL path into the deployment, the version and the rest. If the path names no deployment,
+// rest is what follows /v2/. ok is false if the path belongs to no supported protocol.
 func parsePath(path string) (deployment, version, rest string, ok bool) {
 	switch {
 	case path == "/v2" || path == "/v2/":
@@ -18,12 +18,12 @@ func parsePath(path string) (deployment, version, rest string, ok bool) {
 	case path == "/v1/models" || path == "/v1/models/":
 		return "", "", ":models", true
 	}
-	if after, of := strings.CutPrefix(path, "/v2/models/"); of {
+	if after, found := strings.CutPrefix(path, "/v2/models/"); found {
 		deployment, rest, _ = strings.Cut(after, "/")
-		if after, of := strings.CutPrefix(rest, "versions/"); of {
+		if after, found := strings.CutPrefix(rest, "versions/"); found {
 			version, rest, _ = strings.Cut(after, "/")
 		}
-	} else if after, of := strings.CutPrefix(path, "/v1/models/"); of {
+	} else if after, found := strings.CutPrefix(path, "/v1/models/"); found {
 		deployment, version, rest = parseV1(after)
 	} else {
 		rest, ok = strings.CutPrefix(path, "/v2/")
@@ -37,18 +37,18 @@ func parsePath(path string) (deployment, version, rest string, ok bool) {
 	return deployment, version, rest, err == nil
 }
 
-// parseV1 reads what follows /v1/models/: a name, perhaps "/versions/3" or "/labels/champion", and "/metadata" or a verb such as
-// ":predict".
+// parseV1 parses the part of a path after /v1/models/: a name, an optional "/versions/3" or "/labels/champion", and an
+// optional "/metadata" or verb such as ":predict".
 func parseV1(path string) (deployment, version, rest string) {
 	rest = protocol.PathStatusV1
-	if before, of := strings.CutSuffix(path, "/metadata"); of {
+	if before, found := strings.CutSuffix(path, "/metadata"); found {
 		path, rest = before, protocol.PathMetadataV1
 	} else if i := strings.LastIndexByte(path, ':'); i >= 0 && !strings.Contains(path[i:], "/") {
 		path, rest = path[:i], path[i:]
 	}
 	deployment, after, _ := strings.Cut(path, "/")
 	for _, by := range []string{"versions/", "labels/"} {
-		if named, of := strings.CutPrefix(after, by); of {
+		if named, found := strings.CutPrefix(after, by); found {
 			return deployment, named, rest
 		}
 	}

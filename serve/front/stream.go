@@ -13,12 +13,13 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// maxStreamed is how many requests of a stream are in progress at once.
+// maxStreamed bounds the concurrent requests of one stream.
 const maxStreamed = 32
 
-// stream answers each message of a stream with one, in their order. An error is an answer, too: the stream goes on.
+// stream handles ModelStreamInfer. It sends one response per request, in order. A failed request gets an error response
+// and does not end the stream.
 func (c *grpcCall) stream(ctx context.Context) {
-	c.open()
+	c.startStream()
 	type exchange struct {
 		id      string
 		answer  *mux.Answer
@@ -33,8 +34,8 @@ func (c *grpcCall) stream(ctx context.Context) {
 		defer close(ended)
 		for e := range queue {
 			<-e.done
-			if ctx.Err() == nil && c.send(wrap(e.id, e.answer)) == nil {
-				_ = http.NewResponseController(c.w).Flush() // fails only if the client has gone
+			if ctx.Err() == nil && c.send(encodeStreamResponse(e.id, e.answer)) == nil {
+				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected
 			} else {
 				cancel()
 			}
@@ -43,50 +44,50 @@ func (c *grpcCall) stream(ctx context.Context) {
 	}()
 	code, problem := codes.OK, ""
 	for ctx.Err() == nil {
-		message, release, refusal := c.receive()
-		if refusal != nil {
+		message, release, rejection := c.receive()
+		if rejection != nil {
 			release()
-			if refusal != errNoMessage {
-				code, problem = grpcCodes[refusal.Code], refusal.Message
+			if rejection != errNoMessage {
+				code, problem = grpcCodes[rejection.Code], rejection.Message
 			}
 			break
 		}
 		e := &exchange{id: readID(message), done: make(chan struct{}), release: release}
 		queue <- e
-		go func() { // ends before its exchange leaves the queue
+		go func() { // returns before the writer finishes this exchange
 			defer close(e.done)
-			_, e.answer = c.ask(ctx, "ModelInfer", message)
+			_, e.answer = c.handle(ctx, "ModelInfer", message)
 		}()
 	}
 	close(queue)
 	<-ended
-	c.end(code, problem)
+	c.finish(code, problem)
 }
 
-// open lets a call take as long as it likes.
-func (c *grpcCall) open() {
+// startStream removes the call's deadlines and sends the response headers.
+func (c *grpcCall) startStream() {
 	controller := http.NewResponseController(c.w)
-	_ = controller.SetReadDeadline(time.Time{}) // HTTP/2 has both
+	_ = controller.SetReadDeadline(time.Time{}) // HTTP/2 supports both deadlines.
 	_ = controller.SetWriteDeadline(time.Time{})
 	c.w.WriteHeader(http.StatusOK)
-	_ = controller.Flush() // fails only if the client has gone
+	_ = controller.Flush() // fails only if the client disconnected
 }
 
-// Fields of a ModelStreamInferResponse, and those of the messages that give a request its id.
+// Field numbers in ModelStreamInferResponse, and of the id in inference requests and responses.
 const (
 	fieldError    = 1
 	fieldResponse = 2
 	fieldID       = 3
 )
 
-// wrap makes a ModelStreamInferResponse of an answer.
-func wrap(id string, a *mux.Answer) []byte {
+// encodeStreamResponse wraps a response in a ModelStreamInferResponse.
+func encodeStreamResponse(id string, a *mux.Answer) []byte {
 	if a.Code < http.StatusBadRequest {
 		b := protowire.AppendTag(make([]byte, 0, len(a.Body)+8), fieldResponse, protowire.BytesType)
 		return protowire.AppendBytes(b, a.Body)
 	}
 	b := protowire.AppendTag(nil, fieldError, protowire.BytesType)
-	b = protowire.AppendString(b, problemOf(a))
+	b = protowire.AppendString(b, errorMessage(a))
 	if id == "" {
 		return b
 	}
@@ -94,7 +95,7 @@ func wrap(id string, a *mux.Answer) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, fieldResponse, protowire.BytesType), response)
 }
 
-// readID returns the id of a ModelInferRequest; empty if it has none.
+// readID returns the id of a ModelInferRequest, or "" if it has none.
 func readID(message []byte) string {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
@@ -114,16 +115,16 @@ func readID(message []byte) string {
 	return ""
 }
 
-// healthInterval is how often a watched service is looked at.
+// healthInterval is the polling interval of a health Watch.
 const healthInterval = time.Second
 
-// health answers the common health service: for the whole server, or for the model that a request names.
+// health implements the standard gRPC health service, for the whole server or for the model that the request names.
 func (c *grpcCall) health(ctx context.Context, method string) {
-	message, release, refusal := c.receive()
+	message, release, rejection := c.receive()
 	defer release()
 	request := new(healthv1.HealthCheckRequest)
-	if refusal != nil || proto.Unmarshal(message, request) != nil {
-		c.end(codes.InvalidArgument, "a HealthCheckRequest is expected")
+	if rejection != nil || proto.Unmarshal(message, request) != nil {
+		c.finish(codes.InvalidArgument, "a HealthCheckRequest is expected")
 		return
 	}
 	status := func() healthv1.HealthCheckResponse_ServingStatus {
@@ -139,7 +140,7 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 		}
 		return healthv1.HealthCheckResponse_NOT_SERVING
 	}
-	tell := func(status healthv1.HealthCheckResponse_ServingStatus) error {
+	sendStatus := func(status healthv1.HealthCheckResponse_ServingStatus) error {
 		content, err := proto.Marshal(&healthv1.HealthCheckResponse{Status: status})
 		if err != nil {
 			return err
@@ -150,20 +151,20 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 	case "Check":
 		now := status()
 		if now == healthv1.HealthCheckResponse_SERVICE_UNKNOWN {
-			c.end(codes.NotFound, "unknown model "+request.GetService())
-		} else if tell(now) == nil {
-			c.end(codes.OK, "")
+			c.finish(codes.NotFound, "unknown model "+request.GetService())
+		} else if sendStatus(now) == nil {
+			c.finish(codes.OK, "")
 		}
 	case "Watch":
-		c.open()
+		c.startStream()
 		ticker := time.NewTicker(healthInterval)
 		defer ticker.Stop()
 		for last := healthv1.HealthCheckResponse_ServingStatus(-1); ; {
 			if now := status(); now != last {
-				if last = now; tell(now) != nil {
+				if last = now; sendStatus(now) != nil {
 					return
 				}
-				_ = http.NewResponseController(c.w).Flush() // fails only if the client has gone
+				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected
 			}
 			select {
 			case <-ctx.Done():
@@ -172,6 +173,6 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 			}
 		}
 	default:
-		c.end(codes.Unimplemented, "the health service supports only Check and Watch")
+		c.finish(codes.Unimplemented, "the health service supports only Check and Watch")
 	}
 }

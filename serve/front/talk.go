@@ -16,71 +16,72 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// Plain requests of HTTP/1.1 are read and answered here. Package net/http takes several times as long for them as everything else on their
-// way, and gets all that is not plain: see head.parse.
+// This file is the fast path for simple HTTP/1.1 requests (X7), for which net/http takes several times as long as the
+// rest of the request path. Anything that head.parse rejects falls back to net/http.
 
 const (
-	talkBufferBytes = 8 << 10
+	readBufferBytes = 8 << 10
 	headEnd         = "\r\n\r\n"
 )
 
-// phase is what a connection does.
+// phase is the stage of a connection's current request.
 type phase uint64
 
 const (
-	idle      phase = iota // waits for a request
-	reading                // has a part of one
-	answering              // has it whole
-	writing                // has an answer
+	idle     phase = iota // waiting for a request
+	reading               // reading a request
+	handling              // running the handler
+	writing               // writing the response
 	phases
 )
 
-// talk is a connection whose requests are plain so far.
-type talk struct {
+// fastConn is a connection whose requests have all taken the fast path so far.
+type fastConn struct {
 	server *Server
 	conn   net.Conn
 	r      *bufio.Reader
 	caller auth.Caller // without a token
-	// state is a number that grows with each change, times phases, plus the phase. The watch of the server knows by it how long that lasts.
-	state    atomic.Uint64
-	patience atomic.Pointer[mux.Patience]
-	out      []byte
-	// text is the last head, which is often that of the next request too: then so are head, request and refusal.
-	text    []byte
-	head    head
-	request *mux.Request // without a body
-	refusal *mux.Answer
-	current *mux.Request // what the handler gets
+	// state is sequence*phases + phase, where sequence increases with every transition. The watchdog compares
+	// successive values to measure how long a phase lasts.
+	state atomic.Uint64
+	ctx   atomic.Pointer[mux.Patience]
+	out   []byte
+	// rawHead caches the last request head. Clients often repeat it, and then head, request and rejection are reused.
+	rawHead   []byte
+	head      head
+	request   *mux.Request // without a body
+	rejection *mux.Answer
+	current   *mux.Request // the copy passed to the handler
 }
 
-func (t *talk) enter(next phase) {
+func (t *fastConn) enter(next phase) {
 	state := t.state.Load()
 	t.state.Store(state - state%uint64(phases) + uint64(phases) + uint64(next))
 }
 
-// converse answers requests until the connection ends, or passes it on.
-func (s *Server) converse(conn net.Conn, caller auth.Caller) {
-	t := &talk{server: s, conn: conn, r: bufio.NewReaderSize(conn, talkBufferBytes), caller: caller, current: new(mux.Request)}
-	t.patience.Store(mux.NewPatience())
-	s.watch.add(t)
-	defer s.watch.remove(t)
+// serveConn serves requests until the connection closes or is handed off to net/http.
+func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
+	t := &fastConn{server: s, conn: conn, r: bufio.NewReaderSize(conn, readBufferBytes), caller: caller, current: new(mux.Request)}
+	t.ctx.Store(mux.NewPatience())
+	s.watchdog.add(t)
+	defer s.watchdog.remove(t)
 	for {
-		plain, err := t.next()
+		plain, err := t.readHead()
 		if errors.Is(err, errEncrypted) {
-			s.watch.remove(t)
-			s.decrypt(&passed{Conn: conn, r: t.r}, caller)
+			s.watchdog.remove(t)
+			s.serveTLS(&handoffConn{Conn: conn, r: t.r}, caller)
 			return
 		}
 		if err != nil {
-			_ = conn.Close() // It has ended, or took too long.
+			_ = conn.Close() // The client disconnected or timed out.
 			return
 		}
 		if !plain {
-			s.watch.remove(t)
-			s.others.pass(&passed{Conn: conn, r: t.r, caller: caller})
+			s.watchdog.remove(t)
+			s.fallback.handOff(&handoffConn{Conn: conn, r: t.r, caller: caller})
 			return
 		}
-		if !t.answer() {
+		if !t.respond() {
 			t.close()
 			return
 		}
@@ -88,8 +89,8 @@ func (s *Server) converse(conn net.Conn, caller auth.Caller) {
 	}
 }
 
-// next reads the head of a request. It leaves one that is not plain in the buffer.
-func (t *talk) next() (plain bool, err error) {
+// readHead reads the next request head. If the request needs net/http, it returns false and consumes nothing.
+func (t *fastConn) readHead() (plain bool, err error) {
 	first, err := t.r.Peek(1)
 	if err != nil {
 		return false, err
@@ -102,22 +103,22 @@ func (t *talk) next() (plain bool, err error) {
 	}
 	t.enter(reading)
 	for {
-		text, _ := t.r.Peek(t.r.Buffered()) // cannot fail: these are the buffered bytes
-		if len(t.text) > 0 && bytes.HasPrefix(text, t.text) {
-			_, _ = t.r.Discard(len(t.text)) // as above
+		text, _ := t.r.Peek(t.r.Buffered()) // cannot fail: the bytes are buffered
+		if len(t.rawHead) > 0 && bytes.HasPrefix(text, t.rawHead) {
+			_, _ = t.r.Discard(len(t.rawHead)) // as above
 			return true, nil
 		}
 		if end := bytes.Index(text, []byte(headEnd)); end >= 0 {
 			if !t.head.parse(text[:end]) {
-				t.text = t.text[:0]
+				t.rawHead = t.rawHead[:0]
 				return false, nil
 			}
-			t.request, t.refusal = newRequest(&t.head)
-			t.text = append(t.text[:0], text[:end+len(headEnd)]...)
-			_, _ = t.r.Discard(len(t.text)) // as above
+			t.request, t.rejection = newRequest(&t.head)
+			t.rawHead = append(t.rawHead[:0], text[:end+len(headEnd)]...)
+			_, _ = t.r.Discard(len(t.rawHead)) // as above
 			return true, nil
 		}
-		if len(text) == talkBufferBytes {
+		if len(text) == readBufferBytes {
 			return false, nil
 		}
 		if _, err := t.r.Peek(len(text) + 1); err != nil {
@@ -126,27 +127,27 @@ func (t *talk) next() (plain bool, err error) {
 	}
 }
 
-// answer reads the body and writes the answer. It reports whether the connection takes another request.
-func (t *talk) answer() bool {
+// respond reads the body, calls the handler and writes the response. It reports whether the connection can be reused.
+func (t *fastConn) respond() bool {
 	s, h := t.server, &t.head
-	body := body{room: s.cfg.Room}
+	body := body{limiter: s.cfg.Room}
 	visitor, a := s.admit(t.caller, h.token, h.path)
 	if a == nil {
-		a = refused(body.read(t.r, h.length, s.cfg.MaxBodyBytes))
+		a = errorResponse(body.read(t.r, h.length, s.cfg.MaxBodyBytes))
 	}
 	whole := a == nil
 	request, inUse := t.current, false
 	if whole {
-		if a = t.refusal; a == nil {
+		if a = t.rejection; a == nil {
 			*request = *t.request
 			request.Body, request.Visitor = body.bytes, visitor
-			p := t.patience.Load()
+			p := t.ctx.Load()
 			p.Until(time.Now().Add(s.cfg.AnswerTimeout))
-			t.enter(answering)
+			t.enter(handling)
 			a = s.cfg.Handler.Answer(p, request)
-			if inUse = p.Err() != nil; inUse { // Somebody may still look at the request.
+			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
 				t.current = new(mux.Request)
-				t.patience.Store(mux.NewPatience())
+				t.ctx.Store(mux.NewPatience())
 			}
 		}
 	}
@@ -156,8 +157,8 @@ func (t *talk) answer() bool {
 	o := append(t.out[:0], "HTTP/1.1 "...)
 	o = strconv.AppendInt(o, int64(a.Code), 10)
 	o = append(append(append(o, ' '), http.StatusText(a.Code)...), "\r\nDate: "...)
-	o = append(o, s.watch.date.Load().(string)...)
-	fields(request, a, func(name, value string) {
+	o = append(o, s.watchdog.date.Load().(string)...)
+	setHeaders(request, a, func(name, value string) {
 		o = append(append(append(append(o, "\r\n"...), name...), ": "...), value...)
 	})
 	if last {
@@ -175,27 +176,28 @@ func (t *talk) answer() bool {
 	return err == nil && !last
 }
 
-// close lets the client read the last answer before the connection ends: what it still sends would otherwise take the answer away.
-func (t *talk) close() {
+// close half-closes the connection and drains it before closing. Closing with unread data would reset the connection,
+// and the client could lose the last response.
+func (t *fastConn) close() {
 	if half, ok := t.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_ = t.conn.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection has ended
-		_, _ = io.Copy(io.Discard, t.r)                        // The client closes, or time is up.
+		_ = t.conn.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
+		_, _ = io.Copy(io.Discard, t.r)                        // until the client closes or the deadline passes
 	}
-	_ = t.conn.Close() // nothing is under way
+	_ = t.conn.Close() // No request is in flight.
 }
 
-// lingerTime is how long a client may take to close a connection that has had its last answer.
+// lingerTime is how long close waits for the client to close its side.
 const lingerTime = time.Second
 
-// passed is a connection that package net/http goes on with.
-type passed struct {
+// handoffConn is a connection with data that the fast path has buffered but not consumed.
+type handoffConn struct {
 	net.Conn
 	r      *bufio.Reader
 	caller auth.Caller // without a token
 }
 
-// Read returns first what is already here.
-func (p *passed) Read(b []byte) (int, error) {
+// Read returns the buffered data first.
+func (p *handoffConn) Read(b []byte) (int, error) {
 	if p.r != nil {
 		if p.r.Buffered() > 0 {
 			return p.r.Read(b[:min(len(b), p.r.Buffered())])
@@ -205,23 +207,25 @@ func (p *passed) Read(b []byte) (int, error) {
 	return p.Conn.Read(b)
 }
 
-// passing is the listener from which package net/http takes such connections.
-type passing struct {
+// handoffListener is the net.Listener through which net/http receives connections from the fast path.
+type handoffListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 }
 
-func newPassing() *passing { return &passing{conns: make(chan net.Conn), closed: make(chan struct{})} }
+func newHandoffListener() *handoffListener {
+	return &handoffListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
 
-func (p *passing) pass(conn net.Conn) {
+func (p *handoffListener) handOff(conn net.Conn) {
 	select {
 	case p.conns <- conn:
 	case <-p.closed:
-		_ = conn.Close() // The server has ended.
+		_ = conn.Close() // The server has shut down.
 	}
 }
 
-func (p *passing) Accept() (net.Conn, error) {
+func (p *handoffListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-p.conns:
 		return conn, nil
@@ -231,29 +235,29 @@ func (p *passing) Accept() (net.Conn, error) {
 }
 
 // Close is called once, by package net/http.
-func (p *passing) Close() error {
+func (p *handoffListener) Close() error {
 	close(p.closed)
 	return nil
 }
 
-func (p *passing) Addr() net.Addr { return &net.TCPAddr{} }
+func (p *handoffListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// accept takes connections until the listener is closed.
+// accept serves connections until the listener is closed.
 func (s *Server) accept(listener net.Listener) error {
-	pause := time.Duration(0)
+	backoff := time.Duration(0)
 	for {
 		conn, err := listener.Accept()
 		if err == nil {
-			pause = 0
-			s.talking.Go(func() { s.converse(conn, auth.Caller{Here: pki.ThisMachine(conn)}) })
+			backoff = 0
+			s.active.Go(func() { s.serveConn(conn, auth.Caller{Here: pki.ThisMachine(conn)}) })
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {
 			return err
 		}
-		// There may be too many open files for a moment.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry", pause)
-		time.Sleep(pause)
+		// Back off: the error may be temporary, such as running out of file descriptors.
+		backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
+		s.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry", backoff)
+		time.Sleep(backoff)
 	}
 }

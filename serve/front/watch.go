@@ -9,40 +9,40 @@ import (
 	"time"
 )
 
-// watchInterval is how exactly the times of connections are kept.
+// watchInterval is the resolution of the fast path's timeouts.
 const watchInterval = 100 * time.Millisecond
 
-// watch keeps the times of all talks, so that requests need no timers. It looks at each now and then: one that is in the same state as
-// before has been there for another interval.
-type watch struct {
-	date atomic.Value // the time of now as headers have it
+// watchdog enforces the timeouts of all fast-path connections, so that requests need no timers. It polls each
+// connection's state and counts the intervals for which that stays unchanged.
+type watchdog struct {
+	date atomic.Value // cached value of the Date header
 
-	mu    sync.Mutex // guards talks
-	talks map[*talk]*watched
+	mu    sync.Mutex // guards conns
+	conns map[*fastConn]*observation
 }
 
-// watched is how long a talk is in a state.
-type watched struct {
+// observation records how long a connection has been in one state.
+type observation struct {
 	state uint64
-	looks time.Duration // in intervals
+	ticks time.Duration // number of intervals
 }
 
-func (w *watch) add(t *talk) {
+func (w *watchdog) add(t *fastConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.talks[t] = new(watched)
+	w.conns[t] = new(observation)
 }
 
-func (w *watch) remove(t *talk) {
+func (w *watchdog) remove(t *fastConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.talks, t)
+	delete(w.conns, t)
 }
 
-func (w *watch) tick() { w.date.Store(time.Now().UTC().Format(http.TimeFormat)) }
+func (w *watchdog) updateDate() { w.date.Store(time.Now().UTC().Format(http.TimeFormat)) }
 
-// run looks at all talks until ctx ends.
-func (w *watch) run(ctx context.Context, s *Server) {
+// run polls all connections until ctx is done.
+func (w *watchdog) run(ctx context.Context, s *Server) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	for {
@@ -51,50 +51,50 @@ func (w *watch) run(ctx context.Context, s *Server) {
 			return
 		case <-ticker.C:
 		}
-		w.tick()
+		w.updateDate()
 		w.mu.Lock()
-		for t, seen := range w.talks {
+		for t, seen := range w.conns {
 			if state := t.state.Load(); state != seen.state {
-				seen.state, seen.looks = state, 0
+				seen.state, seen.ticks = state, 0
 				continue
 			}
-			seen.looks++
-			s.judge(t, phase(seen.state%uint64(phases)), seen.looks*watchInterval)
+			seen.ticks++
+			s.enforceTimeout(t, phase(seen.state%uint64(phases)), seen.ticks*watchInterval)
 		}
 		w.mu.Unlock()
 	}
 }
 
-// judge ends what takes too long.
-func (s *Server) judge(t *talk, now phase, since time.Duration) {
+// enforceTimeout aborts a connection's current phase if it has lasted too long or the client has disconnected.
+func (s *Server) enforceTimeout(t *fastConn, now phase, since time.Duration) {
 	switch now {
 	case idle:
-		if since > idleTimeout || s.draining.Load() && since > quietTime {
-			_ = t.conn.Close() // nothing is under way
+		if since > idleTimeout || s.draining.Load() && since > drainIdleTime {
+			_ = t.conn.Close() // No request is in flight.
 		}
 	case reading:
 		if since > s.cfg.ReadTimeout {
-			_ = t.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection has ended
+			_ = t.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 		}
-	case answering:
+	case handling:
 		if since > s.cfg.AnswerTimeout {
-			t.patience.Load().End(os.ErrDeadlineExceeded)
-		} else if hasLeft(t.conn) {
-			t.patience.Load().End(context.Canceled)
+			t.ctx.Load().End(os.ErrDeadlineExceeded)
+		} else if isDisconnected(t.conn) {
+			t.ctx.Load().End(context.Canceled)
 		}
 	case writing:
 		if since > s.cfg.ReadTimeout {
-			_ = t.conn.Close() // The client does not read.
+			_ = t.conn.Close() // The client is not reading.
 		}
 	}
 }
 
-// cutOff ends all talks.
-func (w *watch) cutOff() {
+// closeAll closes all connections and cancels their requests.
+func (w *watchdog) closeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for t := range w.talks {
-		_ = t.conn.Close() // nothing depends on how they end
-		t.patience.Load().End(context.Canceled)
+	for t := range w.conns {
+		_ = t.conn.Close() // best effort
+		t.ctx.Load().End(context.Canceled)
 	}
 }

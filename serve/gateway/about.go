@@ -13,10 +13,10 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// about answers requests that are about no model. Without a table, a gateway lives, but it is not ready.
-func (g *Gateway) about(ctx context.Context, t *table, r *mux.Request) *mux.Answer {
+// handleServer handles requests that name no model. Without a routing table, the gateway is live but not ready.
+func (g *Gateway) handleServer(ctx context.Context, t *table, r *mux.Request) *mux.Answer {
 	if t == nil && r.Path != "" && r.Path != "health/live" && !strings.HasPrefix(r.Path, "Server") {
-		return knowsNothing()
+		return noTableResponse()
 	}
 	if r.Path == "models/stats" || r.Path == "ModelStatistics" {
 		if r.Visitor != nil {
@@ -35,17 +35,17 @@ func (g *Gateway) about(ctx context.Context, t *table, r *mux.Request) *mux.Answ
 		Models: func() []protocol.ModelState { return models(t.routes, r.Visitor) },
 	}
 	a, err := server.Answer(r)
-	var refusal *protocol.Refusal
+	var rejection *protocol.Refusal
 	switch {
-	case errors.As(err, &refusal):
-		return refusal.Answer()
+	case errors.As(err, &rejection):
+		return rejection.Answer()
 	case err != nil:
 		return protocol.Refuse(http.StatusInternalServerError, "%v", err).Answer()
 	}
 	return a
 }
 
-// models lists the versions that deployments answer with, as far as a visitor sees them.
+// models lists the deployed versions that are visible to visitor.
 func models(routes *weirv1.Routes, visitor *auth.Visitor) (list []protocol.ModelState) {
 	for _, route := range routes.GetRoutes() {
 		if !visitor.Sees(route.GetTeam()) {

@@ -7,28 +7,28 @@ import (
 	"time"
 )
 
-// certificate is what the gateway shows to callers who encrypt. Its file is read again when it has changed.
+// certificate provides the gateway's TLS certificate, and reloads it when its file changes.
 type certificate struct {
 	path string
 
-	mu      sync.Mutex // guards the fields below
-	changed time.Time
-	answers *tls.Config // nil for none
+	mu        sync.Mutex // guards the fields below
+	modTime   time.Time
+	tlsConfig *tls.Config // nil if there is no certificate
 }
 
-// config returns how to answer them, or nil if there is no certificate. It is asked once for each connection.
+// config returns the TLS configuration, or nil if there is no certificate. It is called once per connection.
 func (c *certificate) config() *tls.Config {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	info, err := os.Stat(c.path)
-	if err != nil || info.ModTime().Equal(c.changed) {
-		return c.answers // The last one is good for some time.
+	if err != nil || info.ModTime().Equal(c.modTime) {
+		return c.tlsConfig // The cached certificate remains valid for some time.
 	}
 	pair, err := tls.LoadX509KeyPair(c.path, c.path)
 	if err != nil {
-		return c.answers
+		return c.tlsConfig
 	}
-	c.changed = info.ModTime()
-	c.answers = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
-	return c.answers
+	c.modTime = info.ModTime()
+	c.tlsConfig = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
+	return c.tlsConfig
 }

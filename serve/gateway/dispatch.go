@@ -12,30 +12,31 @@ import (
 )
 
 const (
-	// maxRefusals is how many processes may refuse a request before the caller hears of it.
-	maxRefusals = 3
-	// A request that no process answers is tried again after a pause, which doubles, and whenever there is a new table.
-	firstPause = 20 * time.Millisecond
-	lastPause  = 500 * time.Millisecond
-	// growTime is how long a deployment may take to get more replicas.
-	growTime = 8 * time.Second
+	// maxRejections is how many processes may reject a request before the rejection is returned to the client.
+	maxRejections = 3
+	// A request that gets no response is retried with exponential backoff, and whenever the routing table changes.
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
+	// scaleUpTime is how long a deployment may take to add replicas.
+	scaleUpTime = 8 * time.Second
 )
 
-// dispatch asks processes until one answers. A prediction has no effects, so it can be asked again wherever a process breaks. While there
-// is none, because the deployment had nothing to do or its processes are replaced, the request waits as long as its caller. It also waits,
-// for some seconds, while all are busy and the deployment may get more of them.
+// dispatch sends a request to the destination's processes until one responds. Predictions are idempotent, so retrying
+// after a failure is safe (X3). If no process is available, because the deployment has scaled to zero or its processes
+// are being replaced, the request waits until ctx is done. If all are overloaded and the deployment can scale up, it
+// waits for up to scaleUpTime.
 func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
 	entered := g.load.enter(d.Name)
 	defer entered.leave()
-	pause := firstPause
-	growing := time.Now().Add(growTime)
+	backoff := minBackoff
+	scaleUpDeadline := time.Now().Add(scaleUpTime)
 	for {
-		a := d.ask(ctx, r)
-		if a != nil && a.Untouched && a.Code == http.StatusTooManyRequests && d.grows() && time.Now().Before(growing) {
+		a := d.forward(ctx, r)
+		if a != nil && a.Untouched && a.Code == http.StatusTooManyRequests && d.mayScaleUp() && time.Now().Before(scaleUpDeadline) {
 			a = nil
 		}
 		if a != nil {
-			entered.computed(a.Took)
+			entered.addComputeTime(a.Took)
 			return a
 		}
 		if ctx.Err() != nil {
@@ -49,8 +50,8 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 			select {
 			case <-change:
 				t = g.routes.table()
-			case <-time.After(pause):
-				pause = min(2*pause, lastPause)
+			case <-time.After(backoff):
+				backoff = min(2*backoff, maxBackoff)
 			case <-ctx.Done():
 			}
 		}
@@ -68,44 +69,45 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 		return protocol.Refuse(protocol.CodeClientGone, "the client disconnected").Answer()
 	}
 	if len(d.processes) == 0 {
-		return later("%s has no replica yet; try again", d.Name)
+		return retryLater("%s has no replica yet; try again", d.Name)
 	}
-	return later("%s: no replica responded in time; retry, or send fewer records per request", d.Name)
+	return retryLater("%s: no replica responded in time; retry, or send fewer records per request", d.Name)
 }
 
-// grows reports whether more replicas than now may answer soon: since there may be more, or since some that are wished still begin. Those that
-// have just begun count as well, as they have much to do that has waited for them.
-func (d *destination) grows() bool {
-	most, wished := d.Route.GetMostReplicas(), d.Route.GetReplicas()
+// mayScaleUp reports whether more capacity may arrive soon: the deployment is below its maximum, or requested replicas
+// are still starting. Replicas that have just started count too, because they are working through a backlog.
+func (d *destination) mayScaleUp() bool {
+	most, desired := d.Route.GetMostReplicas(), d.Route.GetReplicas()
 	if most == 0 {
 		return false
 	}
-	return most > wished || int(wished) > len(d.processes) ||
+	return most > desired || int(desired) > len(d.processes) ||
 		slices.ContainsFunc(d.processes[:d.holders], (*process).isNew)
 }
 
-// ask asks one process after the other. It returns nil if none has answered.
-func (d *destination) ask(ctx context.Context, r *mux.Request) *mux.Answer {
+// forward tries the processes in turn. It returns the last rejection if all reject the request, and nil if none
+// responds.
+func (d *destination) forward(ctx context.Context, r *mux.Request) *mux.Answer {
 	var triedSpace [4]*process
 	tried := triedSpace[:0]
-	var refusal *mux.Answer
-	refusals := 0
+	var rejection *mux.Answer
+	rejections := 0
 	for ctx.Err() == nil && len(tried) < len(d.processes) {
 		p := d.choose(tried)
 		if p == nil {
 			break
 		}
-		a, err := p.ask(ctx, r)
+		a, err := p.forward(ctx, r)
 		if err == nil && !a.Untouched {
 			return a
 		}
 		if err == nil {
-			refusal = a
-			if refusals++; refusals == maxRefusals || a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.holders {
-				break // The others do not have the model, and would only load it for want of a better one.
+			rejection = a
+			if rejections++; rejections == maxRejections || a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.holders {
+				break // The remaining processes would first have to load the model.
 			}
 		}
 		tried = append(tried, p)
 	}
-	return refusal
+	return rejection
 }

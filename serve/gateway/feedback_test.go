@@ -13,10 +13,10 @@ import (
 	"github.com/weir-ml/weir/serve/feedback"
 )
 
-// TestFeedbackBecomesAVerdict goes the whole way of a test by HTTP: asked, told, uploaded and counted.
+// An A/B test end to end over HTTP: predictions, feedback, upload and verdict.
 func TestFeedbackBecomesAVerdict(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	trial := &weirv1.Trial{Id: "t1", Version: served("flats", 2), Share: 5000, Secret: []byte("secret"), Ready: true, Plan: `{"test":{"metric":"sold","window":"1h"}}`}
 	c.deploy("flats", 1, 1).Trial = trial
 	c.publish()
@@ -24,7 +24,7 @@ func TestFeedbackBecomesAVerdict(t *testing.T) {
 	c.await("/v2/models/flats/versions/1/infer", "flats infer 1 ")
 	const users = 40
 	for i := range users {
-		for _, version := range []string{"", "versions/1/"} { // Who names a version takes no part in the test.
+		for _, version := range []string{"", "versions/1/"} { // Requests that specify a version are not part of the test.
 			request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.address+"/v2/models/flats/"+version+"infer", strings.NewReader("{}"))
 			if err != nil {
 				t.Fatal(err)
@@ -39,13 +39,13 @@ func TestFeedbackBecomesAVerdict(t *testing.T) {
 			}
 			token := response.Header.Get("Weir-Prediction")
 			if (token != "") != (version == "") {
-				t.Fatalf("user %d asked %q and got the token %q", i, version, token)
+				t.Fatalf("user %d requested %q and got token %q", i, version, token)
 			}
 			if token == "" || i%2 == 0 {
 				continue
 			}
-			if code, _, answer := c.ask(http.MethodPost, "/v2/models/flats/feedback", fmt.Sprintf(`{"prediction":%q,"values":{"sold":true}}`, token)); code != 200 || answer != `{"kept":1}` {
-				t.Fatalf("feedback: %d %s", code, answer)
+			if code, _, body := c.send(http.MethodPost, "/v2/models/flats/feedback", fmt.Sprintf(`{"prediction":%q,"values":{"sold":true}}`, token)); code != 200 || body != `{"kept":1}` {
+				t.Fatalf("feedback: %d %s", code, body)
 			}
 		}
 	}
@@ -54,7 +54,7 @@ func TestFeedbackBecomesAVerdict(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := feedback.Upload(t.Context(), filepath.Join(c.folder, feedback.Folder), store, "node"); err != nil {
+	if err := feedback.Upload(t.Context(), filepath.Join(c.dir, feedback.Folder), store, "node"); err != nil {
 		t.Fatal(err)
 	}
 	v, err := feedback.NewBoard(store).Verdict(t.Context(), trial, begin, time.Now().Add(2*time.Hour))

@@ -12,79 +12,82 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// asker asks a serving process. Its error is link.ErrBroken, or that of ctx.
-type asker interface {
+// backend is a client of one serving process. Answer fails only with mux.ErrBroken or ctx's error.
+type backend interface {
 	Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error)
 	Close()
 }
 
-// process is a serving process as this gateway knows it.
+// process is the gateway's view of a serving process.
 type process struct {
-	asker
-	// asking is how many requests of this gateway it has, and others how many more it had when it answered last.
-	asking, others atomic.Int32
-	// broken is when it last gave no answer, in nanoseconds since 1970; 0 if it has answered since.
-	broken atomic.Int64
-	// began is when it first answered, in nanoseconds since 1970; 0 while it has only refused, since it may still load its first model.
-	began atomic.Int64
+	backend
+	// inFlight counts this gateway's requests at the process. others is the remaining load that the process reported in
+	// its last response.
+	inFlight, others atomic.Int32
+	// failedAt is the Unix time in nanoseconds of the last connection failure, or 0 if the process has responded since.
+	failedAt atomic.Int64
+	// startedAt is the Unix time in nanoseconds of the first response. It is 0 while the process has only rejected
+	// requests, since it may still be loading its first model.
+	startedAt atomic.Int64
 }
 
-// isNew reports whether it has just begun, or not yet.
+// isNew reports whether the process is starting or started within scaleUpTime.
 func (p *process) isNew() bool {
-	began := p.began.Load()
-	return began == 0 || time.Since(time.Unix(0, began)) < growTime
+	began := p.startedAt.Load()
+	return began == 0 || time.Since(time.Unix(0, began)) < scaleUpTime
 }
 
-// suspectTime is how long a process that gave no answer is asked last.
+// suspectTime is how long a process is tried last after a connection failure.
 const suspectTime = time.Second
 
 func (p *process) isSuspect() bool {
-	broken := p.broken.Load()
+	broken := p.failedAt.Load()
 	return broken != 0 && time.Since(time.Unix(0, broken)) < suspectTime
 }
 
-// load is how busy the process is.
+// load returns the number of requests at the process, with a large penalty if it is suspect.
 func (p *process) load() int32 {
-	load := p.asking.Load() + p.others.Load()
+	load := p.inFlight.Load() + p.others.Load()
 	if p.isSuspect() {
 		load += 1 << 20
 	}
 	return load
 }
 
-// ask passes on a request.
-func (p *process) ask(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
-	asking := p.asking.Add(1)
-	a, err := p.asker.Answer(ctx, r)
-	p.asking.Add(-1)
+// forward sends a request to the process and updates its load and health.
+func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	inFlight := p.inFlight.Add(1)
+	a, err := p.backend.Answer(ctx, r)
+	p.inFlight.Add(-1)
 	switch {
 	case err == nil:
-		if !a.Untouched && p.began.Load() == 0 {
-			p.began.Store(time.Now().UnixNano())
+		if !a.Untouched && p.startedAt.Load() == 0 {
+			p.startedAt.Store(time.Now().UnixNano())
 		}
-		p.others.Store(max(int32(a.Working+a.Waiting)-asking, 0))
-		if p.broken.Load() != 0 {
-			p.broken.Store(0)
+		p.others.Store(max(int32(a.Working+a.Waiting)-inFlight, 0))
+		if p.failedAt.Load() != 0 {
+			p.failedAt.Store(0)
 		}
 	case errors.Is(err, mux.ErrBroken):
-		p.broken.Store(time.Now().UnixNano())
+		p.failedAt.Store(time.Now().UnixNano())
 	}
 	return a, err
 }
 
-// fleet has the processes of all pools, which outlive a table of routes.
+// fleet holds the connections to the processes of all pools. They are reused across routing tables.
 type fleet struct {
 	dial func(ctx context.Context, address string) (net.Conn, error)
-	// secret shows processes that this gateway belongs to the cluster.
+	// secret authenticates this gateway to the processes.
 	secret atomic.Value
 
 	mu        sync.Mutex // guards the fields below
 	processes map[string]*process
-	leaving   map[*process]*time.Timer
+	retiring  map[*process]*time.Timer
 }
 
-// follow returns the processes that a table names, and lets go of all others when they have answered what they were asked.
-func (f *fleet) follow(routes *weirv1.Routes) map[*weirv1.ServingProcess]*process {
+// update returns a process for each one in the routing table. Processes that are no longer listed are closed after
+// retireTime.
+func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*process {
 	if secrets := routes.GetDoors().GetSecrets(); len(secrets) > 0 {
 		f.secret.Store(secrets[0])
 	}
@@ -97,16 +100,16 @@ func (f *fleet) follow(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 			key := p.GetTaskId() + " " + p.GetAddress()
 			known := f.processes[key]
 			if known == nil {
-				known = &process{asker: f.newAsker(p)}
+				known = &process{backend: f.newBackend(p)}
 			}
 			named[p], current[key] = known, known
 		}
 	}
 	for key, p := range f.processes {
 		if current[key] == nil {
-			f.leaving[p] = time.AfterFunc(retireTime, func() {
+			f.retiring[p] = time.AfterFunc(retireTime, func() {
 				f.mu.Lock()
-				delete(f.leaving, p)
+				delete(f.retiring, p)
 				f.mu.Unlock()
 				p.Close()
 			})
@@ -116,30 +119,30 @@ func (f *fleet) follow(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 	return named
 }
 
-func (f *fleet) newAsker(p *weirv1.ServingProcess) asker {
+func (f *fleet) newBackend(p *weirv1.ServingProcess) backend {
 	if p.GetFrames() {
 		return mux.NewClient(mux.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
 			secret, _ := f.secret.Load().(string)
 			return secret
 		}})
 	}
-	return newPlain(p.GetAddress())
+	return newLegacyBackend(p.GetAddress())
 }
 
-// retireTime is how long connections to a process stay that the routes do not name any more: it may have requests, and one may just have
-// chosen it.
+// retireTime is how long the connection to a removed process stays open. It may have requests in flight, or have just
+// been chosen for one.
 const retireTime = time.Minute
 
-// close ends all connections.
+// close closes all connections.
 func (f *fleet) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.processes {
 		p.Close()
 	}
-	for p, timer := range f.leaving {
+	for p, timer := range f.retiring {
 		timer.Stop()
 		p.Close()
 	}
-	f.processes, f.leaving = nil, nil
+	f.processes, f.retiring = nil, nil
 }

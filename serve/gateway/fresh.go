@@ -12,27 +12,27 @@ import (
 )
 
 const (
-	// parameterLeast is the parameter of a request that names the oldest checkpoint which may answer.
-	parameterLeast = "min_version"
-	// freshTime is how long a request waits for it.
-	freshTime = 2 * time.Second
+	// parameterMinVersion is the request parameter that names the oldest acceptable checkpoint.
+	parameterMinVersion = "min_version"
+	// minVersionTimeout is how long a request waits for that checkpoint.
+	minVersionTimeout = 2 * time.Second
 )
 
-// awaitPoint lets a request for a deployment that follows a training wait until it answers with the checkpoint that the request wants, or a
-// newer one.
-func (g *Gateway) awaitPoint(ctx context.Context, t *table, d *destination, r *mux.Request) (*table, *destination, *mux.Answer) {
-	if r.Header.ContentEncoding == "" && !bytes.Contains(r.Body, []byte(parameterLeast)) {
+// awaitCheckpoint implements min_version for a deployment that follows a training job: it waits until the deployment
+// serves the requested checkpoint or a newer one. It returns the latest table and destination, or an error response.
+func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination, r *mux.Request) (*table, *destination, *mux.Answer) {
+	if r.Header.ContentEncoding == "" && !bytes.Contains(r.Body, []byte(parameterMinVersion)) {
 		return t, d, nil
 	}
-	text, found := protocol.Key(r, parameterLeast)
+	text, found := protocol.Key(r, parameterMinVersion)
 	if !found {
 		return t, d, nil
 	}
 	least, ok := model.ParsePoint(text)
 	if !ok {
-		return t, d, protocol.Refuse(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterLeast, r.Version.Point, text).Answer()
+		return t, d, protocol.Refuse(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterMinVersion, r.Version.Point, text).Answer()
 	}
-	ctx, cancel := context.WithTimeout(ctx, freshTime)
+	ctx, cancel := context.WithTimeout(ctx, minVersionTimeout)
 	defer cancel()
 	for {
 		change := g.routes.change()
@@ -46,7 +46,7 @@ func (g *Gateway) awaitPoint(ctx context.Context, t *table, d *destination, r *m
 		now, _ := model.ParsePoint(r.Version.GetPoint())
 		if now.Run != least.Run || now.Step != least.Step {
 			return t, d, protocol.Refuse(http.StatusBadRequest, "%s is serving step %d of run %d, but %s refers to a different training job: %s",
-				d.Name, r.Version.GetVersion(), now.Run, parameterLeast, text).Answer()
+				d.Name, r.Version.GetVersion(), now.Run, parameterMinVersion, text).Answer()
 		}
 		if now.Compare(least) >= 0 {
 			return t, d, nil
@@ -54,7 +54,7 @@ func (g *Gateway) awaitPoint(ctx context.Context, t *table, d *destination, r *m
 		select {
 		case <-change:
 		case <-ctx.Done():
-			return t, d, later("%s is serving checkpoint %s and has not loaded %s yet", d.Name, r.Version.Point, text)
+			return t, d, retryLater("%s is serving checkpoint %s and has not loaded %s yet", d.Name, r.Version.Point, text)
 		}
 	}
 }

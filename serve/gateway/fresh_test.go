@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Who has seen a checkpoint of a training that is followed can ask for none that is older.
+// With min_version, a client that has seen a checkpoint of a followed training job never gets an older one.
 func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	live := c.deploy("live", 400, 1)
 	live.Version.Point = "17.1.400"
 	c.publish()
@@ -21,25 +21,25 @@ func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 		"400": "400 {\"error\":\"min_version must be a checkpoint", "18.1.400": "400 {\"error\":\"live is serving step 400 of run 17",
 		"17.1.401": "503 {\"error\":\"live is serving checkpoint 17.1.400 and has not loaded 17.1.401 yet",
 	} {
-		code, header, answer := c.ask("POST", path, least(point))
-		if got := fmt.Sprint(code, " ", answer); !strings.HasPrefix(got, want) || code == 503 && header.Get("Retry-After") == "" {
-			t.Errorf("at least %s: %s, want %s", point, got, want)
+		code, header, body := c.send("POST", path, least(point))
+		if got := fmt.Sprint(code, " ", body); !strings.HasPrefix(got, want) || code == 503 && header.Get("Retry-After") == "" {
+			t.Errorf("min_version %s: got %s, want %s", point, got, want)
 		}
 	}
-	answered := make(chan string, 1)
+	responses := make(chan string, 1)
 	go func() {
 		for {
-			if code, _, answer := c.ask("POST", path, least("17.2.350")); code != 503 {
-				answered <- answer
+			if code, _, body := c.send("POST", path, least("17.2.350")); code != 503 {
+				responses <- body
 				return
 			}
 		}
 	}()
-	next := served("live", 360) // The training went back before.
+	next := served("live", 360) // The training job rolled back, so this is a new lineage.
 	next.Point = "17.2.360"
 	live.Version = next
 	c.publish()
-	if got := <-answered; !strings.HasPrefix(got, "live infer 360 ") {
-		t.Errorf("after the exchange: %s", got)
+	if got := <-responses; !strings.HasPrefix(got, "live infer 360 ") {
+		t.Errorf("after the switch: %s", got)
 	}
 }

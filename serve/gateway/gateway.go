@@ -1,9 +1,9 @@
 // Package gateway routes prediction requests for all deployments of a cluster to serving processes, and retries on
 // another process if one fails.
 //
-// All that it knows of the cluster is a file with the table of routes, which the agent of its node keeps current. So it starts and works
-// without agent and coordinators, and a request waits for neither. What it learns on the way, such as who is busy, comes with the
-// answers. Start with New and Gateway.Run.
+// Its only source of cluster state is a routing table file, which the node's agent keeps up to date. It therefore
+// starts and runs without the agent and the coordinators, and requests never wait for them. Load information is
+// piggybacked on responses. Start with New and Gateway.Run.
 package gateway
 
 import (
@@ -30,35 +30,35 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// Config is what a gateway needs from its process. Zero limits mean the defaults.
+// Config configures a Gateway. A zero limit selects the default.
 type Config struct {
-	// Folder has the table of routes, and takes the journals of trials.
+	// Dir is the directory with the routing table and the rollout journals.
 	Folder string
 	Logger *slog.Logger
-	// Version of the program, for the server's metadata.
+	// Version is the program version reported in the server metadata.
 	Version string
-	// DrainTimeout is how long requests in progress may go on after the end. Default 30 s.
+	// DrainTimeout is how long in-flight requests may run during shutdown. Default 30 s.
 	DrainTimeout time.Duration
-	// Registry takes the series of the gateway; nil for none.
+	// Registry receives the gateway's metrics. It may be nil.
 	Registry prometheus.Registerer
-	// Dial connects to processes; nil for the usual way.
+	// Dial connects to serving processes. If it is nil, the default dialer is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Gateway passes requests to serving processes. It is a link.Handler.
+// Gateway forwards requests to serving processes. It implements mux.Handler.
 type Gateway struct {
 	cfg     Config
-	routes  follower
+	routes  routeWatcher
 	fleet   fleet
 	load    load
 	metrics *metrics
 	journal *feedback.Journal
-	shadows chan copied
-	// certificate is for callers from other machines.
+	shadows chan shadowRequest
+	// certificate is presented to clients on other machines.
 	certificate certificate
 }
 
-// New returns a gateway that knows the table of routes if there is one.
+// New returns a Gateway. It loads the routing table if the file exists.
 func New(cfg Config) (*Gateway, error) {
 	if cfg.DrainTimeout == 0 {
 		cfg.DrainTimeout = 30 * time.Second
@@ -67,17 +67,17 @@ func New(cfg Config) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{cfg: cfg, journal: journal, shadows: make(chan copied, maxShadows)}
-	g.fleet = fleet{dial: cfg.Dial, processes: make(map[string]*process), leaving: make(map[*process]*time.Timer)}
-	g.load.begin(time.Now())
+	g := &Gateway{cfg: cfg, journal: journal, shadows: make(chan shadowRequest, maxShadows)}
+	g.fleet = fleet{dial: cfg.Dial, processes: make(map[string]*process), retiring: make(map[*process]*time.Timer)}
+	g.load.reset(time.Now())
 	g.metrics = newMetrics(cfg.Registry, &g.load)
-	g.routes = follower{path: filepath.Join(cfg.Folder, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
-	g.routes.look()
+	g.routes = routeWatcher{path: filepath.Join(cfg.Folder, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
+	g.routes.poll()
 	g.certificate.path = filepath.Join(cfg.Folder, discovery.CertificateFile)
 	return g, nil
 }
 
-// rules say who may come in.
+// rules returns the current authentication policy.
 func (g *Gateway) rules() *auth.Rules {
 	if t := g.routes.table(); t != nil {
 		return t.rules
@@ -85,23 +85,24 @@ func (g *Gateway) rules() *auth.Rules {
 	return auth.Pending
 }
 
-// Run answers requests from a listener until ctx ends, and then what is in progress. It calls ready when the first ones are welcome.
+// Run serves requests from listener until ctx is done, and then drains those in flight. It calls ready once it accepts
+// requests.
 func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() error) error {
-	entrance := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Rules: g.rules, TLS: g.certificate.config})
-	working, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var owned sync.WaitGroup
-	owned.Go(func() { g.routes.run(working) })
-	owned.Go(func() { _ = g.journal.Run(working) }) // It logs what goes wrong.
-	if beside, err := listenBeside(g.cfg.Folder); err != nil {
+	server := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Rules: g.rules, TLS: g.certificate.config})
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { g.routes.run(background) })
+	wg.Go(func() { _ = g.journal.Run(background) }) // Run logs its own errors.
+	if control, err := listenControl(g.cfg.Folder); err != nil {
 		g.cfg.Logger.Error("cannot open the socket that reports load to the agent; autoscaling is disabled", "folder", g.cfg.Folder, "error", err)
 	} else {
-		owned.Go(func() { g.tell(working, beside, listener) })
+		wg.Go(func() { g.serveControl(background, control, listener) })
 	}
 	for range shadowWorkers {
-		owned.Go(func() { g.shadow(working) })
+		wg.Go(func() { g.runShadows(background) })
 	}
 	served := make(chan error, 1)
-	go func() { served <- entrance.Serve(listener) }() // ends with Shutdown
+	go func() { served <- server.Serve(listener) }() // returns on Shutdown
 	if err := ready(); err != nil {
 		g.cfg.Logger.Error("cannot announce the gateway's address", "error", err)
 	}
@@ -109,50 +110,50 @@ func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() e
 	select {
 	case err = <-served:
 	case <-ctx.Done():
-		ending, cancel := context.WithTimeout(working, g.cfg.DrainTimeout)
-		if entrance.Shutdown(ending) != nil {
+		drainCtx, cancel := context.WithTimeout(background, g.cfg.DrainTimeout)
+		if server.Shutdown(drainCtx) != nil {
 			g.cfg.Logger.Warn("drain timed out; in-flight requests were aborted", "after", g.cfg.DrainTimeout)
 		}
 		cancel()
 		err = <-served
 	}
 	stop()
-	owned.Wait()
+	wg.Wait()
 	g.fleet.close()
 	return err
 }
 
-// Answer answers a request.
+// Answer routes a request and returns the response.
 func (g *Gateway) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	began := time.Now()
-	a := g.answer(ctx, r)
-	g.metrics.note(r, a, time.Since(began))
+	a := g.route(ctx, r)
+	g.metrics.record(r, a, time.Since(began))
 	return a
 }
 
-func (g *Gateway) answer(ctx context.Context, r *mux.Request) *mux.Answer {
+func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	t := g.routes.table()
 	if r.Deployment == "" {
-		return g.about(ctx, t, r)
+		return g.handleServer(ctx, t, r)
 	}
 	if r.Visitor == auth.Unauthenticated { // Wait for the first table. If it requires tokens, the caller must retry.
 		if t, _, _ = g.routes.find(ctx, t, r); t == nil || t.rules != nil {
-			return knowsNothing()
+			return noTableResponse()
 		}
 		r.Visitor = nil
 	}
 	t, d, err := g.routes.find(ctx, t, r)
 	if t == nil {
-		return knowsNothing()
+		return noTableResponse()
 	}
 	if err != nil {
 		return protocol.Refuse(http.StatusNotFound, "%v", err).Answer()
 	}
-	if !r.Visitor.Sees(d.Teams...) { // the same words as if there were none
+	if !r.Visitor.Sees(d.Teams...) { // Use the same error as for a missing deployment, to reveal nothing.
 		return protocol.Refuse(http.StatusNotFound, "deployment %q not found", r.Deployment).Answer()
 	}
-	if refusal := r.CheckPlace(); refusal != nil {
-		return refusal
+	if rejection := r.CheckPlace(); rejection != nil {
+		return rejection
 	}
 	if r.Path == protocol.PathFeedback && r.Protocol == mux.HTTP {
 		return g.feedback(ctx, d, r)
@@ -161,7 +162,7 @@ func (g *Gateway) answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	if r.Version = d.Version; r.Version == nil {
 		r.Version = d.Route.GetVersion()
 	}
-	if d.Unsure && !t.routes.GetDoors().GetOneTeam() { // The team of the run decides, which only the store knows.
+	if d.Unsure && !t.routes.GetDoors().GetOneTeam() { // Access depends on the run's team, which the serving process reads from the blob store.
 		r.Version = proto.CloneOf(r.Version)
 		r.Version.CallerTeams = r.Visitor.Teams()
 	}
@@ -176,8 +177,8 @@ func (g *Gateway) answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	}
 	r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog()
 	var prediction *traffic.Prediction
-	isTried := trial != nil && d.Version == nil && trial.GetReady()
-	if isTried && !trial.GetShadow() {
+	inRollout := trial != nil && d.Version == nil && trial.GetReady()
+	if inRollout && !trial.GetShadow() {
 		prediction = assign(trial, r)
 		if prediction.Arm == traffic.Treatment {
 			r.Version = trial.GetVersion()
@@ -186,33 +187,33 @@ func (g *Gateway) answer(ctx context.Context, r *mux.Request) *mux.Answer {
 		r.Prediction = traffic.Sign(trial, *prediction)
 	}
 	if d.Version == nil && r.Version.GetPoint() != "" {
-		var refusal *mux.Answer
-		if t, d, refusal = g.awaitPoint(ctx, t, d, r); refusal != nil {
-			return refusal
+		var rejection *mux.Answer
+		if t, d, rejection = g.awaitCheckpoint(ctx, t, d, r); rejection != nil {
+			return rejection
 		}
 	}
 	began := time.Now()
 	a := g.dispatch(ctx, t, d, r)
-	if prediction != nil && prediction.Arm == traffic.Treatment && blamesCaller(a) {
+	if prediction != nil && prediction.Arm == traffic.Treatment && isClientError(a) {
 		began = time.Now()
-		a = g.doubt(ctx, t, d, r, prediction, a)
+		a = g.fallBack(ctx, t, d, r, prediction, a)
 	}
-	g.load.answered(d.Name, r, a, time.Since(began))
+	g.load.recordResponse(d.Name, r, a, time.Since(began))
 	if a.Code < http.StatusBadRequest {
 		switch {
 		case prediction != nil:
 			g.journal.Answered(trial, *prediction)
-		case isTried && rand.Uint32N(traffic.Whole) < trial.GetShare():
-			g.cast(d, trial, r, a, time.Since(began))
+		case inRollout && rand.Uint32N(traffic.Whole) < trial.GetShare():
+			g.mirror(d, trial, r, a, time.Since(began))
 		}
 	}
-	if d.choosesItself {
-		r.Version = nil // The body alone knows which one it was.
+	if d.isLegacy {
+		r.Version = nil // Only the body identifies the version that served the request.
 	}
 	return a
 }
 
-// feedback keeps what became of predictions.
+// feedback stores a client's feedback on earlier predictions.
 func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
 	code, body := g.journal.Take(ctx, d.Route.GetTrial(), r.Body)
 	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
@@ -220,11 +221,11 @@ func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) 
 
 var errNoTable = errors.New("this gateway has not received a routing table from its agent yet")
 
-// knowsNothing refuses a request while there is no table.
-func knowsNothing() *mux.Answer { return later("%v", errNoTable) }
+// noTableResponse rejects a request that arrives before the first routing table.
+func noTableResponse() *mux.Answer { return retryLater("%v", errNoTable) }
 
-// later refuses a request that may be answered in a moment.
-func later(format string, args ...any) *mux.Answer {
+// retryLater returns a 503 response that asks the client to retry in a second.
+func retryLater(format string, args ...any) *mux.Answer {
 	a := protocol.Refuse(http.StatusServiceUnavailable, format, args...).Answer()
 	a.RetryAfter = 1
 	return a

@@ -33,13 +33,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience only ends tests that have failed.
-const patience = time.Minute
+// testTimeout bounds waits that end promptly unless the test fails.
+const testTimeout = time.Minute
 
-// cluster is a gateway with processes that answer by functions.
+// cluster is a gateway with fake serving processes.
 type cluster struct {
 	t       *testing.T
-	folder  string
+	dir     string
 	address string
 	routes  *weirv1.Routes
 	client  *http.Client
@@ -52,9 +52,9 @@ func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { retur
 
 func start(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{t: t, folder: t.TempDir(), routes: &weirv1.Routes{Pools: []*weirv1.Pool{{Name: route.Shared}}}}
+	c := &cluster{t: t, dir: t.TempDir(), routes: &weirv1.Routes{Pools: []*weirv1.Pool{{Name: route.Shared}}}}
 	c.client = &http.Client{Transport: &http.Transport{}}
-	g, err := gateway.New(gateway.Config{Folder: c.folder, Logger: slog.New(slog.DiscardHandler), Version: "v1", DrainTimeout: patience})
+	g, err := gateway.New(gateway.Config{Folder: c.dir, Logger: slog.New(slog.DiscardHandler), Version: "v1", DrainTimeout: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,24 +78,24 @@ func start(t *testing.T) *cluster {
 	return c
 }
 
-// process starts one that joins the shared pool. The function that it returns ends it.
-func (c *cluster) process(answer handler) (kill func()) {
+// process starts a fake serving process in the shared pool, and returns a function that kills it.
+func (c *cluster) process(body handler) (kill func()) {
 	c.t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	door := front.New(front.Config{Handler: answer, Logger: slog.New(slog.DiscardHandler), Frames: true})
+	server := front.New(front.Config{Handler: body, Logger: slog.New(slog.DiscardHandler), Frames: true})
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if err := door.Serve(listener); err != nil {
+		if err := server.Serve(listener); err != nil {
 			c.t.Error(err)
 		}
 	})
 	kill = sync.OnceFunc(func() {
 		now, cancel := context.WithCancel(context.Background())
 		cancel()
-		if err := door.Shutdown(now); !errors.Is(err, context.Canceled) && err != nil {
+		if err := server.Shutdown(now); !errors.Is(err, context.Canceled) && err != nil {
 			c.t.Error(err)
 		}
 		serving.Wait()
@@ -108,7 +108,7 @@ func (c *cluster) process(answer handler) (kill func()) {
 	return kill
 }
 
-// publish writes the table of routes, as an agent does.
+// publish writes the routing table, as an agent does.
 func (c *cluster) publish() {
 	c.t.Helper()
 	c.routes.Index++
@@ -116,7 +116,7 @@ func (c *cluster) publish() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	path := filepath.Join(c.folder, discovery.RoutesFile)
+	path := filepath.Join(c.dir, discovery.RoutesFile)
 	if err := errors.Join(os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)); err != nil {
 		c.t.Fatal(err)
 	}
@@ -133,13 +133,13 @@ func served(name string, version uint64) *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: name, Version: version, Digest: fmt.Sprintf("%s%d", name, version), Prefix: fmt.Sprintf("models/%s/%d", name, version)}
 }
 
-// says answers with the version that is asked.
-func says(_ context.Context, r *mux.Request) *mux.Answer {
+// echo responds with the request's deployment, path, version and body.
+func echo(_ context.Context, r *mux.Request) *mux.Answer {
 	return &mux.Answer{Code: 200, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: fmt.Appendf(nil, "%s %s %d %s", r.Deployment, r.Path, r.Version.GetVersion(), r.Body)}
 }
 
-// ask sends a request, again while there is no route yet, and returns the answer.
-func (c *cluster) ask(method, path, body string) (int, http.Header, string) {
+// send sends a request to the gateway and returns the response's status, header and body.
+func (c *cluster) send(method, path, body string) (int, http.Header, string) {
 	c.t.Helper()
 	request, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+c.address+path, strings.NewReader(body))
 	if err != nil {
@@ -157,11 +157,11 @@ func (c *cluster) ask(method, path, body string) (int, http.Header, string) {
 	return response.StatusCode, response.Header, string(content)
 }
 
-// await asks until the answer is as wanted.
+// await posts to path until the response body is want.
 func (c *cluster) await(path, want string) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); ; {
-		_, _, got := c.ask("POST", path, "")
+	for end := time.Now().Add(testTimeout); ; {
+		_, _, got := c.send("POST", path, "")
 		if got == want {
 			return
 		}
@@ -171,18 +171,18 @@ func (c *cluster) await(path, want string) {
 	}
 }
 
-func TestRequestsFindTheirVersion(t *testing.T) {
+func TestRoutingByNameAndVersion(t *testing.T) {
 	c := start(t)
-	if code, _, body := c.ask("GET", "/v2/health/live", ""); code != 200 {
+	if code, _, body := c.send("GET", "/v2/health/live", ""); code != 200 {
 		t.Errorf("without a table: %d %s", code, body)
 	}
-	if code, _, body := c.ask("GET", "/v2/health/ready", ""); code != 503 {
+	if code, _, body := c.send("GET", "/v2/health/ready", ""); code != 503 {
 		t.Errorf("without a table: %d %s", code, body)
 	}
-	if code, header, body := c.ask("POST", "/v2/models/digits/infer", ""); code != 503 || header.Get("Retry-After") == "" {
+	if code, header, body := c.send("POST", "/v2/models/digits/infer", ""); code != 503 || header.Get("Retry-After") == "" {
 		t.Errorf("without a table: %d %v %s", code, header, body)
 	}
-	c.process(says)
+	c.process(echo)
 	c.deploy("digits", 3, 1)
 	c.routes.Models = []*weirv1.ServedModel{{Name: "digits", Versions: []*weirv1.ServedVersion{served("digits", 2), served("digits", 3)}, Aliases: map[string]uint64{"old": 2}}}
 	c.publish()
@@ -207,33 +207,33 @@ func TestRequestsFindTheirVersion(t *testing.T) {
 		{"GET", "/v1/models", 200, `{"models":["digits"]}`},
 		{"GET", "/nothing", 404, `{"error":"no endpoint at /nothing; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models"}`},
 	} {
-		code, header, answer := c.ask(q.method, q.path, "body")
-		if code != q.code || answer != q.answer {
-			t.Errorf("%s %s: %d %s, want %d %s", q.method, q.path, code, answer, q.code, q.answer)
+		code, header, body := c.send(q.method, q.path, "body")
+		if code != q.code || body != q.answer {
+			t.Errorf("%s %s: %d %s, want %d %s", q.method, q.path, code, body, q.code, q.answer)
 		}
-		if version := header.Get("Weir-Version"); strings.HasPrefix(answer, "digits ") && (!strings.Contains(answer, " "+version+" ") || header.Get("Weir-Digest") != "sha256-digits"+version) {
-			t.Errorf("%s %s: %s comes from version %s", q.method, q.path, answer, version)
+		if version := header.Get("Weir-Version"); strings.HasPrefix(body, "digits ") && (!strings.Contains(body, " "+version+" ") || header.Get("Weir-Digest") != "sha256-digits"+version) {
+			t.Errorf("%s %s: %s comes from version %s", q.method, q.path, body, version)
 		}
 	}
 }
 
-// Processes are killed while requests are with them, and none fails.
+// No request fails when processes are killed with requests in flight.
 func TestKilledProcessesFailNoRequest(t *testing.T) {
 	c := start(t)
 	c.deploy("digits", 1, 2)
-	kills := []func(){c.process(says), c.process(says)}
+	kills := []func(){c.process(echo), c.process(echo)}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	done := make(chan struct{})
-	var answered atomic.Int64
+	var responses atomic.Int64
 	for range 8 {
-		asking.Go(func() {
+		wg.Go(func() {
 			for {
-				if code, _, answer := c.ask("POST", "/v2/models/digits/infer", "x"); code != 200 || answer != "digits infer 1 x" {
-					t.Errorf("%d %s", code, answer)
+				if code, _, body := c.send("POST", "/v2/models/digits/infer", "x"); code != 200 || body != "digits infer 1 x" {
+					t.Errorf("%d %s", code, body)
 				}
-				answered.Add(1)
+				responses.Add(1)
 				select {
 				case <-done:
 					return
@@ -243,28 +243,28 @@ func TestKilledProcessesFailNoRequest(t *testing.T) {
 		})
 	}
 	for range 6 {
-		for before := answered.Load(); answered.Load() < before+50; {
+		for before := responses.Load(); responses.Load() < before+50; {
 			time.Sleep(time.Millisecond)
 		}
 		kills[0]()
 		c.routes.Pools[0].Processes = c.routes.Pools[0].Processes[1:]
-		kills = append(kills[1:], c.process(says))
+		kills = append(kills[1:], c.process(echo))
 		c.publish()
 	}
 	close(done)
-	asking.Wait()
+	wg.Wait()
 }
 
-// A deployment without a process has its requests wait, and tells that it has some.
+// Requests for a deployment without a process wait, and appear in the load report.
 func TestRequestsWaitForAProcess(t *testing.T) {
 	c := start(t)
 	c.deploy("digits", 1, 0)
 	c.publish()
-	answered := make(chan string, 1)
+	responses := make(chan string, 1)
 	go func() {
 		for {
-			if _, _, answer := c.ask("POST", "/v2/models/digits/infer", "x"); !strings.Contains(answer, "has not received a routing table") {
-				answered <- answer
+			if _, _, body := c.send("POST", "/v2/models/digits/infer", "x"); !strings.Contains(body, "has not received a routing table") {
+				responses <- body
 				return
 			}
 		}
@@ -272,9 +272,9 @@ func TestRequestsWaitForAProcess(t *testing.T) {
 	for c.load().waiting("digits") != 1 {
 		time.Sleep(time.Millisecond)
 	}
-	c.process(says)
+	c.process(echo)
 	c.publish()
-	if got := <-answered; got != "digits infer 1 x" {
+	if got := <-responses; got != "digits infer 1 x" {
 		t.Error(got)
 	}
 	if load := c.load(); load.waiting("digits") != 0 || len(load.Deployments) != 1 || load.Deployments[0].Versions[0].Answered != 1 {
@@ -293,11 +293,11 @@ func (l load) waiting(name string) uint32 {
 	return 0
 }
 
-// load asks the gateway as its agent does.
+// load fetches the load report, as the agent does.
 func (c *cluster) load() load {
 	c.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(c.folder, discovery.SocketFile))
+		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(c.dir, discovery.SocketFile))
 	}}}
 	response, err := client.Get("http://gateway/load")
 	if err != nil {
@@ -312,8 +312,8 @@ func (c *cluster) load() load {
 	return l
 }
 
-// Who is busy refuses at once, and the caller hears of it.
-func TestRefusalsReachTheCaller(t *testing.T) {
+// An overloaded process's rejection reaches the client with its Retry-After.
+func TestOverloadRejectionReachesClient(t *testing.T) {
 	c := start(t)
 	c.deploy("digits", 1, 1)
 	busy := protocol.Refuse(429, "busy").Answer()
@@ -321,15 +321,15 @@ func TestRefusalsReachTheCaller(t *testing.T) {
 	c.process(func(context.Context, *mux.Request) *mux.Answer { return busy })
 	c.publish()
 	c.await("/v2/models/digits/infer", `{"error":"busy"}`)
-	if code, header, _ := c.ask("POST", "/v2/models/digits/infer", ""); code != 429 || header.Get("Retry-After") != "3" {
+	if code, header, _ := c.send("POST", "/v2/models/digits/infer", ""); code != 429 || header.Get("Retry-After") != "3" {
 		t.Errorf("%d %v", code, header)
 	}
 }
 
-// Equal keys get equal versions, and the share of a trial is kept.
-func TestTrialsDivideKeys(t *testing.T) {
+// A key always gets the same version, and keys are split according to the rollout's share.
+func TestRolloutSplitsKeysConsistently(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 5000, Secret: []byte("secret"), Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/versions/1/infer", "digits infer 1 ")
@@ -358,29 +358,29 @@ func TestTrialsDivideKeys(t *testing.T) {
 		}
 	}
 	if tried < 60 || tried > 140 {
-		t.Errorf("%d of 200 keys are on trial, want about half", tried)
+		t.Errorf("the candidate got %d of 200 keys, want about half", tried)
 	}
 }
 
-// What only the version on trial calls wrong is its own failure, and the caller gets an answer all the same.
-func TestTheVersionInPlaceAnswersWhatTheOneOnTrialRefuses(t *testing.T) {
+// A request that only the candidate rejects counts as its failure, and the current version serves it.
+func TestCandidateRejectionFallsBackToCurrentVersion(t *testing.T) {
 	c := start(t)
 	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Version.GetVersion() == 2 || string(r.Body) == "wrong" {
 			return protocol.Refuse(400, "version %d does not know this", r.Version.GetVersion()).Answer()
 		}
-		return says(ctx, r)
+		return echo(ctx, r)
 	})
 	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 9999, Secret: []byte("secret"), Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/versions/1/infer", "digits infer 1 ")
 	const requests = 20
 	for range requests {
-		if code, header, body := c.ask("POST", "/v2/models/digits/infer", "right"); code != 200 || body != "digits infer 1 right" || header.Get("Weir-Version") != "1" || header.Get("Weir-Prediction") == "" {
+		if code, header, body := c.send("POST", "/v2/models/digits/infer", "right"); code != 200 || body != "digits infer 1 right" || header.Get("Weir-Version") != "1" || header.Get("Weir-Prediction") == "" {
 			t.Fatalf("%d %v %s", code, header, body)
 		}
-		if code, _, _ := c.ask("POST", "/v2/models/digits/infer", "wrong"); code != 400 {
-			t.Fatalf("a request that is wrong for both versions has %d", code)
+		if code, _, _ := c.send("POST", "/v2/models/digits/infer", "wrong"); code != 400 {
+			t.Fatalf("a request that both versions reject got status %d, want 400", code)
 		}
 	}
 	failed := uint64(0)
@@ -394,23 +394,23 @@ func TestTheVersionInPlaceAnswersWhatTheOneOnTrialRefuses(t *testing.T) {
 	}
 }
 
-// A version in the shadow gets copies, and callers notice nothing of it.
+// A shadow candidate gets copies of requests without affecting clients.
 func TestShadowsGetCopies(t *testing.T) {
 	c := start(t)
 	shadows := make(chan string, 100)
 	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Shadow {
 			shadows <- fmt.Sprintf("%d %s", r.Version.GetVersion(), r.Body)
-			<-ctx.Done() // It hangs.
+			<-ctx.Done() // The candidate hangs.
 		}
-		return says(ctx, r)
+		return echo(ctx, r)
 	})
 	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 10_000, Shadow: true, Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
-	for range 200 { // more than wait
-		if _, header, answer := c.ask("POST", "/v2/models/digits/infer", "x"); answer != "digits infer 1 x" || header.Get("Weir-Version") != "1" {
-			t.Fatal(answer)
+	for range 200 { // more than the shadow queue holds
+		if _, header, body := c.send("POST", "/v2/models/digits/infer", "x"); body != "digits infer 1 x" || header.Get("Weir-Version") != "1" {
+			t.Fatal(body)
 		}
 	}
 	<-shadows
@@ -419,18 +419,18 @@ func TestShadowsGetCopies(t *testing.T) {
 	}
 }
 
-// A gateway that ends answers what it has, and resets no connection.
-func TestTheEndResetsNoConnection(t *testing.T) {
+// Shutdown completes in-flight requests and resets no connection.
+func TestShutdownResetsNoConnection(t *testing.T) {
 	c := start(t)
 	c.deploy("digits", 1, 1)
-	c.process(says)
+	c.process(echo)
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	const clients = 8
 	begun := make(chan struct{}, clients)
 	for range clients {
-		asking.Go(func() {
+		wg.Go(func() {
 			client := http.Client{Transport: &http.Transport{}}
 			defer client.CloseIdleConnections()
 			for first := true; ; first = false {
@@ -450,7 +450,7 @@ func TestTheEndResetsNoConnection(t *testing.T) {
 				if first {
 					begun <- struct{}{}
 				}
-				if response.Close { // It was told to connect anew, which is no matter of this gateway.
+				if response.Close { // The gateway asked the client to reconnect.
 					return
 				}
 			}
@@ -460,11 +460,11 @@ func TestTheEndResetsNoConnection(t *testing.T) {
 		<-begun
 	}
 	c.stop()
-	asking.Wait()
+	wg.Wait()
 }
 
-// Figures of a deployment are those of all its processes.
-func TestFiguresAreAddedUp(t *testing.T) {
+// A deployment's statistics are merged across its processes.
+func TestStatisticsAreMerged(t *testing.T) {
 	c := start(t)
 	for i := range 2 {
 		c.process(func(_ context.Context, r *mux.Request) *mux.Answer {
@@ -487,7 +487,7 @@ func TestFiguresAreAddedUp(t *testing.T) {
 	const want = `{"model_stats":[{"batch_stats":[],"inference_count":18014398509481986,"inference_stats":{"success":{"count":6,"ns":200}},"last_inference":6,` +
 		`"name":"digits","version":"1","weir":{"requests_per_second":1,"scores":[{"count":2,"up_to":0.5},{"count":2,"up_to":2},{"count":2,"up_to":3}]}}]}`
 	for _, path := range []string{"/v2/models/digits/stats", "/v2/models/stats"} {
-		if _, _, got := c.ask("GET", path, ""); got != want {
+		if _, _, got := c.send("GET", path, ""); got != want {
 			t.Errorf("%s\ngot  %s\nwant %s", path, got, want)
 		}
 	}
@@ -502,22 +502,22 @@ func TestFiguresAreAddedUp(t *testing.T) {
 	}
 }
 
-// A successor gets the same socket, so that no connection waits where nobody answers.
-func TestTheSocketIsPassedOn(t *testing.T) {
+// A successor inherits the same socket, so no connection is left in a backlog that is never accepted.
+func TestSuccessorInheritsSocket(t *testing.T) {
 	c := start(t)
 	_, port, err := net.SplitHostPort(c.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, other := range []string{"127.0.0.1:1", "127.0.0.2:" + port, ":" + port} {
-		if _, err := gateway.Inherit(c.folder, other); err == nil {
-			t.Errorf("the socket of %s is taken over for %s", c.address, other)
+		if _, err := gateway.Inherit(c.dir, other); err == nil {
+			t.Errorf("inherited the socket of %s for address %s", c.address, other)
 		}
 	}
 	if _, err := gateway.Inherit(t.TempDir(), c.address); err == nil {
-		t.Error("a socket is taken over where there is none")
+		t.Error("inherited a socket from a directory without a gateway")
 	}
-	socket, err := gateway.Inherit(c.folder, c.address)
+	socket, err := gateway.Inherit(c.dir, c.address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -527,25 +527,26 @@ func TestTheSocketIsPassedOn(t *testing.T) {
 	}
 	defer listener.Close()
 	c.stop()
-	answered := make(chan error, 1)
+	responses := make(chan error, 1)
 	go func() {
 		response, err := http.Get("http://" + c.address)
 		if err == nil {
 			response.Body.Close()
 		}
-		answered <- err
+		responses <- err
 	}()
 	server := &http.Server{Handler: http.NotFoundHandler()}
 	go func() { _ = server.Serve(listener) }()
-	if err := <-answered; err != nil {
+	if err := <-responses; err != nil {
 		t.Error(err)
 	}
 	http.DefaultClient.CloseIdleConnections()
 	server.Close()
 }
 
-// Two gateways at one address would each get half of the requests, and refuse those for deployments of the other one's cluster.
-func TestAnAddressBelongsToTheGatewayOfOneFolder(t *testing.T) {
+// Two gateways on one address would each get half of the requests, and reject those for the other cluster's
+// deployments.
+func TestGatewaysOfDifferentDirsCannotShareAddress(t *testing.T) {
 	first, _, err := gateway.Listen(t.Context(), t.TempDir(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -563,6 +564,6 @@ func TestAnAddressBelongsToTheGatewayOfOneFolder(t *testing.T) {
 		t.Fatal("two gateways listen at " + address)
 	}
 	if text := err.Error(); !strings.Contains(text, address) || !strings.Contains(text, "--serve-port") {
-		t.Errorf("%q does not say what to do", text)
+		t.Errorf("error %q lacks the address or the fix", text)
 	}
 }

@@ -9,25 +9,25 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// TestRequestsWaitForReplicasThatBegin has a process that is full at first. Callers of a deployment that may grow do not hear of it, those of
-// one with a fixed number do at once.
-func TestRequestsWaitForReplicasThatBegin(t *testing.T) {
+// The process rejects the first requests as overloaded. The gateway retries for an autoscaled deployment, but returns
+// the 429 immediately for a fixed number of replicas.
+func TestRequestsWaitForStartingReplicas(t *testing.T) {
 	c := start(t)
-	var refusals atomic.Int32
+	var rejections atomic.Int32
 	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
-		if string(r.Body) == "x" && refusals.Add(1) < 4 {
+		if string(r.Body) == "x" && rejections.Add(1) < 4 {
 			return &mux.Answer{Code: http.StatusTooManyRequests, Untouched: true, Header: mux.Header{JSONBytes: -1}, Body: []byte(`{"error":"full"}`)}
 		}
-		return says(ctx, r)
+		return echo(ctx, r)
 	})
-	c.deploy("elastic", 1, 1).MostReplicas = 1 // It has all that it may have, but they have just begun.
+	c.deploy("elastic", 1, 1).MostReplicas = 1 // It is at its maximum, but the replica has just started.
 	c.deploy("fixed", 1, 1)
 	c.publish()
 	c.await("/v2/models/elastic/infer", "elastic infer 1 ")
-	if code, _, answer := c.ask("POST", "/v2/models/fixed/infer", "x"); code != http.StatusTooManyRequests {
-		t.Errorf("a fixed number of replicas: %d %s", code, answer)
+	if code, _, body := c.send("POST", "/v2/models/fixed/infer", "x"); code != http.StatusTooManyRequests {
+		t.Errorf("a fixed number of replicas: %d %s", code, body)
 	}
-	if code, _, answer := c.ask("POST", "/v2/models/elastic/infer", "x"); code != http.StatusOK {
-		t.Errorf("replicas that have just begun: %d %s", code, answer)
+	if code, _, body := c.send("POST", "/v2/models/elastic/infer", "x"); code != http.StatusOK {
+		t.Errorf("replicas that have just started: %d %s", code, body)
 	}
 }

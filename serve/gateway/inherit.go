@@ -16,13 +16,15 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
-// A gateway that starts takes over the socket of one whose parent has been killed. With a socket of its own beside that one, the system
-// would divide new connections between both, and those that still wait in the older one when it is closed would break.
+// A new gateway takes over the listening socket of a gateway whose supervisor was killed (X6). If it bound a second
+// socket, the kernel would divide new connections between the two, and those in the old socket's backlog would be reset
+// when it closed.
 
-// Listen opens the socket of a folder's gateway, or takes over that of the one before. An address belongs to the gateway of one folder:
-// with two of them, each would get half of the requests, and know nothing of the other one's deployments.
-func Listen(ctx context.Context, folder, address string) (socket *os.File, inherited bool, err error) {
-	if socket, err = Inherit(folder, address); err == nil {
+// Listen opens the listening socket for the gateway of dir, or inherits it from the previous gateway of dir. It never
+// shares an address with the gateway of another directory, because each would get half of the requests without knowing
+// the other's deployments.
+func Listen(ctx context.Context, dir, address string) (socket *os.File, inherited bool, err error) {
+	if socket, err = Inherit(dir, address); err == nil {
 		return socket, true, nil
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
@@ -33,12 +35,13 @@ func Listen(ctx context.Context, folder, address string) (socket *os.File, inher
 	if err != nil {
 		return nil, false, err
 	}
-	defer listener.Close() // The duplicate stays.
+	defer listener.Close() // The duplicate stays open.
 	raw, err := listener.(*net.TCPListener).SyscallConn()
 	if err != nil {
 		return nil, false, err
 	}
-	// Unlike File, this leaves the socket as it is for all that share it: one that blocks could not be closed while somebody accepts.
+	// Duplicate the descriptor directly. File could switch the shared socket to blocking mode, and it could then not be
+	// closed during an accept.
 	var fd int
 	var duplicateErr error
 	err = raw.Control(func(socket uintptr) { fd, duplicateErr = unix.FcntlInt(socket, unix.F_DUPFD_CLOEXEC, 0) })
@@ -48,13 +51,13 @@ func Listen(ctx context.Context, folder, address string) (socket *os.File, inher
 	return os.NewFile(uintptr(fd), "socket"), false, nil
 }
 
-// Inherit returns the listening socket of the gateway that answers for a folder, if it listens at this address.
-func Inherit(folder, address string) (socket *os.File, err error) {
+// Inherit returns the listening socket of the running gateway of dir, if that listens on address.
+func Inherit(dir, address string) (socket *os.File, err error) {
 	wanted, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	path, release, err := discovery.Socket(folder, discovery.SocketFile)
+	path, release, err := discovery.Socket(dir, discovery.SocketFile)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +67,7 @@ func Inherit(folder, address string) (socket *os.File, err error) {
 		return nil, err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Second)) // fails only if the connection has ended
+	_ = conn.SetDeadline(time.Now().Add(time.Second)) // fails only if the connection is closed
 	if _, err := io.WriteString(conn, "GET /socket HTTP/1.0\r\n\r\n"); err != nil {
 		return nil, err
 	}
@@ -101,8 +104,8 @@ func Inherit(folder, address string) (socket *os.File, err error) {
 	return socket, nil
 }
 
-// give passes the socket to the process that asks.
-func give(w http.ResponseWriter, listener net.Listener) error {
+// sendSocket passes the listener's descriptor to the client over the Unix socket.
+func sendSocket(w http.ResponseWriter, listener net.Listener) error {
 	socket, ok := listener.(syscall.Conn)
 	hijacker, can := w.(http.Hijacker)
 	if !ok || !can {

@@ -14,78 +14,79 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// load counts what deployments have to do, from one report to the next.
+// load accumulates the load of each deployment between two reports to the agent.
 type load struct {
-	mu          sync.Mutex // guards all fields, and those of demands
+	mu          sync.Mutex // guards all fields, including those of each deploymentLoad
 	since       time.Time
-	deployments map[string]*demand
+	deployments map[string]*deploymentLoad
 }
 
-// demand is what one deployment has to do.
-type demand struct {
+// deploymentLoad is the load of one deployment in the current period.
+type deploymentLoad struct {
 	load             *load
 	arrived          uint64
 	waiting, working int
-	// worked is the time that its requests were with processes until changed, all together, and busy the part that was computed.
+	// worked is the total time that requests spent at processes, up to the time in changed. busy is the part spent
+	// computing.
 	worked, busy time.Duration
 	changed      time.Time
-	versions     map[counted]*weirv1.VersionLoad
+	versions     map[versionKey]*weirv1.VersionLoad
 }
 
-type counted struct {
+type versionKey struct {
 	version uint64
 	digest  string
 	shadow  bool
 }
 
-func (l *load) begin(now time.Time) {
-	l.since, l.deployments = now, make(map[string]*demand)
+func (l *load) reset(now time.Time) {
+	l.since, l.deployments = now, make(map[string]*deploymentLoad)
 }
 
-// demand returns that of a deployment. The caller holds mu.
-func (l *load) demand(name string) *demand {
+// deployment returns the load of a deployment, creating it if necessary. The caller holds mu.
+func (l *load) deployment(name string) *deploymentLoad {
 	d := l.deployments[name]
 	if d == nil {
-		d = &demand{load: l, changed: l.since, versions: make(map[counted]*weirv1.VersionLoad)}
+		d = &deploymentLoad{load: l, changed: l.since, versions: make(map[versionKey]*weirv1.VersionLoad)}
 		l.deployments[name] = d
 	}
 	return d
 }
 
-// pass adds the time since the last change. The caller holds mu.
-func (d *demand) pass(now time.Time) {
+// advance integrates the number of in-flight requests up to now. The caller holds mu.
+func (d *deploymentLoad) advance(now time.Time) {
 	d.worked += time.Duration(d.working) * now.Sub(d.changed)
 	d.changed = now
 }
 
-// enter counts a request that goes to a process, until leave.
-func (l *load) enter(name string) *demand {
+// enter counts a request as in flight until leave is called.
+func (l *load) enter(name string) *deploymentLoad {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := l.demand(name)
-	d.pass(now)
+	d := l.deployment(name)
+	d.advance(now)
 	d.working++
 	d.arrived++
 	return d
 }
 
-func (d *demand) move(working, waiting int) {
+func (d *deploymentLoad) adjust(working, waiting int) {
 	now := time.Now()
 	d.load.mu.Lock()
 	defer d.load.mu.Unlock()
-	d.pass(now)
+	d.advance(now)
 	d.working += working
 	d.waiting += waiting
 }
 
-func (d *demand) leave() { d.move(-1, 0) }
+func (d *deploymentLoad) leave() { d.adjust(-1, 0) }
 
-// wait notes that a request waits for a process, until work.
-func (d *demand) wait() { d.move(-1, 1) }
-func (d *demand) work() { d.move(1, -1) }
+// wait marks a request as waiting for a process, until work is called.
+func (d *deploymentLoad) wait() { d.adjust(-1, 1) }
+func (d *deploymentLoad) work() { d.adjust(1, -1) }
 
-// waiting returns how many requests wait for a process.
+// waiting returns the number of requests that are waiting for a process.
 func (l *load) waiting() float64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,24 +97,24 @@ func (l *load) waiting() float64 {
 	return float64(sum)
 }
 
-// computed adds what a process has computed.
-func (d *demand) computed(took time.Duration) {
+// addComputeTime adds the computation time that a process reported.
+func (d *deploymentLoad) addComputeTime(took time.Duration) {
 	d.load.mu.Lock()
 	defer d.load.mu.Unlock()
 	d.busy += took
 }
 
-// answered counts an answer.
-func (l *load) answered(name string, r *mux.Request, a *mux.Answer, took time.Duration) {
+// recordResponse counts a response by version and outcome.
+func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, took time.Duration) {
 	message := ""
-	if blamesCaller(a) {
+	if isClientError(a) {
 		message = errorOf(a)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v := l.version(name, r)
 	switch {
-	case blamesCaller(a):
+	case isClientError(a):
 		v.Rejected++
 		v.Rejections = traffic.AddRejection(v.Rejections, uint32(a.Code), message, 1)
 	case a.Code == http.StatusTooManyRequests || a.Code == http.StatusServiceUnavailable:
@@ -139,16 +140,16 @@ func errorOf(a *mux.Answer) string {
 	return body.Error
 }
 
-// dropped counts a copy that nobody had time for.
-func (l *load) dropped(name string, r *mux.Request) {
+// recordDropped counts a shadow request that was dropped under load.
+func (l *load) recordDropped(name string, r *mux.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.version(name, r).Refused++
 }
 
 func (l *load) version(name string, r *mux.Request) *weirv1.VersionLoad {
-	d := l.demand(name)
-	key := counted{r.Version.GetVersion(), r.Version.GetDigest(), r.Shadow}
+	d := l.deployment(name)
+	key := versionKey{r.Version.GetVersion(), r.Version.GetDigest(), r.Shadow}
 	v := d.versions[key]
 	if v == nil {
 		v = &weirv1.VersionLoad{Version: key.version, Digest: key.digest, Shadow: key.shadow}
@@ -157,7 +158,7 @@ func (l *load) version(name string, r *mux.Request) *weirv1.VersionLoad {
 	return v
 }
 
-// report returns what there was since the last report.
+// report returns the load since the last report and starts a new period.
 func (l *load) report(now time.Time) *weirv1.ServingLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,7 +166,7 @@ func (l *load) report(now time.Time) *weirv1.ServingLoad {
 	report := &weirv1.ServingLoad{Milliseconds: uint64(period.Milliseconds())}
 	for _, name := range slices.Sorted(maps.Keys(l.deployments)) {
 		d := l.deployments[name]
-		d.pass(now)
+		d.advance(now)
 		one := &weirv1.DeploymentLoad{
 			Name: name, Arrived: d.arrived, Waiting: uint32(d.waiting), Working: d.worked.Seconds() / period.Seconds(), Busy: d.busy.Seconds() / period.Seconds(),
 			Versions: slices.SortedFunc(maps.Values(d.versions), func(a, b *weirv1.VersionLoad) int { return strings.Compare(a.Digest, b.Digest) }),

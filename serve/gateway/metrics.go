@@ -11,17 +11,17 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// metrics are what callers of a gateway see, whichever model they ask. Processes have the figures of each model.
+// metrics describes the requests to a gateway across all models. Serving processes export the per-model metrics.
 type metrics struct {
-	answers *prometheus.CounterVec
-	right   prometheus.Counter // that of the usual code
-	seconds prometheus.Histogram
+	responses *prometheus.CounterVec
+	succeeded prometheus.Counter // cached counter for status 200
+	seconds   prometheus.Histogram
 }
 
 func newMetrics(registry prometheus.Registerer, l *load) *metrics {
-	factory := promauto.With(registry) // nil registers nothing
+	factory := promauto.With(registry) // A nil registry registers nothing.
 	m := &metrics{
-		answers: factory.NewCounterVec(prometheus.CounterOpts{
+		responses: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "weir_gateway_answers_total", Help: "Requests handled by the node's gateway, by HTTP status (also for gRPC).",
 		}, []string{"code"}),
 		seconds: factory.NewHistogram(prometheus.HistogramOpts{
@@ -32,17 +32,17 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_gateway_waiting_requests", Help: "Requests waiting for a replica of their model.",
 	}, l.waiting)
-	m.right = m.answers.WithLabelValues(strconv.Itoa(http.StatusOK))
+	m.succeeded = m.responses.WithLabelValues(strconv.Itoa(http.StatusOK))
 	return m
 }
 
-// note counts an answer.
-func (m *metrics) note(r *mux.Request, a *mux.Answer, took time.Duration) {
+// record counts a response.
+func (m *metrics) record(r *mux.Request, a *mux.Answer, took time.Duration) {
 	if a.Code != http.StatusOK {
-		m.answers.WithLabelValues(strconv.Itoa(a.Code)).Inc()
+		m.responses.WithLabelValues(strconv.Itoa(a.Code)).Inc()
 		return
 	}
-	m.right.Inc()
+	m.succeeded.Inc()
 	if r.IsPrediction() {
 		m.seconds.Observe(took.Seconds())
 	}

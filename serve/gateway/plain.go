@@ -22,33 +22,34 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// plain asks a process of the first release, which takes no frames and has one deployment. It answers with the version that it has.
-type plain struct {
+// legacyBackend forwards requests over plain HTTP or gRPC to a process of the first release. Such a process does not
+// support package mux, serves one deployment, and chooses the version itself.
+type legacyBackend struct {
 	address string
 	client  http.Client
 	conn    *grpc.ClientConn
 }
 
-func newPlain(address string) *plain {
-	p := &plain{address: address}
+func newLegacyBackend(address string) *legacyBackend {
+	p := &legacyBackend{address: address}
 	p.client.Transport = &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
 	var err error
 	p.conn, err = grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{}), grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 	if err != nil {
-		panic(err) // The options are valid, and an address is not looked at before it is used.
+		panic(err) // The options are valid, and the address is not resolved until first use.
 	}
 	return p
 }
 
-func (p *plain) Close() {
+func (p *legacyBackend) Close() {
 	p.client.CloseIdleConnections()
-	_ = p.conn.Close() // nothing is under way
+	_ = p.conn.Close() // No request is in flight.
 }
 
-func (p *plain) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	if r.Protocol == mux.GRPC {
-		return p.answerGRPC(ctx, r)
+		return p.forwardGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
 		return protocol.Refuse(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment).Answer(), nil
@@ -79,7 +80,7 @@ func (p *plain) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error)
 	}
 	response, err := p.client.Do(request)
 	if err != nil {
-		return nil, broken(ctx, err)
+		return nil, connectionError(ctx, err)
 	}
 	defer response.Body.Close()
 	a := &mux.Answer{Code: response.StatusCode, Allow: response.Header.Get("Allow"), Header: mux.Header{
@@ -87,33 +88,33 @@ func (p *plain) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error)
 	}}
 	if text := response.Header.Get(front.HeaderLength); text != "" {
 		if a.Header.JSONBytes, err = strconv.Atoi(text); err != nil {
-			return nil, broken(ctx, err)
+			return nil, connectionError(ctx, err)
 		}
 	}
 	if a.Body, err = io.ReadAll(response.Body); err != nil {
-		return nil, broken(ctx, err)
+		return nil, connectionError(ctx, err)
 	}
 	a.Untouched = a.Code == http.StatusTooManyRequests || a.Code == http.StatusServiceUnavailable
 	return a, nil
 }
 
-func broken(ctx context.Context, err error) error {
+func connectionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return fmt.Errorf("%w: %w", mux.ErrBroken, err)
 }
 
-func (p *plain) answerGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
-	var answer []byte
-	err := p.conn.Invoke(ctx, "/inference.GRPCInferenceService/"+r.Path, r.Body, &answer)
+func (p *legacyBackend) forwardGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	var response []byte
+	err := p.conn.Invoke(ctx, "/inference.GRPCInferenceService/"+r.Path, r.Body, &response)
 	if err == nil {
-		return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: answer}, nil
+		return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: response}, nil
 	}
 	code, message := http.StatusInternalServerError, status.Convert(err).Message()
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Canceled, codes.DeadlineExceeded:
-		return nil, broken(ctx, err)
+		return nil, connectionError(ctx, err)
 	case codes.InvalidArgument:
 		code = http.StatusBadRequest
 	case codes.NotFound:
@@ -126,7 +127,7 @@ func (p *plain) answerGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, er
 	return protocol.Refuse(code, "%s", message).Answer(), nil
 }
 
-// rawCodec passes messages on as they are.
+// rawCodec is a gRPC codec that passes bytes through unchanged.
 type rawCodec struct{}
 
 func (rawCodec) Name() string { return "proto" }

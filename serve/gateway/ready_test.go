@@ -32,7 +32,7 @@ func TestMissingModelIsNotReadyOverBothProtocols(t *testing.T) {
 	client := inferencev2.NewGRPCInferenceServiceClient(c.dialGRPC())
 	expectNotReady := func(name, version string, httpCode int) {
 		t.Helper()
-		if code, _, body := c.ask("GET", "/v2/models/"+name+"/versions/"+version+"/ready", ""); code != httpCode {
+		if code, _, body := c.send("GET", "/v2/models/"+name+"/versions/"+version+"/ready", ""); code != httpCode {
 			t.Errorf("%s@%s over HTTP: %d %s", name, version, code, body)
 		}
 		response, err := client.ModelReady(t.Context(), &inferencev2.ModelReadyRequest{Name: name, Version: version})
@@ -41,7 +41,7 @@ func TestMissingModelIsNotReadyOverBothProtocols(t *testing.T) {
 		}
 	}
 	expectNotReady("digits", "3", http.StatusServiceUnavailable) // The gateway has no routes yet.
-	c.process(says)
+	c.process(echo)
 	c.deploy("digits", 3, 1)
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 3 ")
@@ -51,7 +51,7 @@ func TestMissingModelIsNotReadyOverBothProtocols(t *testing.T) {
 
 func TestModelControlIsNeitherAnnouncedNorServed(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	c.deploy("digits", 3, 1)
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 3 ")
@@ -61,7 +61,7 @@ func TestModelControlIsNeitherAnnouncedNorServed(t *testing.T) {
 		t.Errorf("server metadata: %v, %v", metadata, err)
 	}
 	for action, method := range map[string]string{"load": "RepositoryModelLoad", "unload": "RepositoryModelUnload"} {
-		code, _, body := c.ask("POST", "/v2/repository/models/digits/"+action, "")
+		code, _, body := c.send("POST", "/v2/repository/models/digits/"+action, "")
 		if code != http.StatusNotImplemented || !strings.Contains(body, "weir deploy") {
 			t.Errorf("%s over HTTP: %d %s", action, code, body)
 		}
@@ -76,7 +76,7 @@ func TestModelControlIsNeitherAnnouncedNorServed(t *testing.T) {
 // The gateway admits a request before it has a routing table, and the table that then arrives requires tokens.
 func TestRequestBeforeTheFirstTableIsNotServedWithoutAToken(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	c.deploy("digits", 3, 1)
 	c.routes.Doors = &weirv1.Doors{Closed: true}
 	// The gateway sends "100 Continue" after it has admitted the request.
@@ -86,7 +86,7 @@ func TestRequestBeforeTheFirstTableIsNotServedWithoutAToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	request.Header.Set("Expect", "100-continue")
-	transport := &http.Transport{ExpectContinueTimeout: patience, DisableKeepAlives: true}
+	transport := &http.Transport{ExpectContinueTimeout: testTimeout, DisableKeepAlives: true}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		t.Fatal(err)

@@ -20,53 +20,53 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-// lookInterval is how soon a gateway notices a new table.
-const lookInterval = 50 * time.Millisecond
+// pollInterval is how often the routing table file is checked for changes.
+const pollInterval = 50 * time.Millisecond
 
-// follower reads the table of routes whenever it has changed.
-type follower struct {
+// routeWatcher reloads the routing table when its file changes.
+type routeWatcher struct {
 	path    string
 	fleet   *fleet
 	logger  *slog.Logger
 	current atomic.Pointer[table]
-	// looking guards what is known of the file that was read, and when it is looked at again.
-	looking sync.Mutex
-	last    fs.FileInfo
-	next    time.Time
+	// pollMu guards last, which describes the file as last read, and next, the earliest time of the next poll.
+	pollMu sync.Mutex
+	last   fs.FileInfo
+	next   time.Time
 
 	mu      sync.Mutex // guards changed
 	changed chan struct{}
 }
 
-// table returns the newest one; nil if there is none yet.
-func (f *follower) table() *table { return f.current.Load() }
+// table returns the current routing table, or nil if there is none yet.
+func (f *routeWatcher) table() *table { return f.current.Load() }
 
-// change returns a channel that is closed when another table comes.
-func (f *follower) change() <-chan struct{} {
+// change returns a channel that is closed when the table is next replaced.
+func (f *routeWatcher) change() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.changed
 }
 
-// run looks for new tables until ctx ends.
-func (f *follower) run(ctx context.Context) {
-	ticker := time.NewTicker(lookInterval)
+// run polls the file until ctx is done.
+func (f *routeWatcher) run(ctx context.Context) {
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			f.look()
+			f.poll()
 		}
 	}
 }
 
-// look reads the table if it is another one than before. One that cannot be read changes nothing. A large one that changes all the time
-// takes a tenth of a processor at most.
-func (f *follower) look() {
-	f.looking.Lock()
-	defer f.looking.Unlock()
+// poll reloads the table if the file has changed. If the file is unreadable, the previous table stays in effect. Polls
+// are throttled, so that a large table that changes constantly takes at most 10% of a CPU.
+func (f *routeWatcher) poll() {
+	f.pollMu.Lock()
+	defer f.pollMu.Unlock()
 	began := time.Now()
 	if began.Before(f.next) {
 		return
@@ -89,29 +89,31 @@ func (f *follower) look() {
 		f.logger.Warn("cannot read the routing table; keeping the previous one", "file", f.path, "error", err)
 		return
 	}
-	f.use(routes)
+	f.install(routes)
 }
 
-// use puts a table in force.
-func (f *follower) use(routes *weirv1.Routes) {
-	f.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: f.fleet.follow(routes)})
+// install makes routes the current table and wakes the requests that wait for a change.
+func (f *routeWatcher) install(routes *weirv1.Routes) {
+	f.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: f.fleet.update(routes)})
 	f.mu.Lock()
 	close(f.changed)
 	f.changed = make(chan struct{})
 	f.mu.Unlock()
 }
 
-// newsTime is how long the table that names a new deployment may be on its way here. Whoever has made it may ask at once.
-const newsTime = time.Second
+// propagationTime is how long a request for an unknown name waits for a newer table. A client may use a deployment
+// immediately after creating it, before the table arrives.
+const propagationTime = time.Second
 
-// find looks for a name in a table, and then in those that come within newsTime. It returns the last one.
-func (f *follower) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
+// find looks up a request in t, and then in each table that arrives within propagationTime. It also returns the last
+// table that it tried.
+func (f *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
 	if t != nil {
 		if d, err := t.find(r); err == nil {
 			return t, d, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, newsTime)
+	ctx, cancel := context.WithTimeout(ctx, propagationTime)
 	defer cancel()
 	for {
 		change := f.change()
@@ -133,40 +135,41 @@ func (f *follower) find(ctx context.Context, t *table, r *mux.Request) (*table, 
 	}
 }
 
-// table is a table of routes with the processes that it names.
+// table is a routing table with the connections to its processes.
 type table struct {
 	routes *weirv1.Routes
 	rules  *auth.Rules
 	pools  map[*weirv1.ServingProcess]*process
-	// destinations are those that have been asked for, by name and version.
+	// destinations caches lookups, by destinationKey.
 	destinations sync.Map
 }
 
-// processes returns those of all pools.
+// processes returns the processes of all pools.
 func (t *table) processes() []*process { return slices.Collect(maps.Values(t.pools)) }
 
-// destination is where requests for a name and version go.
+// destination is the result of looking up a name and version.
 type destination struct {
 	route.Target
-	// processes of the pool, those first that have the model; of these there are holders.
+	// processes are the pool's processes in rendezvous order. The first holders of them have the model loaded.
 	processes []*process
 	holders   int
-	// choosesItself is set for a process of the first release, which answers with the version that it has.
-	choosesItself bool
-	// sharesName is set for a model with the name of another team's deployment. Processes keep statistics by name.
+	// isLegacy is set if a process is of the first release and so chooses the version itself.
+	isLegacy bool
+	// sharesName is set for a model that has the name of another team's deployment. Processes key their statistics by
+	// name, so these must not be shown.
 	sharesName bool
-	turn       atomic.Uint32
+	roundRobin atomic.Uint32
 }
 
-type asked struct {
+type destinationKey struct {
 	name, version string
-	// model is set if the name means a model although it is also that of a deployment, which the caller may not see.
+	// model is set if the name refers to a model, because the deployment of the same name is not visible to the client.
 	model bool
 }
 
-// find returns where a request goes. An error is a *route.NotFound.
+// find returns the destination of a request. Any error is a *route.NotFound.
 func (t *table) find(r *mux.Request) (*destination, error) {
-	key, find := asked{name: r.Deployment, version: r.Named}, route.Find
+	key, find := destinationKey{name: r.Deployment, version: r.Named}, route.Find
 	if r.Named != "" && r.Visitor != nil {
 		if deployed := route.Route(t.routes, r.Deployment); deployed != nil && !r.Visitor.Sees(deployed.GetTeam()) {
 			key.model, find = true, route.FindModel
@@ -182,29 +185,29 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 	d := &destination{Target: target, sharesName: key.model}
 	for _, p := range route.Ranked(target.Name, target.Pool.GetProcesses()) {
 		d.processes = append(d.processes, t.pools[p])
-		d.choosesItself = d.choosesItself || !p.GetFrames()
+		d.isLegacy = d.isLegacy || !p.GetFrames()
 	}
 	d.holders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
 	if target.Unsure {
 		return d, nil
 	}
-	// Only what exists is kept, so that callers cannot fill the memory with names.
+	// Only existing versions are cached, so clients cannot exhaust memory with made-up names.
 	known, _ := t.destinations.LoadOrStore(key, d)
 	return known.(*destination), nil
 }
 
-// choose returns the process to ask next: of those that have the model the least busy one, then the others in their order; nil if all
-// have been tried.
+// choose returns the next process to try: the least loaded of those that have the model, and then the others in order.
+// It returns nil if all have been tried.
 func (d *destination) choose(tried []*process) *process {
 	if d.holders == 1 && len(tried) == 0 && !d.processes[0].isSuspect() {
 		return d.processes[0]
 	}
 	var best *process
 	least := int32(-1)
-	turn := int(d.turn.Add(1))
+	turn := int(d.roundRobin.Add(1))
 	for i := range d.holders {
-		p := d.processes[(i+turn)%d.holders] // Equal ones take turns.
-		if load := p.load(); !has(tried, p) && (best == nil || load < least) {
+		p := d.processes[(i+turn)%d.holders] // Break ties round-robin.
+		if load := p.load(); !contains(tried, p) && (best == nil || load < least) {
 			best, least = p, load
 		}
 	}
@@ -212,14 +215,14 @@ func (d *destination) choose(tried []*process) *process {
 		return best
 	}
 	for _, p := range d.processes[d.holders:] {
-		if !has(tried, p) && (best == nil || !p.isSuspect()) {
+		if !contains(tried, p) && (best == nil || !p.isSuspect()) {
 			return p
 		}
 	}
 	return best
 }
 
-func has(list []*process, p *process) bool {
+func contains(list []*process, p *process) bool {
 	for _, known := range list {
 		if known == p {
 			return true

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-ml/weir/serve/route"
 )
 
-func TestSharedModelAnswersBesideItsOwnersDeployment(t *testing.T) {
+func TestSharedModelIsServedDespiteOwnersDeployment(t *testing.T) {
 	c := start(t)
-	c.process(says)
+	c.process(echo)
 	deployment := c.deploy("first", 2, 1)
 	deployment.Team, deployment.Pool = "vision", route.OwnPool("first")
 	c.routes.Models = []*weirv1.ServedModel{{

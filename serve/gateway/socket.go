@@ -16,24 +16,25 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
-// listenBeside announces the socket. It takes the place of one that another gateway has left, or will leave.
-func listenBeside(folder string) (net.Listener, error) {
+// listenControl opens the Unix socket for the agent. It atomically replaces the socket of a previous gateway, which may
+// still be running.
+func listenControl(dir string) (net.Listener, error) {
 	name := fmt.Sprintf("%s.%d", discovery.SocketFile, os.Getpid())
-	path := filepath.Join(folder, name)
+	path := filepath.Join(dir, name)
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	near, release, err := discovery.Socket(folder, name)
+	address, release, err := discovery.Socket(dir, name)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: near, Net: "unix"})
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: address, Net: "unix"})
 	if err != nil {
 		return nil, err
 	}
-	listener.SetUnlinkOnClose(false) // By then it may be another one's.
-	if err := os.Rename(path, filepath.Join(folder, discovery.SocketFile)); err != nil {
+	listener.SetUnlinkOnClose(false) // By then the path may belong to a successor.
+	if err := os.Rename(path, filepath.Join(dir, discovery.SocketFile)); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
 	return listener, nil
@@ -46,17 +47,17 @@ func writeMessage(w http.ResponseWriter, m proto.Message) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-protobuf")
-	_, _ = w.Write(content) // an agent that has gone asks again
+	_, _ = w.Write(content) // If the agent disconnected, it retries.
 }
 
-// tell answers the agent until ctx ends.
-func (g *Gateway) tell(ctx context.Context, beside, listener net.Listener) {
+// serveControl serves the control socket until ctx is done. See discovery.SocketFile for the endpoints.
+func (g *Gateway) serveControl(ctx context.Context, control, listener net.Listener) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /load", func(w http.ResponseWriter, _ *http.Request) {
 		writeMessage(w, g.load.report(time.Now()))
 	})
 	mux.HandleFunc("GET /routes", func(w http.ResponseWriter, _ *http.Request) {
-		g.routes.look()
+		g.routes.poll()
 		applied := new(weirv1.RoutesApplied)
 		if t := g.routes.table(); t != nil {
 			applied.Index = t.routes.GetIndex()
@@ -64,12 +65,12 @@ func (g *Gateway) tell(ctx context.Context, beside, listener net.Listener) {
 		writeMessage(w, applied)
 	})
 	mux.HandleFunc("GET /socket", func(w http.ResponseWriter, _ *http.Request) {
-		if err := give(w, listener); err != nil {
+		if err := sendSocket(w, listener); err != nil {
 			g.cfg.Logger.Info("cannot pass the socket to another gateway", "error", err)
 		}
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
-	_ = server.Serve(beside) // It ends with ctx.
+	_ = server.Serve(control) // It returns when ctx is done.
 }

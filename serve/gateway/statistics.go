@@ -19,39 +19,39 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// statistics asks processes for what they have counted since their starts, and adds it up.
+// statistics collects the cumulative statistics of the given processes and merges them.
 func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.Request) *mux.Answer {
-	var mu sync.Mutex // guards answers and refusal
-	var answers [][]byte
-	var refusal *mux.Answer
-	var asking sync.WaitGroup
-	places := make(chan struct{}, 32)
+	var mu sync.Mutex // guards responses and rejection
+	var responses [][]byte
+	var rejection *mux.Answer
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, 32)
 	for _, p := range processes {
-		asking.Go(func() {
-			places <- struct{}{}
-			defer func() { <-places }()
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
 			request := *r
-			a, err := p.ask(ctx, &request)
+			a, err := p.forward(ctx, &request)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case err != nil: // It has nothing to tell.
+			case err != nil: // Skip an unreachable process.
 			case a.Code >= http.StatusBadRequest:
-				refusal = a
+				rejection = a
 			default:
-				answers = append(answers, a.Body)
+				responses = append(responses, a.Body)
 			}
 		})
 	}
-	asking.Wait()
-	if len(answers) == 0 && refusal != nil {
-		return refusal
+	wg.Wait()
+	if len(responses) == 0 && rejection != nil {
+		return rejection
 	}
 	sum := sumJSON
 	if r.Protocol == mux.GRPC {
 		sum = sumGRPC
 	}
-	content, err := sum(answers)
+	content, err := sum(responses)
 	if err != nil {
 		return protocol.Refuse(http.StatusBadGateway, "read replica statistics: %v", err).Answer()
 	}
@@ -62,16 +62,16 @@ func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.R
 	return a
 }
 
-// sumJSON adds up answers of the form {"model_stats": […]}.
-func sumJSON(answers [][]byte) ([]byte, error) {
+// sumJSON merges responses of the form {"model_stats": […]}.
+func sumJSON(responses [][]byte) ([]byte, error) {
 	type object = map[string]any
 	versions := make(map[string]object)
-	for _, answer := range answers {
+	for _, response := range responses {
 		var all struct {
 			Models []object `json:"model_stats"`
 		}
-		decoder := json.NewDecoder(bytes.NewReader(answer))
-		decoder.UseNumber() // Counts can be larger than a float64 has digits.
+		decoder := json.NewDecoder(bytes.NewReader(response))
+		decoder.UseNumber() // Counts can exceed the precision of a float64.
 		if err := decoder.Decode(&all); err != nil {
 			return nil, err
 		}
@@ -80,7 +80,7 @@ func sumJSON(answers [][]byte) ([]byte, error) {
 			version, _ := m["version"].(string)
 			key := name + "\x00" + version
 			scaleShares(m, recordsOf(m))
-			versions[key], _ = add("", versions[key], m).(object)
+			versions[key], _ = merge("", versions[key], m).(object)
 		}
 	}
 	models := []object{}
@@ -92,40 +92,41 @@ func sumJSON(answers [][]byte) ([]byte, error) {
 	return json.Marshal(map[string][]object{"model_stats": models})
 }
 
-// recordsOf returns how many records a version was asked about, at least one.
-func recordsOf(figures map[string]any) float64 {
-	n, _ := figures["inference_count"].(json.Number)
+// recordsOf returns a version's inference count, or 1 if that is 0.
+func recordsOf(stats map[string]any) float64 {
+	n, _ := stats["inference_count"].(json.Number)
 	return max(numberOf(n), 1)
 }
 
-// scaleShares multiplies the shares of values by a factor. Those of each process count by its records.
-func scaleShares(figures map[string]any, factor float64) {
-	details, _ := figures["weir"].(map[string]any)
+// scaleShares multiplies the fractions of missing and unknown values by factor. sumJSON uses it to weight each process
+// by its number of records.
+func scaleShares(stats map[string]any, factor float64) {
+	details, _ := stats["weir"].(map[string]any)
 	for _, name := range []string{"missing_values", "unknown_values"} {
 		shares, _ := details[name].(map[string]any)
 		for column, share := range shares {
 			if n, ok := share.(json.Number); ok {
-				const digits = 12 // hides that products are rounded
+				const digits = 12 // hides rounding errors
 				shares[column] = json.Number(strconv.FormatFloat(numberOf(n)*factor, 'g', digits, 64))
 			}
 		}
 	}
 }
 
-// greatest are the figures of which the greatest counts: the time of the last request, how far a process sees the data drift, and the bound
-// that entries have in common.
-var greatest = []string{"last_inference", "prediction_drift", "drift_records", "measured_inputs", "up_to"}
+// maxFields are merged by maximum instead of by sum: the time of the last request, the drift statistics, and the bin
+// bound that merged entries share.
+var maxFields = []string{"last_inference", "prediction_drift", "drift_records", "measured_inputs", "up_to"}
 
-// add returns two figures of JSON with a name as one. Numbers are added unless they are among the greatest, and so are the entries of lists
-// that are about the same. A mean follows from the sum and the count beside it.
-func add(name string, a, b any) any {
+// merge combines two JSON values of the field with the given name. Numbers are summed, except for maxFields. List
+// entries with the same subject are merged, and a mean is recomputed from its sum and count.
+func merge(name string, a, b any) any {
 	switch b := b.(type) {
 	case json.Number:
 		first, ok := a.(json.Number)
 		if !ok {
 			return b
 		}
-		if slices.Contains(greatest, name) {
+		if slices.Contains(maxFields, name) {
 			if numberOf(b) > numberOf(first) {
 				return b
 			}
@@ -142,19 +143,19 @@ func add(name string, a, b any) any {
 		if !ok || first == nil {
 			return b
 		}
-		if _, isDrift := b["psi"].(json.Number); isDrift { // The detail belongs to the PSI.
+		if _, isDrift := b["psi"].(json.Number); isDrift { // Keep the whole entry with the higher PSI, so that its detail matches.
 			if fieldOf(b, "psi") > fieldOf(first, "psi") {
 				return b
 			}
 			return first
 		}
 		if _, has := first["drift_since"].(string); has && fieldOf(first, "drift_records") >= fieldOf(b, "drift_records") {
-			delete(b, "drift_since") // The time belongs to the greatest count.
+			delete(b, "drift_since") // Keep the time that belongs to the larger count.
 		}
 		for key, value := range b {
-			first[key] = add(key, first[key], value)
+			first[key] = merge(key, first[key], value)
 		}
-		if mean, is := first["mean"]; is && !isObject(mean) { // A metric may be called so, too.
+		if mean, is := first["mean"]; is && !isObject(mean) { // An object here is a custom metric named "mean".
 			first["mean"] = meanOf(first["sum"], first["count"])
 		}
 		return first
@@ -163,7 +164,7 @@ func add(name string, a, b any) any {
 		for _, entry := range b {
 			subject := subjectOf(entry)
 			if i := slices.IndexFunc(first, func(known any) bool { return subject != "" && subjectOf(known) == subject }); i >= 0 {
-				first[i] = add("", first[i], entry)
+				first[i] = merge("", first[i], entry)
 			} else {
 				first = append(first, entry)
 			}
@@ -181,7 +182,7 @@ func isObject(value any) bool {
 	return is
 }
 
-// meanOf returns the mean of count numbers with a sum; nil of none.
+// meanOf returns sum/count, or nil if count is 0.
 func meanOf(sum, count any) any {
 	total, _ := sum.(json.Number)
 	n, _ := count.(json.Number)
@@ -191,7 +192,8 @@ func meanOf(sum, count any) any {
 	return json.Number(strconv.FormatFloat(numberOf(total)/numberOf(n), 'g', -1, 64))
 }
 
-// subjectOf returns what an entry of a list is about: an input, or the bound up to which it counts. It is empty for anything else.
+// subjectOf returns the key by which list entries are matched: an input name or a bin's upper bound. It returns "" for
+// other entries.
 func subjectOf(entry any) string {
 	if input, ok := entry.(string); ok {
 		return input
@@ -211,16 +213,16 @@ func fieldOf(entry any, name string) float64 {
 }
 
 func numberOf(n json.Number) float64 {
-	value, _ := n.Float64() // 0 for none
+	value, _ := n.Float64() // 0 if the number is absent
 	return value
 }
 
-// sumGRPC does the same for messages.
-func sumGRPC(answers [][]byte) ([]byte, error) {
+// sumGRPC is like sumJSON for ModelStatisticsResponse messages.
+func sumGRPC(responses [][]byte) ([]byte, error) {
 	sums := make(map[string]*inferencev2.ModelStatistics)
-	for _, answer := range answers {
+	for _, response := range responses {
 		all := new(inferencev2.ModelStatisticsResponse)
-		if err := proto.Unmarshal(answer, all); err != nil {
+		if err := proto.Unmarshal(response, all); err != nil {
 			return nil, err
 		}
 		for _, m := range all.GetModelStats() {

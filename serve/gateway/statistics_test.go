@@ -2,7 +2,7 @@ package gateway
 
 import "testing"
 
-// Shares and drift are no counts: two processes that see the same report what one of them would.
+// Fractions are averaged by records and drift takes the maximum. Neither is summed like a count.
 func TestSharesAndDriftAreNotAddedUp(t *testing.T) {
 	const busy = `{"model_stats":[{"name":"flats","version":"1","inference_count":30,"weir":{"missing_values":{"area":0.1,"rooms":0.5},` +
 		`"drifted_inputs":[{"input":"area","psi":0.3},{"input":"rooms","psi":0.2}],"prediction_drift":0.15}}]}`
@@ -16,9 +16,9 @@ func TestSharesAndDriftAreNotAddedUp(t *testing.T) {
 	}
 }
 
-func TestMeansOfProcessesAreThatOfAllRecords(t *testing.T) {
-	process := func(told string) []byte {
-		return []byte(`{"model_stats":[{"name":"flats","version":"1","weir":{"metrics":{"mean":` + told + `}}}]}`)
+func TestMeansAreWeightedByCount(t *testing.T) {
+	process := func(value string) []byte {
+		return []byte(`{"model_stats":[{"name":"flats","version":"1","weir":{"metrics":{"mean":` + value + `}}}]}`)
 	}
 	const none = `{"count":0,"sum":0,"mean":null}`
 	for _, c := range [][3]string{
@@ -33,11 +33,11 @@ func TestMeansOfProcessesAreThatOfAllRecords(t *testing.T) {
 	}
 }
 
-func TestDriftWindowIsThatOfTheReportedCount(t *testing.T) {
+func TestDriftWindowMatchesReportedCount(t *testing.T) {
 	const busy = `{"model_stats":[{"name":"flats","version":"1","weir":{"drift_records":900,"drift_since":"2027-01-05T09:00:00Z"}}]}`
 	const moved = `{"model_stats":[{"name":"flats","version":"1","weir":{"drift_since":"2027-01-05T09:30:00Z"}}]}`
-	for _, answers := range [][][]byte{{[]byte(busy), []byte(moved)}, {[]byte(moved), []byte(busy)}} {
-		if got, err := sumJSON(answers); err != nil || string(got) != busy {
+	for _, responses := range [][][]byte{{[]byte(busy), []byte(moved)}, {[]byte(moved), []byte(busy)}} {
+		if got, err := sumJSON(responses); err != nil || string(got) != busy {
 			t.Errorf("got %s (%v), want %s", got, err, busy)
 		}
 	}

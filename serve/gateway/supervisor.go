@@ -21,63 +21,66 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
-// A gateway is two processes. This file is the one that keeps the listening socket: it does so little that it has no reason to die. When
-// the one that answers dies, new connections wait in the socket until its successor takes them.
+// A gateway consists of two processes (X6). The supervisor only holds the listening socket, so it is unlikely to crash.
+// Its child serves the requests. If the child dies, new connections wait in the socket's backlog until its replacement
+// accepts them.
 const (
-	// childVariable is set for the process that answers.
+	// childVariable is set in the child's environment.
 	childVariable = "WEIR_GATEWAY_CHILD"
-	// inheritedVariable has what a parent leaves to the program that takes its place: the socket, both ends of the pipe that ends with it, and
-	// the process that answers.
+	// inheritedVariable passes the supervisor's state across exec: the descriptors of the socket and of both ends of
+	// the life pipe, and the pids of the new and the old child.
 	inheritedVariable = "WEIR_GATEWAY_KEPT"
 
 	childStartTimeout = 30 * time.Second
-	// The backoff before a restart of a child that failed at startup doubles between these bounds.
+	// The backoff before restarting a child that failed at startup doubles between these bounds.
 	minRestartBackoff, maxRestartBackoff = 100 * time.Millisecond, 5 * time.Second
 )
 
-// supervisor keeps the socket of a gateway.
+// supervisor holds a gateway's listening socket and restarts its child.
 type supervisor struct {
-	folder string
+	dir    string
 	logger *slog.Logger
 	socket *os.File
-	// Children read from life and notice when this process, which alone can write, has ended.
+	// life is the write end of a pipe and is held only by this process. Children read from lifeEnd, and get EOF when
+	// the supervisor exits.
 	life, lifeEnd *os.File
 }
 
-// childProcess is a process that answers.
+// childProcess is a running child.
 type childProcess struct {
 	*os.Process
-	ended chan struct{} // closed after its end
+	ended chan struct{} // closed when the process has exited
 }
 
 func watchChild(p *os.Process) *childProcess {
 	watched := &childProcess{Process: p, ended: make(chan struct{})}
-	go func() { // ends with the process
-		_, _ = p.Wait() // However it ends, another one follows.
+	go func() { // returns when the process exits
+		_, _ = p.Wait() // The child is restarted whatever its exit status.
 		close(watched.ended)
 	}()
 	return watched
 }
 
-// Supervise lets a gateway answer until ctx ends.
-func Supervise(ctx context.Context, folder, address string, logger *slog.Logger) error {
+// Supervise listens on address and keeps a child gateway running until ctx is done. On SIGHUP it switches to the
+// program named in dir without closing the socket.
+func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) error {
 	replace := make(chan os.Signal, 1)
 	signal.Notify(replace, syscall.SIGHUP)
 	defer signal.Stop(replace)
-	g := &supervisor{folder: folder, logger: logger}
+	g := &supervisor{dir: dir, logger: logger}
 	child, err := g.inherit()
 	if child == nil && err == nil {
-		err = g.listen(ctx, folder, address)
+		err = g.listen(ctx, dir, address)
 	}
 	if err != nil {
 		return err
 	}
-	pause := time.Duration(0)
+	backoff := time.Duration(0)
 	for {
 		began := time.Now()
 		if child == nil {
 			if child, err = g.start(ctx); err != nil {
-				logger.Error("cannot start the gateway process", "folder", folder, "error", err)
+				logger.Error("cannot start the gateway process", "folder", dir, "error", err)
 			}
 		}
 		if child != nil {
@@ -87,31 +90,31 @@ func Supervise(ctx context.Context, folder, address string, logger *slog.Logger)
 				child = g.replace(ctx, child)
 				continue
 			case <-ctx.Done():
-				_ = g.socket.Close() // Nobody shall wait in it.
+				_ = g.socket.Close() // Refuse new connections instead of queuing them.
 				child.stop(childDrainTimeout + 5*time.Second)
 				return nil
 			}
 			child = nil
 			logger.Warn("gateway process exited; restarting it")
 		}
-		if pause = min(max(2*pause, minRestartBackoff), maxRestartBackoff); time.Since(began) > time.Second {
-			pause = 0 // What has worked is started again at once.
+		if backoff = min(max(2*backoff, minRestartBackoff), maxRestartBackoff); time.Since(began) > time.Second {
+			backoff = 0 // A child that started successfully is restarted immediately.
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// listen opens the socket.
-func (g *supervisor) listen(ctx context.Context, folder, address string) (err error) {
+// listen creates the life pipe and opens the listening socket.
+func (g *supervisor) listen(ctx context.Context, dir, address string) (err error) {
 	if g.lifeEnd, g.life, err = os.Pipe(); err != nil {
 		return err
 	}
-	// When a parent has been killed, its process still answers, and passes the socket on.
-	socket, inherited, err := Listen(ctx, folder, address)
+	// If the previous supervisor was killed, its child is still serving and hands over the socket.
+	socket, inherited, err := Listen(ctx, dir, address)
 	if err != nil {
 		return err
 	}
@@ -122,36 +125,37 @@ func (g *supervisor) listen(ctx context.Context, folder, address string) (err er
 	return nil
 }
 
-// program returns the path of the one that shall answer: an agent of another release may be elsewhere than this process.
+// program returns the path of the binary to run. After an upgrade, the agent's binary may be at a different path from
+// this one.
 func (g *supervisor) program() (string, error) {
 	own, err := os.Executable()
-	return discovery.Program(g.folder, own), err
+	return discovery.Program(g.dir, own), err
 }
 
-// start runs the program, and returns when it answers.
+// start starts a child and waits until it is ready.
 func (g *supervisor) start(ctx context.Context) (*childProcess, error) {
 	executable, err := g.program()
 	if err != nil {
 		return nil, err
 	}
-	answers, ready, err := os.Pipe()
+	readyReader, ready, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	defer answers.Close()
+	defer readyReader.Close()
 	command := exec.Command(executable, os.Args[1:]...)
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), childVariable+"=1")
 	command.ExtraFiles = []*os.File{g.socket, ready, g.lifeEnd}
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C reaches the parent alone.
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must reach only the supervisor.
 	err = errors.Join(command.Start(), ready.Close())
 	if err != nil {
 		return nil, err
 	}
 	child := watchChild(command.Process)
 	done := make(chan struct{})
-	go func() { // ends when the child answers, or has ended
-		_, _ = io.Copy(io.Discard, answers)
+	go func() { // returns when the child is ready or has exited
+		_, _ = io.Copy(io.Discard, readyReader)
 		close(done)
 	}()
 	select {
@@ -164,19 +168,19 @@ func (g *supervisor) start(ctx context.Context) (*childProcess, error) {
 	return child, nil
 }
 
-// stop lets a process answer what it has, for some time.
-func (p *childProcess) stop(patience time.Duration) {
-	_ = p.Signal(syscall.SIGTERM) // fails only if it has ended
+// stop asks the child to drain, and kills it after timeout.
+func (p *childProcess) stop(timeout time.Duration) {
+	_ = p.Signal(syscall.SIGTERM) // fails only if it has exited
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		_ = p.Kill()
 		<-p.ended
 	}
 }
 
-// replace goes on with the program that is there now: first the process that answers, then this one. It returns only
-// if that fails, with the process that answers now.
+// replace switches to the current binary: it starts a new child and then re-executes the supervisor. It returns only on
+// failure, with the child that is serving.
 func (g *supervisor) replace(ctx context.Context, before *childProcess) *childProcess {
 	next, err := g.start(ctx)
 	if err == nil {
@@ -190,26 +194,27 @@ func (g *supervisor) replace(ctx context.Context, before *childProcess) *childPr
 		g.logger.Error("new gateway binary failed to start; the old one keeps serving", "error", err)
 		return before
 	}
-	_ = before.Signal(syscall.SIGTERM) // It answers what it has. The next program waits for its end.
-	kept := []string{}
+	_ = before.Signal(syscall.SIGTERM) // The old child drains, and the new supervisor reaps it.
+	inherited := []string{}
 	for _, f := range []*os.File{g.socket, g.life, g.lifeEnd} {
-		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, 0) // A duplicate outlives exec.
+		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, 0) // The duplicate has no close-on-exec flag.
 		if err != nil {
 			g.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
 			return next
 		}
-		kept = append(kept, strconv.Itoa(fd))
+		inherited = append(inherited, strconv.Itoa(fd))
 	}
-	kept = append(kept, strconv.Itoa(next.Pid), strconv.Itoa(before.Pid))
+	inherited = append(inherited, strconv.Itoa(next.Pid), strconv.Itoa(before.Pid))
 	executable, err := g.program()
 	if err == nil {
-		err = syscall.Exec(executable, os.Args, append(os.Environ(), inheritedVariable+"="+strings.Join(kept, ",")))
+		err = syscall.Exec(executable, os.Args, append(os.Environ(), inheritedVariable+"="+strings.Join(inherited, ",")))
 	}
 	g.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
 	return next
 }
 
-// inherit takes what the program before this one has left, if there was one.
+// inherit restores the state that replace passed across exec, and returns the serving child. It returns nil on a normal
+// start.
 func (g *supervisor) inherit() (*childProcess, error) {
 	text := os.Getenv(inheritedVariable)
 	if text == "" {
@@ -241,11 +246,11 @@ func (g *supervisor) inherit() (*childProcess, error) {
 	return children[0], nil
 }
 
-// Files that a gateway's parent gives to the process that answers, by their numbers.
+// Descriptors that the supervisor passes to its child.
 const (
-	fileSocket = 3 + iota // listens for requests
-	fileReady             // is closed when requests are answered
-	fileParent            // ends with the parent
+	fileSocket = 3 + iota // the listening socket
+	fileReady             // closed by the child when it is ready
+	fileParent            // reaches EOF when the supervisor exits
 )
 
 // IsChild reports whether Supervise started this process, which must then call RunChild.
@@ -256,7 +261,7 @@ func IsChild() bool { return os.Getenv(childVariable) != "" }
 func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Context)) error {
 	socket := os.NewFile(fileSocket, "socket")
 	listener, err := net.FileListener(socket)
-	_ = socket.Close() // The listener has a duplicate. One that stays open would go on taking connections that nobody accepts.
+	_ = socket.Close() // The listener has a duplicate. If this one stayed open, connections would keep queuing after the listener is closed.
 	if err != nil {
 		return fmt.Errorf("use the parent process's socket: %w", err)
 	}
@@ -265,7 +270,7 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	defer cancel()
 	pid := os.Getppid()
 	go func() { // ends with the process
-		_, _ = parent.Read(make([]byte, 1)) // It never says anything.
+		_, _ = parent.Read(make([]byte, 1)) // Blocks until the supervisor exits.
 		awaitSuccessor(ctx, cfg.Folder, pid)
 		cancel()
 	}()
@@ -279,21 +284,22 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	recorded.Go(func() { recordMetrics(recording) })
 	defer recorded.Wait()
 	defer stop()
-	place := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
+	info := discovery.Place{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
 	return g.Run(ctx, listener, func() error {
 		defer ready.Close()
-		return discovery.Tell(cfg.Folder, place)
+		return discovery.Tell(cfg.Folder, info)
 	})
 }
 
-// awaitSuccessor returns when another gateway answers at the address of one whose parent, with this pid, has been killed.
-func awaitSuccessor(ctx context.Context, folder string, pid int) {
+// awaitSuccessor waits, for at most orphanTimeout, until another gateway has replaced the killed supervisor with the
+// given pid.
+func awaitSuccessor(ctx context.Context, dir string, pid int) {
 	ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
 	defer cancel()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if place, err := discovery.Find(folder); err == nil && place.PID != pid {
+		if info, err := discovery.Find(dir); err == nil && info.PID != pid {
 			return
 		}
 		select {
@@ -304,8 +310,8 @@ func awaitSuccessor(ctx context.Context, folder string, pid int) {
 	}
 }
 
-// orphanTimeout is how long a process whose parent was killed goes on for want of another one.
+// orphanTimeout is how long a child keeps serving without a successor after its supervisor is killed.
 const orphanTimeout = 10 * time.Second
 
-// childDrainTimeout is how long requests may go on when a gateway ends.
+// childDrainTimeout is how long in-flight requests may run when a child shuts down.
 const childDrainTimeout = 30 * time.Second

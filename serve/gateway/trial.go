@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// assign says which side of a trial answers a request.
+// assign picks the rollout arm for a request by its routing key, or at random if it has none.
 func assign(trial *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 	name, found := r.Key, r.Key != ""
 	if !found && trial.GetBy() != "" {
@@ -27,72 +27,73 @@ func assign(trial *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 	return &traffic.Prediction{Arm: traffic.Assign(trial, key), Key: key, Time: time.Now()}
 }
 
-// blamesCaller reports whether an answer says that the request is wrong.
-func blamesCaller(a *mux.Answer) bool {
+// isClientError reports whether a response rejects the request as invalid.
+func isClientError(a *mux.Answer) bool {
 	return a.Code >= http.StatusBadRequest && a.Code < http.StatusInternalServerError && a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
 }
 
-// doubt asks the version in place about a request that the one on trial calls wrong. If it answers, the caller is right: the new version has
-// failed, and the caller gets the answer of the old one. The key stays on its side, so that both have their shares.
-func (g *Gateway) doubt(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, refusal *mux.Answer) *mux.Answer {
+// fallBack retries on the current version a request that the candidate rejected as invalid. If that succeeds, the
+// rejection counts as a failure of the candidate and the client gets the current version's response. The key stays in
+// its arm, which preserves the traffic split.
+func (g *Gateway) fallBack(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, rejection *mux.Answer) *mux.Answer {
 	tried := *r
 	r.Version = d.Route.GetVersion()
 	a := g.dispatch(ctx, t, d, r)
 	if a.Code >= http.StatusBadRequest {
 		r.Version = tried.Version
-		return refusal
+		return rejection
 	}
-	g.load.answered(d.Name, &tried, &mux.Answer{Code: http.StatusInternalServerError}, 0)
+	g.load.recordResponse(d.Name, &tried, &mux.Answer{Code: http.StatusInternalServerError}, 0)
 	p.Version = r.Version.GetVersion()
 	r.Prediction = traffic.Sign(d.Route.GetTrial(), *p)
 	return a
 }
 
 const (
-	// maxShadows is how many copies may wait. Further ones are dropped: no caller ever waits for a copy.
+	// maxShadows bounds the queue of shadow requests. Further ones are dropped, so clients never wait for them.
 	maxShadows    = 64
 	shadowWorkers = 4
-	// shadowTimeout is how long a copy may take.
+	// shadowTimeout bounds one shadow request.
 	shadowTimeout = 10 * time.Second
 )
 
-// copied is a request that a version in the shadow gets after the caller has its answer.
-type copied struct {
+// shadowRequest is a copy of a request for a shadow candidate, with the current version's response.
+type shadowRequest struct {
 	destination *destination
 	trial       *weirv1.Trial
 	request     mux.Request
 	control     feedback.Reply
 }
 
-// cast sends a copy to the version in the shadow, if there is room.
-func (g *Gateway) cast(d *destination, trial *weirv1.Trial, r *mux.Request, a *mux.Answer, took time.Duration) {
+// mirror queues a copy of a request for the shadow candidate, or drops it if the queue is full.
+func (g *Gateway) mirror(d *destination, trial *weirv1.Trial, r *mux.Request, a *mux.Answer, took time.Duration) {
 	if len(g.shadows) == cap(g.shadows) {
-		g.load.dropped(d.Name, &mux.Request{Version: trial.GetVersion(), Shadow: true})
+		g.load.recordDropped(d.Name, &mux.Request{Version: trial.GetVersion(), Shadow: true})
 		return
 	}
-	c := copied{destination: d, trial: trial, request: *r, control: reply(r, a, took)}
+	c := shadowRequest{destination: d, trial: trial, request: *r, control: feedbackResponse(r, a, took)}
 	c.request.Version, c.request.Shadow, c.request.Keep = trial.GetVersion(), true, false
-	c.request.Body = bytes.Clone(r.Body) // The caller's is used again.
+	c.request.Body = bytes.Clone(r.Body) // The original's buffer is reused.
 	select {
 	case g.shadows <- c:
 	default:
-		g.load.dropped(d.Name, &c.request)
+		g.load.recordDropped(d.Name, &c.request)
 	}
 }
 
-// shadow asks versions in the shadow until ctx ends.
-func (g *Gateway) shadow(ctx context.Context) {
+// runShadows sends queued copies to shadow candidates until ctx is done.
+func (g *Gateway) runShadows(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case c := <-g.shadows:
-			asking, cancel := context.WithTimeout(ctx, shadowTimeout)
+			shadowCtx, cancel := context.WithTimeout(ctx, shadowTimeout)
 			began := time.Now()
 			if p := c.destination.choose(nil); p != nil {
-				if a, err := p.ask(asking, &c.request); err == nil {
-					g.load.answered(c.destination.Name, &c.request, a, time.Since(began))
-					g.journal.Compare(c.trial, c.control, reply(&c.request, a, time.Since(began)))
+				if a, err := p.forward(shadowCtx, &c.request); err == nil {
+					g.load.recordResponse(c.destination.Name, &c.request, a, time.Since(began))
+					g.journal.Compare(c.trial, c.control, feedbackResponse(&c.request, a, time.Since(began)))
 				}
 			}
 			cancel()
@@ -100,7 +101,7 @@ func (g *Gateway) shadow(ctx context.Context) {
 	}
 }
 
-func reply(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Reply {
+func feedbackResponse(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Reply {
 	return feedback.Reply{
 		Code: a.Code, GRPC: r.Protocol == mux.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
 		Body: a.Body, Took: took,

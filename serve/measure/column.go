@@ -8,52 +8,52 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Columns that a record has besides its inputs, once it is answered.
+// Names of the columns that a prediction adds to a record.
 const (
 	Prediction        = "weir_prediction"
 	Probability       = "weir_probability"
-	maxNamedClasses   = 100 // that have a column each
+	maxNamedClasses   = 100 // up to this many classes get a column each
 	probabilityPrefix = Probability + "_"
 )
 
-// Column is one that an answered record has. Formulas read the same as kept requests have.
+// Column describes an input or output of a served record. Formulas and the request log use the same columns.
 type Column struct {
 	Name string
-	// Kind is that of its values: Number or Text.
+	// Kind is formula.Number or formula.Text.
 	Kind    formula.Kind
 	part    part
-	place   int      // in that part
-	classes []string // of predictionPart
+	index   int      // index within the part
+	classes []string // for predictionPart
 }
 
-// part says where a record has the value.
+// part identifies where a column's value is stored in a Record.
 type part uint8
 
 const (
 	numbersPart part = iota
-	textsPart
+	stringsPart
 	outputsPart
 	predictionPart  // the most probable class
 	probabilityPart // its probability
 )
 
-// Record is one that a model of ours was asked about, and what it says.
+// Record holds one record's inputs and the prediction of a model that Weir trained.
 type Record struct {
 	Numbers []float32
-	// Texts has, for each of the other inputs, the value of every record of the request; Place is that of this one.
+	// Strings has the whole request's values for each non-numeric input, and Index is this record's position in them.
 	Texts   [][]string
 	Place   int
 	Outputs []float32
 }
 
-// Columns returns those of the answered records of a model of ours: first its inputs, in their order.
+// Columns returns the columns of a served record: the model's inputs in order, followed by the prediction.
 func Columns(s *model.Signature) []Column {
 	columns := make([]Column, 0, len(s.Inputs)+1+len(s.Classes))
 	for i, input := range s.Inputs {
 		if i < s.Numbers {
-			columns = append(columns, Column{Name: input.Name, Kind: formula.Number, part: numbersPart, place: i})
+			columns = append(columns, Column{Name: input.Name, Kind: formula.Number, part: numbersPart, index: i})
 		} else {
-			columns = append(columns, Column{Name: input.Name, Kind: formula.Text, part: textsPart, place: i - s.Numbers})
+			columns = append(columns, Column{Name: input.Name, Kind: formula.Text, part: stringsPart, index: i - s.Numbers})
 		}
 	}
 	if len(s.Classes) == 0 {
@@ -64,20 +64,20 @@ func Columns(s *model.Signature) []Column {
 		return append(columns, Column{Name: Probability, Kind: formula.Number, part: probabilityPart})
 	}
 	for i, class := range s.Classes {
-		columns = append(columns, Column{Name: probabilityPrefix + class, Kind: formula.Number, part: outputsPart, place: i})
+		columns = append(columns, Column{Name: probabilityPrefix + class, Kind: formula.Number, part: outputsPart, index: i})
 	}
 	return columns
 }
 
-// Value returns what a record has in the column, as a kind of value. What is no such value is missing.
+// Value returns the column's value in r, converted to kind. A value that cannot be converted is missing.
 func (c *Column) Value(r *Record, kind formula.Kind) formula.Value {
 	switch c.part {
 	case numbersPart:
-		return ofNumber(r.Numbers[c.place], kind)
-	case textsPart:
-		return ofText(r.Texts[c.place][r.Place], kind)
+		return ofNumber(r.Numbers[c.index], kind)
+	case stringsPart:
+		return ofText(r.Texts[c.index][r.Place], kind)
 	case outputsPart:
-		return ofNumber(r.Outputs[c.place], kind)
+		return ofNumber(r.Outputs[c.index], kind)
 	case probabilityPart:
 		return ofNumber(r.Outputs[model.Class(r.Outputs)], kind)
 	}
@@ -97,16 +97,17 @@ func ofNumber(x float32, kind formula.Kind) formula.Value {
 		}
 		return formula.Value{Number: 1, Is: true}
 	}
-	return formula.Value{Number: written(x), Is: true}
+	return formula.Value{Number: shortestDecimal(x), Is: true}
 }
 
-// written returns the number that people write for x: 0.1 and not 0.10000000149, so that rate == 0.1 is true.
-func written(x float32) float64 {
+// shortestDecimal widens x through its shortest decimal form, giving 0.1 rather than 0.10000000149, so that rate == 0.1
+// is true.
+func shortestDecimal(x float32) float64 {
 	if x == float32(int32(x)) && x > -1<<24 && x < 1<<24 {
 		return float64(x)
 	}
 	var digits [32]byte
-	number, _ := strconv.ParseFloat(string(strconv.AppendFloat(digits[:0], float64(x), 'g', -1, 32)), 64) // It is a number.
+	number, _ := strconv.ParseFloat(string(strconv.AppendFloat(digits[:0], float64(x), 'g', -1, 32)), 64) // A formatted number always parses.
 	return number
 }
 

@@ -1,5 +1,5 @@
 // Package measure computes the means of user-defined formulas, such as price > 100000, over served records, overall and
-// for the most frequent values of a column. It is pure, and its caller serialises. Start with New.
+// for the most frequent values of a column. It does no I/O and is not safe for concurrent use. Start with New.
 package measure
 
 import (
@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// toldValues is how many values of a column are told, and maxValues how many are followed to find them.
-	toldValues = 20
-	maxValues  = 100
-	// maxValueBytes is how much of a long text is kept.
+	// Per column, maxValues values are tracked in order to report the reportedValues most frequent ones.
+	reportedValues = 20
+	maxValues      = 100
+	// maxValueBytes is the length to which values are truncated.
 	maxValueBytes = 200
 )
 
-// Measures are those of one model version.
+// Measures accumulates the custom metrics and slices of one model version.
 type Measures struct {
 	metrics []metric
-	means   []mean // of all records, in the order of metrics
+	means   []mean // over all records, in the order of metrics
 	slices  []slice
-	values  []formula.Value // of the last record, in the order of metrics
+	values  []formula.Value // for the last record, in the order of metrics
 }
 
-// metric is a formula that knows where a record has what it reads.
+// metric is a formula bound to the columns that it reads.
 type metric struct {
 	name    string
 	formula *formula.Formula
@@ -37,37 +37,38 @@ type metric struct {
 	fields  []formula.Value
 }
 
-// mean has a sum and how many numbers it is of.
+// mean accumulates a sum and a count.
 type mean struct {
 	count uint64
 	sum   float64
 }
 
-// add leaves out what is missing, and what cannot be told any more.
+// add skips missing values and those that would make the sum infinite or NaN.
 func (m *mean) add(v formula.Value) {
 	if next := m.sum + v.Number; v.Is && !math.IsInf(next, 0) && next == next {
 		m.count, m.sum = m.count+1, next
 	}
 }
 
-// slice has the most frequent values of a column.
+// slice tracks the most frequent values of a column.
 type slice struct {
-	column *Column
-	places map[formula.Value]int // in groups
-	groups []group
+	column  *Column
+	indexes map[formula.Value]int // index in groups
+	groups  []group
 }
 
-// group has the records with one value.
+// group aggregates the records that have one value.
 type group struct {
 	value formula.Value
-	// rank is how many records the value had at most, and records how many it had since it is followed.
+	// rank is an upper bound on the value's total count. records counts only since the value was last added to the
+	// slice.
 	rank, records uint64
 	score         mean
 	means         []mean
 }
 
-// New returns measures that have seen no record. Metrics have formulas by name, and by names the columns for whose values all is told once
-// more. What the model has no column for is left out.
+// New returns empty Measures. metrics maps names to formulas, and by lists the columns to slice on. Formulas and slices
+// that refer to a column that the model lacks are skipped.
 func New(metrics map[string]string, by []string, signature *model.Signature) *Measures {
 	columns := Columns(signature)
 	find := func(name string) *Column {
@@ -94,13 +95,13 @@ func New(metrics map[string]string, by []string, signature *model.Signature) *Me
 	m.means, m.values = make([]mean, len(m.metrics)), make([]formula.Value, len(m.metrics))
 	for _, name := range by {
 		if column := find(name); column != nil {
-			m.slices = append(m.slices, slice{column: column, places: make(map[formula.Value]int)})
+			m.slices = append(m.slices, slice{column: column, indexes: make(map[formula.Value]int)})
 		}
 	}
 	return m
 }
 
-// Names returns those of the metrics, in order.
+// Names returns the names of the metrics, sorted.
 func (m *Measures) Names() []string {
 	names := make([]string, len(m.metrics))
 	for i := range m.metrics {
@@ -109,7 +110,8 @@ func (m *Measures) Names() []string {
 	return names
 }
 
-// Add takes a record and its score. It returns the values of the metrics, in the order of Names, until it is called again.
+// Add counts a record and its score. It returns the metrics' values in the order of Names, which are valid until the
+// next call.
 func (m *Measures) Add(r *Record, score float64) []formula.Value {
 	for i := range m.metrics {
 		f := &m.metrics[i]
@@ -132,34 +134,35 @@ func (m *Measures) Add(r *Record, score float64) []formula.Value {
 	return m.values
 }
 
-// group returns that of a value. A new one takes the place of the rarest if there is no room, and its rank: it may have had as many records.
-// Source: Metwally, Agrawal and El Abbadi 2005, "Efficient computation of frequent and top-k elements in data streams" (Space-Saving).
+// group returns the group of a value. If the slice is full, a new value replaces the rarest one and inherits its rank,
+// since it may have occurred that often. Source: Metwally, Agrawal and El Abbadi 2005, "Efficient computation of
+// frequent and top-k elements in data streams" (Space-Saving).
 func (s *slice) group(value formula.Value, metrics int) *group {
-	value.Text = shortened(value.Text)
-	if place, known := s.places[value]; known {
-		return &s.groups[place]
+	value.Text = truncate(value.Text)
+	if index, known := s.indexes[value]; known {
+		return &s.groups[index]
 	}
-	value.Text = strings.Clone(value.Text) // It is a part of the request.
-	place := len(s.groups)
-	if place < maxValues {
+	value.Text = strings.Clone(value.Text) // Do not retain the request's memory.
+	index := len(s.groups)
+	if index < maxValues {
 		s.groups = append(s.groups, group{value: value, means: make([]mean, metrics)})
 	} else {
-		place = 0
+		index = 0
 		for i := range s.groups {
-			if s.groups[i].rank < s.groups[place].rank {
-				place = i
+			if s.groups[i].rank < s.groups[index].rank {
+				index = i
 			}
 		}
-		g := &s.groups[place]
-		delete(s.places, g.value)
+		g := &s.groups[index]
+		delete(s.indexes, g.value)
 		clear(g.means)
 		*g = group{value: value, rank: g.rank, means: g.means}
 	}
-	s.places[value] = place
-	return &s.groups[place]
+	s.indexes[value] = index
+	return &s.groups[index]
 }
 
-func shortened(text string) string {
+func truncate(text string) string {
 	if len(text) <= maxValueBytes {
 		return text
 	}

@@ -31,31 +31,31 @@ func TestMeansOfFormulas(t *testing.T) {
 	m.Add(flat(200000, 0.1, "Rome", 0.75), 0.75)
 	m.Add(flat(100000, 0.2, "Rome", 0.25), 0.25)
 	m.Add(flat(missing, 0.1, "", 0.5), 0.5)
-	told := m.Tell()
+	report := m.Tell()
 	check := func(name string, got Mean, count uint64, want float64) {
 		t.Helper()
 		if got.Count != count || got.Mean == nil || math.Abs(*got.Mean-want) > 1e-12 {
 			t.Errorf("%s: %+v, want the mean %v of %d", name, got, want, count)
 		}
 	}
-	check("expensive", told.Metrics["expensive"], 2, 0.5)
-	check("price", told.Metrics["price"], 2, 150000)
-	check("low", told.Metrics["low"], 3, 2.0/3)
-	check("sure", told.Metrics["sure"], 3, 1.0/3)
-	check("Rome", told.Metrics["Rome"], 2, 1)
-	rome, none := told.Slices["city"]["Rome"], told.Slices["city"][""]
-	if rome.Records != 2 || none.Records != 1 || len(told.Slices["city"]) != 2 || len(told.Slices) != 2 {
-		t.Errorf("slices %+v", told.Slices)
+	check("expensive", report.Metrics["expensive"], 2, 0.5)
+	check("price", report.Metrics["price"], 2, 150000)
+	check("low", report.Metrics["low"], 3, 2.0/3)
+	check("sure", report.Metrics["sure"], 3, 1.0/3)
+	check("Rome", report.Metrics["Rome"], 2, 1)
+	rome, none := report.Slices["city"]["Rome"], report.Slices["city"][""]
+	if rome.Records != 2 || none.Records != 1 || len(report.Slices["city"]) != 2 || len(report.Slices) != 2 {
+		t.Errorf("slices %+v", report.Slices)
 	}
 	check("score in Rome", rome.Score, 2, 0.5)
 	check("price in Rome", rome.Metrics["price"], 2, 150000)
 	if none.Metrics["price"].Mean != nil {
 		t.Errorf("the mean of no price is %v", *none.Metrics["price"].Mean)
 	}
-	check("score at the rate 0.1", told.Slices["rate"]["0.1"].Score, 2, 0.625)
+	check("score at the rate 0.1", report.Slices["rate"]["0.1"].Score, 2, 0.625)
 }
 
-// However many values a column has, the frequent ones are found, and the memory has a bound.
+// Frequent values are found in bounded memory, regardless of the column's cardinality.
 func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
 	m := New(nil, []string{"city"}, flats)
 	for i := range 20000 {
@@ -71,8 +71,8 @@ func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
 			t.Errorf("city %d has %d records, want nearly 1000", i, got)
 		}
 	}
-	if len(values) != toldValues || len(m.slices[0].groups) != maxValues || len(m.slices[0].places) != maxValues {
-		t.Errorf("%d values told, %d followed", len(values), len(m.slices[0].groups))
+	if len(values) != reportedValues || len(m.slices[0].groups) != maxValues || len(m.slices[0].indexes) != maxValues {
+		t.Errorf("%d values reported, %d tracked", len(values), len(m.slices[0].groups))
 	}
 	for value := range values {
 		if len(value) > maxValueBytes {
@@ -84,18 +84,18 @@ func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
 func TestInfiniteSumsAreLeftOut(t *testing.T) {
 	m := New(map[string]string{"huge": "price ** 8"}, nil, flats)
 	for range 3 {
-		m.Add(flat(3e38, 1, "", 0), 0) // 6.6e307, of which three are too many
+		m.Add(flat(3e38, 1, "", 0), 0) // 6.6e307: the third would overflow the sum
 	}
 	if huge := m.Tell().Metrics["huge"]; huge.Count != 2 || math.IsInf(huge.Sum, 0) {
 		t.Errorf("%+v", huge)
 	}
 }
 
-func TestKnownValuesTakeNoMemory(t *testing.T) {
+func TestKnownValuesDoNotAllocate(t *testing.T) {
 	m := New(map[string]string{"expensive": "price > 100000.5", "low": "rate < 0.3"}, []string{"city"}, flats)
 	r := flat(200000.25, 0.1, "Rome", 0.75)
 	if n := testing.AllocsPerRun(100, func() { m.Add(r, 0.75) }); n != 0 {
-		t.Errorf("a record takes %v allocations", n)
+		t.Errorf("got %v allocations per record, want 0", n)
 	}
 }
 

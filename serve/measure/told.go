@@ -8,32 +8,33 @@ import (
 	"github.com/weir-ml/weir/internal/formula"
 )
 
-// Told is what people learn of measures. Counts and sums of several processes can be added.
+// Report is a snapshot of Measures. Its counts and sums can be added across processes.
 type Told struct {
-	// Metrics have the means of formulas, by name.
+	// Metrics has the mean of each formula, by name.
 	Metrics map[string]Mean `json:"metrics,omitempty"`
-	// Slices have the records with the most frequent values, by column and value. A missing value is "".
+	// Slices has the most frequent values, by column and value. A missing value is "".
 	Slices map[string]map[string]Slice `json:"slices,omitempty"`
 }
 
-// Mean is that of Count numbers; nil of none.
+// Mean summarizes Count numbers. Its Mean field is nil if Count is 0.
 type Mean struct {
 	Count uint64   `json:"count"`
 	Sum   float64  `json:"sum"`
 	Mean  *float64 `json:"mean"`
 }
 
-// Slice has the records with one value.
+// Slice summarizes the records that have one value.
 type Slice struct {
 	Records uint64 `json:"records"`
-	// Score is what the model says: a number, or the probability of the second of two classes or of the most probable one.
+	// Score is the predicted number, the probability of the second of two classes, or the highest probability among
+	// more classes.
 	Score   Mean            `json:"score"`
 	Metrics map[string]Mean `json:"metrics,omitempty"`
 }
 
-// Tell returns what is known by now.
+// Report returns the current values.
 func (m *Measures) Tell() Told {
-	told := Told{Metrics: m.tellMeans(m.means)}
+	report := Told{Metrics: m.reportMeans(m.means)}
 	for i := range m.slices {
 		s := &m.slices[i]
 		groups := slices.Clone(s.groups)
@@ -41,37 +42,37 @@ func (m *Measures) Tell() Told {
 			return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.value.Text, b.value.Text), cmp.Compare(a.value.Number, b.value.Number))
 		})
 		values := make(map[string]Slice)
-		for _, g := range groups[:min(len(groups), toldValues)] {
+		for _, g := range groups[:min(len(groups), reportedValues)] {
 			name := g.value.Text
 			if s.column.Kind == formula.Number && g.value.Is {
 				name = strconv.FormatFloat(g.value.Number, 'f', -1, 64)
 			}
-			values[name] = Slice{Records: g.records, Score: g.score.tell(), Metrics: m.tellMeans(g.means)}
+			values[name] = Slice{Records: g.records, Score: g.score.report(), Metrics: m.reportMeans(g.means)}
 		}
-		if told.Slices == nil {
-			told.Slices = make(map[string]map[string]Slice)
+		if report.Slices == nil {
+			report.Slices = make(map[string]map[string]Slice)
 		}
-		told.Slices[s.column.Name] = values
+		report.Slices[s.column.Name] = values
 	}
-	return told
+	return report
 }
 
-func (m *Measures) tellMeans(means []mean) map[string]Mean {
+func (m *Measures) reportMeans(means []mean) map[string]Mean {
 	if len(means) == 0 {
 		return nil
 	}
-	told := make(map[string]Mean, len(means))
+	report := make(map[string]Mean, len(means))
 	for i, sum := range means {
-		told[m.metrics[i].name] = sum.tell()
+		report[m.metrics[i].name] = sum.report()
 	}
-	return told
+	return report
 }
 
-func (m mean) tell() Mean {
-	told := Mean{Count: m.count, Sum: m.sum}
+func (m mean) report() Mean {
+	report := Mean{Count: m.count, Sum: m.sum}
 	if m.count > 0 {
 		value := m.sum / float64(m.count)
-		told.Mean = &value
+		report.Mean = &value
 	}
-	return told
+	return report
 }

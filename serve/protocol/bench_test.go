@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// BenchmarkRequest reads one record of an image and writes its answer, as a serving process does for each request beside the prediction.
+// BenchmarkRequest measures decoding one image record and encoding its response, without the prediction.
 func BenchmarkRequest(b *testing.B) {
 	for _, pixels := range []int{64, 784} {
 		schema := model.Schema{Edition: edition.Newest, Label: "digit"}

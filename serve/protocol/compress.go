@@ -10,8 +10,8 @@ import (
 	"github.com/klauspost/compress/zlib"
 )
 
-// open returns the body without compression, in so many bytes at most.
-func (r *Request) open(maxBytes int) ([]byte, error) {
+// decompressedBody returns the decompressed body. It fails if that exceeds maxBytes.
+func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 	errTooLarge := func() error {
 		return Refuse(codeTooLarge, "the request is larger than %d bytes; send fewer records per request", maxBytes)
 	}
@@ -38,7 +38,7 @@ func (r *Request) open(maxBytes int) ([]byte, error) {
 		return nil, errTooLarge()
 	}
 	if err != nil {
-		return nil, Refuse(codeWrong, "read the request: %v", err)
+		return nil, Refuse(codeBadRequest, "read the request: %v", err)
 	}
 	return content, nil
 }
@@ -46,35 +46,35 @@ func (r *Request) open(maxBytes int) ([]byte, error) {
 // minCompressedBytes is the size from which compression saves more than it costs.
 const minCompressedBytes = 1024
 
-// compress compresses the body if the caller wishes so.
+// compress compresses the body if the Accept-Encoding value allows it.
 func (a *Answer) compress(accepted string) {
 	encoding := acceptedEncoding(accepted, len(a.Body))
 	if encoding == "" {
 		return
 	}
-	small := bytes.NewBuffer(make([]byte, 0, len(a.Body)/2))
+	compressed := bytes.NewBuffer(make([]byte, 0, len(a.Body)/2))
 	pool := &compressors[0]
 	if encoding == "deflate" {
 		pool = &compressors[1]
 	}
 	w := pool.Get().(compressor)
 	defer pool.Put(w)
-	w.Reset(small)
-	_, _ = w.Write(a.Body) // to memory: cannot fail
+	w.Reset(compressed)
+	_, _ = w.Write(a.Body) // Writing to memory cannot fail.
 	_ = w.Close()
-	a.Header.ContentEncoding, a.Body = encoding, small.Bytes()
+	a.Header.ContentEncoding, a.Body = encoding, compressed.Bytes()
 }
 
-// compressor is a writer of gzip or zlib, which takes a megabyte.
+// compressor is a gzip or zlib writer. Each holds about a megabyte, so they are pooled.
 type compressor interface {
 	io.WriteCloser
 	Reset(w io.Writer)
 }
 
-// compressors are those that nobody uses now. They are quick rather than thorough, since an answer has few bytes and somebody waits.
+// compressors pools gzip and zlib writers. They use the fastest level, because responses are small and latency matters.
 var compressors = [2]sync.Pool{
 	{New: func() any {
-		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // The level is one that there is.
+		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // The level is valid.
 		return w
 	}},
 	{New: func() any {
@@ -83,7 +83,7 @@ var compressors = [2]sync.Pool{
 	}},
 }
 
-// acceptedEncoding chooses how to compress an answer of this size; empty means not at all.
+// acceptedEncoding chooses the encoding for a response of the given size, or "" for none.
 func acceptedEncoding(accepted string, size int) string {
 	if size < minCompressedBytes {
 		return ""

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-func TestBodiesAreCompressedAsCallersWish(t *testing.T) {
+func TestRequestAndResponseCompression(t *testing.T) {
 	m := houses(t)
 	const records = 200
 	body := `{"inputs":[{"name":"features","shape":[200,2],"datatype":"FP32","data":[` + strings.Repeat("3,75.5,", records-1) + `3,75.5]}]}`
-	plain := answer(t, m, infer(body)).Body
+	plain := respond(t, m, infer(body)).Body
 	for encoding, c := range map[string]struct {
 		compress   func(io.Writer) io.WriteCloser
 		decompress func(io.Reader) (io.ReadCloser, error)
@@ -27,15 +27,15 @@ func TestBodiesAreCompressedAsCallersWish(t *testing.T) {
 		},
 		"deflate": {func(w io.Writer) io.WriteCloser { return zlib.NewWriter(w) }, zlib.NewReader, []string{"deflate", " Deflate "}},
 	} {
-		var small bytes.Buffer
-		w := c.compress(&small)
+		var compressed bytes.Buffer
+		w := c.compress(&compressed)
 		if _, err := io.WriteString(w, body); err != nil || w.Close() != nil {
 			t.Fatal(err)
 		}
 		for _, name := range c.names {
-			r := infer(small.String())
+			r := infer(compressed.String())
 			r.Header.ContentEncoding, r.Header.AcceptEncoding = name, "br;q=1, "+strings.ToUpper(encoding)+"; q=0.5"
-			a := answer(t, m, r)
+			a := respond(t, m, r)
 			if a.Header.ContentEncoding != encoding || len(a.Body) >= len(plain) {
 				t.Fatalf("%s: encoding %q, %d bytes of %d: %.100q", name, a.Header.ContentEncoding, len(a.Body), len(plain), a.Body)
 			}
@@ -44,19 +44,19 @@ func TestBodiesAreCompressedAsCallersWish(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := io.ReadAll(content); err != nil || !bytes.Equal(got, plain) {
-				t.Errorf("%s: %v, another answer: %.100q", name, err, got)
+				t.Errorf("%s: %v, unexpected response: %.100q", name, err, got)
 			}
 		}
-		r := infer(small.String())
+		r := infer(compressed.String())
 		r.Header.ContentEncoding = encoding
-		refusal := (*Refusal)(nil)
-		if err := m.Decode(r, len(body)-1, new(Question)); !errors.As(err, &refusal) || refusal.Code != codeTooLarge {
-			t.Errorf("%s: more bytes than there may be: %v", encoding, err)
+		statusErr := (*Refusal)(nil)
+		if err := m.Decode(r, len(body)-1, new(Question)); !errors.As(err, &statusErr) || statusErr.Code != codeTooLarge {
+			t.Errorf("%s: oversized body: %v", encoding, err)
 		}
 	}
 	r := infer(body)
 	r.Header.ContentEncoding = "br"
-	if a := answer(t, m, r); a.Code != codeUnsupported {
-		t.Errorf("an encoding that nobody knows here: %d %s", a.Code, a.Body)
+	if a := respond(t, m, r); a.Code != codeUnsupported {
+		t.Errorf("unsupported encoding: %d %s", a.Code, a.Body)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Platform is that of every model, and the name of the server, in what the protocol tells of them.
+// Platform is reported as the platform of every model and as the name of the server.
 const Platform = "weir"
 
-// tensorMetadata describes an input or output; -1 is a dimension that the caller chooses.
+// tensorMetadata describes an input or output. A dimension of -1 is variable.
 type tensorMetadata struct {
 	Name       string            `json:"name"`
 	Datatype   string            `json:"datatype"`
@@ -22,21 +22,21 @@ type tensorMetadata struct {
 	Parameters *tensorParameters `json:"parameters,omitempty"`
 }
 
-// tensorParameters say what the protocol does not.
+// tensorParameters holds Weir's extensions to the tensor metadata.
 type tensorParameters struct {
-	// Columns names the numbers of a record, in their order. Each may also come as a tensor of its own.
+	// Columns names the numeric features in order. Each may also be sent as a separate tensor.
 	Columns []string `json:"columns,omitempty"`
-	// Optional names those of them that a record may lack.
+	// Optional names the features that may be missing.
 	Optional []string `json:"optional,omitempty"`
-	// Classes are those that the probabilities belong to, in their order.
+	// Classes names the classes in the order of the probabilities.
 	Classes []string `json:"classes,omitempty"`
-	// MissingValues are the texts that stood for a missing value among the numbers. In a request that is null, or NaN.
+	// MissingValues lists the strings that marked a missing number in the training data. Requests use null or NaN.
 	MissingValues []string `json:"missing_values,omitempty"`
-	// Kind says what texts are.
+	// Kind specifies how a string input is interpreted.
 	Kind model.Kind `json:"kind,omitempty"`
 }
 
-// inputs describes the shortest form of a request: all numbers in one tensor, and one for each other column.
+// inputs describes the most compact request: one tensor for all numeric features, and one for each other column.
 func (m *Model) inputs() []tensorMetadata {
 	var inputs []tensorMetadata
 	n := m.signature.Numbers
@@ -74,8 +74,8 @@ func describePort(p model.Port) tensorMetadata {
 	return tensorMetadata{Name: p.Name, Datatype: p.Datatype, Shape: append([]int64{-1}, p.Shape...)}
 }
 
-// Describe answers requests that need no prediction and nothing but the model: its metadata and configuration, in all protocols. It
-// returns nil if the request is another one. versions are those that the caller can ask for, at least that of the request.
+// Describe responds to a request for the model's metadata, configuration or status, in any protocol. It returns nil for
+// other requests. versions lists the available versions, including the requested one.
 func (m *Model) Describe(r *Request, versions []string) *Answer {
 	version := strconv.FormatUint(r.Version.GetVersion(), 10)
 	if r.Protocol == GRPC {
@@ -108,22 +108,22 @@ func (m *Model) Describe(r *Request, versions []string) *Answer {
 	return nil
 }
 
-// JSONAnswer returns a value as an answer, which must marshal.
+// JSONResponse returns a 200 response with value as JSON. It panics if value cannot be marshaled.
 func JSONAnswer(value any) *Answer {
 	content, err := json.Marshal(value)
 	if err != nil {
 		panic(fmt.Sprintf("protocol: marshal response: %v", err))
 	}
-	return &Answer{Code: codeRight, Header: Header{ContentType: contentJSON, JSONBytes: -1}, Body: content}
+	return &Answer{Code: codeOK, Header: Header{ContentType: contentJSON, JSONBytes: -1}, Body: content}
 }
 
-// MessageAnswer returns a message of gRPC as an answer.
+// ProtoResponse returns a successful gRPC response. It panics if message cannot be marshaled.
 func MessageAnswer(message proto.Message) *Answer {
 	content, err := proto.Marshal(message)
 	if err != nil {
 		panic(fmt.Sprintf("protocol: marshal response: %v", err))
 	}
-	return &Answer{Code: codeRight, Header: Header{ContentType: contentGRPC, JSONBytes: -1}, Body: content}
+	return &Answer{Code: codeOK, Header: Header{ContentType: contentGRPC, JSONBytes: -1}, Body: content}
 }
 
 func grpcMetadata(tensors []tensorMetadata) []*inferencev2.ModelMetadataResponse_TensorMetadata {
@@ -134,12 +134,12 @@ func grpcMetadata(tensors []tensorMetadata) []*inferencev2.ModelMetadataResponse
 	return list
 }
 
-// configuration is what Triton knows of a model.
+// configuration is a model configuration in Triton's format.
 type configuration struct {
 	Name     string `json:"name"`
 	Platform string `json:"platform"`
 	Backend  string `json:"backend"`
-	// MaxBatchSize is 0: shapes name every dimension, that of the records too.
+	// MaxBatchSize is always 0, because the shapes include the batch dimension.
 	MaxBatchSize int                      `json:"max_batch_size"`
 	Input        []tensorConfiguration    `json:"input"`
 	Output       []tensorConfiguration    `json:"output"`
@@ -164,7 +164,7 @@ func (m *Model) configuration(name string) configuration {
 	list := func(names []string) textParameter {
 		content, err := json.Marshal(names)
 		if err != nil {
-			panic(err) // texts always marshal
+			panic(err) // strings always marshal
 		}
 		return textParameter{string(content)}
 	}

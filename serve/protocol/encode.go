@@ -7,8 +7,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// The parameters of an answer: the digest of the version that answers, and how much of the request the model has never seen, if there is
-// any. In a trial they have what feedback gives back: many clients do not show headers.
+// Response parameters. They identify the serving version and report unknown category values. During a rollout they also
+// carry the feedback token, because many clients do not expose headers.
 const (
 	parameterDigest            = "digest"
 	parameterCheckpoint        = "checkpoint"
@@ -17,14 +17,14 @@ const (
 	parameterUnknownCategories = "unknown_categories"
 )
 
-// Unknown counts the values of a question's categories for which the model has no row, since no record to train on had them, or too
-// few.
+// Unknown counts a request's category values that have no embedding row, because they were absent or too rare in the
+// training data.
 type Unknown struct {
-	All int   // values of categories
-	Of  []int // unknown ones of each category
+	All int   // all category values
+	Of  []int // unknown values per category
 }
 
-// Count is the number of unknown values.
+// Count returns the number of unknown values.
 func (u *Unknown) Count() (unknown int) {
 	for _, n := range u.Of {
 		unknown += n
@@ -32,10 +32,11 @@ func (u *Unknown) Count() (unknown int) {
 	return unknown
 }
 
-// unknown returns the share of unknown values and the categories that have them. Models of the first edition answer as they did.
+// unknown returns the fraction of unknown values and the affected categories. It reports none for imported models, or
+// for models of the first edition, whose responses must not change.
 func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	n := u.Count()
-	if n == 0 || m.isForeign || !m.edition.Has(edition.EqualValues) {
+	if n == 0 || m.isImported || !m.edition.Has(edition.EqualValues) {
 		return 0, ""
 	}
 	var names []string
@@ -47,17 +48,17 @@ func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	return float64(n) / float64(u.All), strings.Join(names, ", ")
 }
 
-// encodeV2 returns the JSON of an answer with the binary tensors behind it, and where these begin; -1 if there are none.
+// encodeV2 returns a V2 response body and the length of its JSON part, or -1 if no binary tensors follow.
 func (q *Question) encodeV2(r *Request, result *Result, outputs []output) (body []byte, jsonBytes int) {
 	size := 256
 	for i := range outputs {
 		size += 128 + 12*outputs[i].length() + outputs[i].rawBytes()
 	}
 	b := append(make([]byte, 0, size), `{"model_name":`...)
-	b = appendWord(b, r.Deployment)
+	b = appendString(b, r.Deployment)
 	b = append(strconv.AppendUint(append(b, `,"model_version":"`...), r.Version.GetVersion(), 10), '"')
-	if q.wishes.id != "" {
-		b = appendWord(append(b, `,"id":`...), q.wishes.id)
+	if q.options.id != "" {
+		b = appendString(append(b, `,"id":`...), q.options.id)
 	}
 	b = q.appendParameters(b, r, &result.Unknown)
 	b = append(b, `,"outputs":[`...)
@@ -67,7 +68,7 @@ func (q *Question) encodeV2(r *Request, result *Result, outputs []output) (body 
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendWord(append(b, `{"name":`...), o.name)
+		b = appendString(append(b, `{"name":`...), o.name)
 		b = append(append(append(b, `,"datatype":"`...), o.datatype...), `","shape":[`...)
 		for i, n := range o.shape {
 			if i > 0 {
@@ -97,7 +98,7 @@ func (q *Question) encodeV2(r *Request, result *Result, outputs []output) (body 
 	return b, jsonBytes
 }
 
-// appendParameters appends those of the answer, if it has any.
+// appendParameters appends the response's parameters object, unless it would be empty.
 func (q *Question) appendParameters(b []byte, r *Request, u *Unknown) []byte {
 	first := len(b)
 	add := func(name string) {
@@ -109,19 +110,19 @@ func (q *Question) appendParameters(b []byte, r *Request, u *Unknown) []byte {
 	}
 	if digest := r.Version.GetDigest(); digest != "" {
 		add(parameterDigest)
-		b = appendWord(b, digest)
+		b = appendString(b, digest)
 	}
 	if point := r.Version.GetPoint(); point != "" {
 		add(parameterCheckpoint)
-		b = appendWord(b, point)
+		b = appendString(b, point)
 	}
 	if r.Prediction != "" {
 		add(parameterPrediction)
-		b = appendWord(b, r.Prediction)
+		b = appendString(b, r.Prediction)
 	}
 	if share, categories := q.model.unknown(u); share > 0 {
 		add(parameterUnknownCategories)
-		b = appendWord(b, categories)
+		b = appendString(b, categories)
 		add(parameterUnknownShare)
 		b = appendFloat(b, share, 64)
 	}

@@ -5,15 +5,16 @@ import (
 	"strings"
 )
 
-// This file reads the fields that the protocol has, and says what is wrong with them in its words.
+// This file reads typed protocol fields from JSON, with error messages that name the field.
 
-// fields visits the members of an object of the protocol, whose names may have capitals, as those of Go have. null is no value.
+// fields calls visit for each non-null member of an object. Names are lowercased, because Go clients may capitalize
+// them.
 func (r *reader) fields(what string, visit func(field string) error) error {
 	if r.peek() != '{' {
 		return r.mustBe(what, "an object")
 	}
 	return r.object(func(name []byte) error {
-		if r.isNull() {
+		if r.skipNull() {
 			return nil
 		}
 		field, isKnown := fieldNames[string(name)]
@@ -24,7 +25,7 @@ func (r *reader) fields(what string, visit func(field string) error) error {
 	})
 }
 
-// fieldNames are those that the protocol has, so that reading them takes no memory.
+// fieldNames interns the protocol's field names to avoid allocations.
 var fieldNames = func() map[string]string {
 	names := make(map[string]string)
 	for _, name := range []string{"id", "parameters", "inputs", "outputs", "name", "shape", "datatype", "data", "binary_data_size", "binary_data_output", "binary_data", "content_type"} {
@@ -33,7 +34,7 @@ var fieldNames = func() map[string]string {
 	return names
 }()
 
-// mustBe says what a field must be, whose value is next.
+// mustBe returns the error for a field of the wrong type, quoting the next value.
 func (r *reader) mustBe(field, want string) error {
 	r.peek()
 	first := r.at
@@ -44,23 +45,23 @@ func (r *reader) mustBe(field, want string) error {
 	if len(value) > 60 {
 		value, cut = value[:60], "…"
 	}
-	return Refuse(codeWrong, "invalid request: %s must be %s, got %s%s", field, want, value, cut)
+	return Refuse(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, cut)
 }
 
-// word reads a field that must be a text.
-func (r *reader) word(field string) (string, error) {
+// stringField reads a field that must be a string.
+func (r *reader) stringField(field string) (string, error) {
 	if r.peek() != '"' {
 		return "", r.mustBe(field, "a string")
 	}
 	text, err := r.string()
-	if known, isKnown := r.words[string(text)]; isKnown {
+	if known, isKnown := r.interned[string(text)]; isKnown {
 		return known, err
 	}
 	return string(text), err
 }
 
-// truth reads a field that must be true or false.
-func (r *reader) truth(field string) (bool, error) {
+// boolField reads a field that must be true or false.
+func (r *reader) boolField(field string) (bool, error) {
 	switch word := r.constant(); word {
 	case "true", "false":
 		return word == "true", nil
@@ -68,7 +69,7 @@ func (r *reader) truth(field string) (bool, error) {
 	return false, r.mustBe(field, "true or false")
 }
 
-// natural reads a whole number that is not negative, such as a dimension.
+// natural reads a non-negative integer, such as a dimension. It consumes nothing if it fails.
 func (r *reader) natural() (int64, bool) {
 	before := r.at
 	n, err := strconv.ParseInt(string(r.digits()), 10, 64)

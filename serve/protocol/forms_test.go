@@ -18,14 +18,14 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// table is what a caller knows: columns by name.
+// table is a client's data, as columns by name.
 type table struct {
 	records int
 	numbers map[string][]float32
 	texts   map[string][]string
 }
 
-// tensor is a column, or several numbers together, ready to be written in any form.
+// tensor is one column, or all numeric columns together, independent of any encoding.
 type tensor struct {
 	name   string
 	width  int
@@ -33,7 +33,7 @@ type tensor struct {
 	texts  []string
 }
 
-// tensors returns the table as one tensor a column, or with all numbers in one, in an order of chance.
+// tensors returns the table's tensors in random order. If packed is set, all numeric columns share one.
 func (t *table) tensors(m *Model, random *rand.Rand, packed bool) []tensor {
 	var all []tensor
 	n := m.signature.Numbers
@@ -65,7 +65,7 @@ func (t *tensor) shape() []int64 {
 	return []int64{int64(len(t.floats) + len(t.texts))}
 }
 
-// values returns what JSON has for the numbers: null for a missing one.
+// values returns the tensor's JSON values, with nil for a missing number.
 func (t *tensor) values() []any {
 	var values []any
 	for _, x := range t.floats {
@@ -79,7 +79,7 @@ func (t *tensor) values() []any {
 	return values
 }
 
-// raw returns the binary form, of numbers in the type that holds them all.
+// raw returns the binary encoding, with a datatype that represents all values exactly.
 func (t *tensor) raw() (datatype string, raw []byte) {
 	isWhole := !slices.ContainsFunc(t.floats, func(x float32) bool { return x != float32(math.Trunc(float64(x))) || math.Abs(float64(x)) > 1<<30 })
 	for _, x := range t.floats {
@@ -115,7 +115,7 @@ func marshal(tb testing.TB, value any) []byte {
 	return content
 }
 
-// write returns the table as a request in one of the forms that the protocols have.
+// write encodes the table as a request in one of the formats listed in forms.
 func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, packed bool) *Request {
 	tb.Helper()
 	type object map[string]any
@@ -124,12 +124,12 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 	switch form {
 	case "JSON", "JSON, data first", "binary":
 		var inputs []any
-		var behind []byte
+		var binaryData []byte
 		for _, tensor := range all {
 			datatype, raw := tensor.raw()
 			switch form {
 			case "binary":
-				behind = append(behind, raw...)
+				binaryData = append(binaryData, raw...)
 				inputs = append(inputs, object{"name": tensor.name, "shape": tensor.shape(), "datatype": datatype, "parameters": object{"binary_data_size": len(raw)}})
 			case "JSON":
 				inputs = append(inputs, struct {
@@ -144,7 +144,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 		}
 		r.Body = marshal(tb, object{"inputs": inputs})
 		if form == "binary" {
-			r.Header.JSONBytes, r.Body = len(r.Body), append(r.Body, behind...)
+			r.Header.JSONBytes, r.Body = len(r.Body), append(r.Body, binaryData...)
 		}
 	case "gRPC", "gRPC, raw":
 		request := new(inferencev2.ModelInferRequest)
@@ -193,7 +193,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 
 var forms = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", "rows", "objects", "columns"}
 
-// randomTable returns records as they may come: numbers of all sizes, missing values, texts in many scripts.
+// randomTable returns records with numbers of all magnitudes, missing values and strings in several scripts.
 func randomTable(m *Model, random *rand.Rand) *table {
 	t := &table{records: 1 + random.IntN(5), numbers: make(map[string][]float32), texts: make(map[string][]string)}
 	words := []string{"", "Rome", "Zürich", `a "b" \ c`, "東京\n", "7", "7.0", "true", "😀", "</script>", "a|b"}
@@ -220,8 +220,8 @@ func randomTable(m *Model, random *rand.Rand) *table {
 	return t
 }
 
-// A request means the same records however it is written.
-func TestAllFormsSayTheSame(t *testing.T) {
+// A request decodes to the same records in every encoding.
+func TestAllEncodingsDecodeIdentically(t *testing.T) {
 	m, q := houses(t, "city", "hour(seen)", "each(tags)"), new(Question)
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -241,12 +241,12 @@ func TestAllFormsSayTheSame(t *testing.T) {
 	}
 }
 
-// An answer of a trial says in its body what feedback gives back, for clients that do not show headers.
-func TestAnswersNameThemselves(t *testing.T) {
+// During a rollout, the feedback token is also in the body, for clients that do not expose headers.
+func TestResponseIncludesFeedbackToken(t *testing.T) {
 	m := houses(t)
 	r := infer(`{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75]}]}`)
 	r.Prediction = "EXq"
-	if body := string(answer(t, m, r).Body); !strings.Contains(body, `"parameters":{"prediction":"EXq"}`) {
+	if body := string(respond(t, m, r).Body); !strings.Contains(body, `"parameters":{"prediction":"EXq"}`) {
 		t.Error(body)
 	}
 	r.Protocol, r.Path = GRPC, "ModelInfer"
@@ -254,12 +254,12 @@ func TestAnswersNameThemselves(t *testing.T) {
 		Name: "features", Datatype: "FP32", Shape: []int64{1, 2}, Contents: &inferencev2.InferTensorContents{Fp32Contents: []float32{3, 75}},
 	}}})
 	got := new(inferencev2.ModelInferResponse)
-	if err := proto.Unmarshal(answer(t, m, r).Body, got); err != nil || got.GetParameters()["prediction"].GetStringParam() != "EXq" {
+	if err := proto.Unmarshal(respond(t, m, r).Body, got); err != nil || got.GetParameters()["prediction"].GetStringParam() != "EXq" {
 		t.Errorf("%v, %v", got, err)
 	}
 }
 
-// The key of a request is the same however it is written.
+// The routing key is the same in every encoding.
 func TestKeysAreTheSameInAllForms(t *testing.T) {
 	m := houses(t, "city", "hour(seen)", "each(tags)")
 	for seed := range uint64(300) {
@@ -267,7 +267,7 @@ func TestKeysAreTheSameInAllForms(t *testing.T) {
 		table := randomTable(m, random)
 		for _, form := range forms {
 			if form == "rows" {
-				continue // which have no names
+				continue // Positional rows have no names.
 			}
 			r := table.write(t, m, random, form, random.IntN(2) == 0)
 			want := model.PlainValue(table.texts["city"][0])
@@ -275,7 +275,7 @@ func TestKeysAreTheSameInAllForms(t *testing.T) {
 				t.Fatalf("seed %d, %s: got key %q, want %q\n%q", seed, form, got, want, r.Body)
 			}
 			if got, found := Key(r, "user"); found {
-				t.Fatalf("seed %d, %s: got key %q of an input that is not there", seed, form, got)
+				t.Fatalf("seed %d, %s: got key %q for an absent input", seed, form, got)
 			}
 		}
 	}
@@ -294,7 +294,7 @@ func TestKeysMayBeParametersAndNumbers(t *testing.T) {
 		"a number":                       infer(`{"inputs":[{"name":"x","data":[[3]]},{"name":"user","shape":[2],"datatype":"INT64","data":[42,43]}]}`),
 		"a number with a point":          infer(`{"inputs":[{"name":"user","shape":[2],"datatype":"FP64","data":[42.0,43.0]}]}`),
 		"an input before its parameter":  infer(`{"inputs":[{"name":"user","data":["42"]}],"parameters":{"user":"41"}}`),
-		"an input behind its parameter":  infer(`{"parameters":{"user":"41"},"inputs":[{"name":"user","data":["42"]}]}`),
+		"an input after its parameter":   infer(`{"parameters":{"user":"41"},"inputs":[{"name":"user","data":["42"]}]}`),
 		"a member of the first instance": infer(`{"instances":[{"x":1,"user":42},{"x":2,"user":43}]}`),
 	} {
 		if got, found := Key(r, "user"); got != "42" || !found {
@@ -308,7 +308,7 @@ func TestKeysMayBeParametersAndNumbers(t *testing.T) {
 	}
 }
 
-// Numbers are those that strconv reads.
+// The fast path must round exactly as strconv does.
 func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	check := func(text string) {
@@ -342,7 +342,7 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 		}
 	}
 	if sure < numbers*9/10 {
-		t.Errorf("only %d of %d numbers of Python are read at once", sure, numbers)
+		t.Errorf("only %d of %d Python-style numbers took the fast path", sure, numbers)
 	}
 	for _, text := range []string{"0", "-0", "-0.0", "1e0", "1E+5", "1e-5", "16777217", "16777216.99999999999999999999", "1e38", "3.4028235677973366e38", "3.4028236e38", "1e400", "1e99999999999"} {
 		check(text)
@@ -350,12 +350,12 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 	for _, text := range []string{"", "-", "01", "1.", ".5", "1e", "1e+", "+1", "0x10"} {
 		r := reader{text: []byte(text)}
 		if _, ok := r.float(); ok && r.at == len(text) {
-			t.Errorf("%q is taken for a number of JSON", text)
+			t.Errorf("%q was accepted as a JSON number", text)
 		}
 	}
 }
 
-// What encoding/json reads, the reader reads alike.
+// The reader must agree with encoding/json.
 func FuzzReader(f *testing.F) {
 	for _, text := range []string{
 		`{"a":[1,-2.5e3,null,true,false,"x"],"b":{}}`, `"\u00e9\ud83d\ude00\ud83d\n\/"`, "\"\xff\"", `[[[[]]]]`, ` 0 `, `[1 2]`, `{"a" 1}`, `"\x"`, `01`, `[1,]`, "\"\x01\"", `-`, `tru`,
@@ -373,13 +373,13 @@ func FuzzReader(f *testing.F) {
 			err = r.end()
 		}
 		if r.depth > 0 && err == nil {
-			t.Errorf("%q: still %d deep", text, r.depth)
+			t.Errorf("%q: depth is %d after parsing, want 0", text, r.depth)
 		}
 		if isValid && (err != nil || !bytes.Equal(marshal(t, got), marshal(t, want))) {
 			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
 		}
 		if !isValid && err == nil && !bytes.Contains(text, []byte("NaN")) && !bytes.Contains(text, []byte("Infinity")) {
-			t.Errorf("%q is no JSON, but gives %v", text, got)
+			t.Errorf("%q is invalid JSON, but parsed as %v", text, got)
 		}
 	})
 }
@@ -406,11 +406,11 @@ func (r *reader) any() (any, error) {
 	}
 	v, err := r.value()
 	switch v.kind {
-	case isText:
+	case kindString:
 		return string(v.text), err
-	case isDecimal:
+	case kindDecimal:
 		return json.Number(v.text), err
-	case isFlag:
+	case kindBool:
 		return v.flag, err
 	}
 	return nil, err

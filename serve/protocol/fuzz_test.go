@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
-// FuzzDecode wants a refusal that helps, or records that mean the same in every form. No request may cost much more memory than it has bytes,
-// whatever lengths it claims.
+// FuzzDecode checks that a request either gets a helpful error or decodes to records that round-trip through every
+// encoding. Allocations must be proportional to the request's size, whatever lengths it declares.
 func FuzzDecode(f *testing.F) {
 	m := houses(f, "city", "hour(seen)", "each(tags)")
 	transports := []string{PathInfer, PathPredictV1, "ModelInfer"}
@@ -29,7 +29,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(0, -1, []byte(`{"inputs":[{"name":"features","datatype":"FP32","shape":[1000000000,2],"data":[1]}]}`))
 	f.Add(0, -1, []byte(`{"inputs":[{"name":"rooms","datatype":"FP32","shape":[0,1000000000],"data":[]}]}`))
 	f.Add(0, 2, []byte(`{}`+strings.Repeat("\xff", 20)))
-	f.Add(0, -1, []byte(`{"inputs":[{"name":"`+strings.Repeat("é", maxRefusalBytes)+`"}]}`))
+	f.Add(0, -1, []byte(`{"inputs":[{"name":"`+strings.Repeat("é", maxErrorBytes)+`"}]}`))
 	f.Add(1, -1, []byte(`{"instances":`+strings.Repeat("[", 2*maxDepth)))
 	f.Fuzz(func(t *testing.T, transport, jsonBytes int, body []byte) {
 		r := infer(string(body))
@@ -42,25 +42,25 @@ func FuzzDecode(f *testing.F) {
 		allocs.Limit(t, len(body), 400, func() { err = m.Decode(r, 1<<20, q) })
 		Key(r, "city")
 		if err != nil {
-			checkRefusal(t, err)
+			checkClientError(t, err)
 			return
 		}
 		table := tableOf(q)
 		want := fmt.Sprintf("%q", q)
 		for _, form := range forms {
 			if q.Records.Count == 0 || !utf8.ValidString(q.String()) && form != "binary" && form != "gRPC, raw" {
-				continue // JSON has no other texts, and rows say nothing if there are none.
+				continue // JSON cannot represent invalid UTF-8, and an empty list of rows names no inputs.
 			}
 			again := new(Question)
 			random := rand.New(rand.NewPCG(1, 1))
 			if err := m.Decode(table.write(t, m, random, form, true), 1<<24, again); err != nil || fmt.Sprintf("%q", again) != want {
-				t.Errorf("%s makes %q of %s, error %v", form, again, want, err)
+				t.Errorf("%s: got %q, want %s, error %v", form, again, want, err)
 			}
 		}
 	})
 }
 
-// tableOf returns the records of a question as a caller would have them.
+// tableOf converts a decoded query back to a table.
 func tableOf(q *Question) *table {
 	inputs, n := q.model.signature.Inputs, q.model.signature.Numbers
 	t := &table{records: q.Records.Count, numbers: make(map[string][]float32), texts: make(map[string][]string)}
@@ -76,15 +76,15 @@ func tableOf(q *Question) *table {
 	return t
 }
 
-// checkRefusal wants an error that a caller can read, and do something about.
-func checkRefusal(t *testing.T, err error) {
+// checkClientError checks that err is a 400 error of bounded length that names the invalid part of the request.
+func checkClientError(t *testing.T, err error) {
 	t.Helper()
-	var refusal *Refusal
-	if !errors.As(err, &refusal) || refusal.Code != http.StatusBadRequest {
-		t.Fatalf("not the caller's mistake: %v", err)
+	var statusErr *Refusal
+	if !errors.As(err, &statusErr) || statusErr.Code != http.StatusBadRequest {
+		t.Fatalf("got %v, want a 400 error", err)
 	}
-	names := func(place string) bool { return strings.Contains(refusal.Message, place) }
-	if !names("input") && !names("request") && !names(headerLength) || len(refusal.Message) > maxRefusalBytes {
-		t.Errorf("a refusal of %d bytes: %.200s", len(refusal.Message), refusal.Message)
+	names := func(part string) bool { return strings.Contains(statusErr.Message, part) }
+	if !names("input") && !names("request") && !names(headerLength) || len(statusErr.Message) > maxErrorBytes {
+		t.Errorf("unhelpful or oversized error (%d bytes): %.200s", len(statusErr.Message), statusErr.Message)
 	}
 }

@@ -12,30 +12,30 @@ import (
 func (q *Question) decodeGRPC(body []byte) error {
 	r := new(inferencev2.ModelInferRequest)
 	if err := proto.Unmarshal(body, r); err != nil {
-		return Refuse(codeWrong, "the request is not a valid protocol message: %v", err)
+		return Refuse(codeBadRequest, "the request is not a valid protocol message: %v", err)
 	}
 	inputs, raw := r.GetInputs(), r.GetRawInputContents()
-	q.wishes.id, q.wishes.form = r.GetId(), asTyped
+	q.options.id, q.options.format = r.GetId(), asTyped
 	if len(raw) > 0 {
-		q.wishes.form = asRaw
+		q.options.format = asRaw
 	}
 	for _, output := range r.GetOutputs() {
-		w := wish{classes: int(output.GetParameters()["classification"].GetInt64Param())}
-		if err := q.wish(output.GetName(), w); err != nil {
+		w := outputRequest{classes: int(output.GetParameters()["classification"].GetInt64Param())}
+		if err := q.requestOutput(output.GetName(), w); err != nil {
 			return err
 		}
 	}
 	if len(raw) > 0 && len(raw) != len(inputs) {
-		return Refuse(codeWrong, "the request has %d inputs and %d raw_input_contents", len(inputs), len(raw))
+		return Refuse(codeBadRequest, "the request has %d inputs and %d raw_input_contents", len(inputs), len(raw))
 	}
 	for i, input := range inputs {
 		h := tensorHead{name: input.GetName(), datatype: input.GetDatatype(), shape: input.GetShape()}
 		if coding := input.GetParameters()["content_type"].GetStringParam(); coding == codingJSON || coding == codingBase64 {
 			h.coding = coding
 		}
-		t, elements, err := q.open(&h)
-		if only := q.only(); err == nil && t == nil && len(inputs) == 1 && only != nil {
-			t, elements, err = q.open(only)
+		t, elements, err := q.openInput(&h)
+		if only := q.soleInput(); err == nil && t == nil && len(inputs) == 1 && only != nil {
+			t, elements, err = q.openInput(only)
 		}
 		if err != nil {
 			return err
@@ -44,18 +44,18 @@ func (q *Question) decodeGRPC(body []byte) error {
 		switch {
 		case t == nil:
 		case len(raw) > 0 && contents.length > 0:
-			err = Refuse(codeWrong, "input %q must be in either contents or raw_input_contents, not both", h.name)
+			err = Refuse(codeBadRequest, "input %q must be in either contents or raw_input_contents, not both", h.name)
 		case len(raw) > 0:
 			err = q.readRaw(t, h.datatype, raw[i], elements)
 		case contents.length != elements:
 			err = errCount(h.name, contents.length, elements)
-		case len(input.GetContents().GetFp32Contents()) > 0 && !t.isText && !t.isForeign:
+		case len(input.GetContents().GetFp32Contents()) > 0 && !t.isString && !t.isImported:
 			t.numbers = append(t.numbers, input.GetContents().GetFp32Contents()...)
 		default:
 			for i := range elements {
 				v := contents.at(i)
 				if err := q.add(t, &v); err != nil {
-					return t.wrong(i, err)
+					return t.valueError(i, err)
 				}
 			}
 		}
@@ -66,37 +66,37 @@ func (q *Question) decodeGRPC(body []byte) error {
 	return nil
 }
 
-// contents are the values of a tensor in the field of their type.
+// contents gives uniform access to the values in an InferTensorContents.
 type contents struct {
 	length int
 	at     func(i int) value
 }
 
-// contentsOf finds the field that has values. Only one can have the number that the shape takes.
+// contentsOf selects the first non-empty field. A valid tensor uses only one.
 func contentsOf(c *inferencev2.InferTensorContents) contents {
 	switch {
 	case len(c.GetFp32Contents()) > 0:
-		return contents{len(c.GetFp32Contents()), func(i int) value { return value{kind: isReal, bits: 32, real: float64(c.GetFp32Contents()[i])} }}
+		return contents{len(c.GetFp32Contents()), func(i int) value { return value{kind: kindFloat, bits: 32, real: float64(c.GetFp32Contents()[i])} }}
 	case len(c.GetBytesContents()) > 0:
-		return contents{len(c.GetBytesContents()), func(i int) value { return value{kind: isText, text: c.GetBytesContents()[i]} }}
+		return contents{len(c.GetBytesContents()), func(i int) value { return value{kind: kindString, text: c.GetBytesContents()[i]} }}
 	case len(c.GetFp64Contents()) > 0:
-		return contents{len(c.GetFp64Contents()), func(i int) value { return value{kind: isReal, bits: 64, real: c.GetFp64Contents()[i]} }}
+		return contents{len(c.GetFp64Contents()), func(i int) value { return value{kind: kindFloat, bits: 64, real: c.GetFp64Contents()[i]} }}
 	case len(c.GetInt64Contents()) > 0:
-		return contents{len(c.GetInt64Contents()), func(i int) value { return wholeValue(c.GetInt64Contents()[i]) }}
+		return contents{len(c.GetInt64Contents()), func(i int) value { return intValue(c.GetInt64Contents()[i]) }}
 	case len(c.GetIntContents()) > 0:
-		return contents{len(c.GetIntContents()), func(i int) value { return wholeValue(int64(c.GetIntContents()[i])) }}
+		return contents{len(c.GetIntContents()), func(i int) value { return intValue(int64(c.GetIntContents()[i])) }}
 	case len(c.GetUintContents()) > 0:
-		return contents{len(c.GetUintContents()), func(i int) value { return value{kind: isWhole, whole: uint64(c.GetUintContents()[i])} }}
+		return contents{len(c.GetUintContents()), func(i int) value { return value{kind: kindInt, whole: uint64(c.GetUintContents()[i])} }}
 	case len(c.GetUint64Contents()) > 0:
-		return contents{len(c.GetUint64Contents()), func(i int) value { return value{kind: isWhole, whole: c.GetUint64Contents()[i]} }}
+		return contents{len(c.GetUint64Contents()), func(i int) value { return value{kind: kindInt, whole: c.GetUint64Contents()[i]} }}
 	}
-	return contents{len(c.GetBoolContents()), func(i int) value { return value{kind: isFlag, flag: c.GetBoolContents()[i]} }}
+	return contents{len(c.GetBoolContents()), func(i int) value { return value{kind: kindBool, flag: c.GetBoolContents()[i]} }}
 }
 
 // encodeGRPC returns a ModelInferResponse.
 func (q *Question) encodeGRPC(r *Request, result *Result, outputs []output) []byte {
 	response := &inferencev2.ModelInferResponse{
-		ModelName: r.Deployment, ModelVersion: strconv.FormatUint(r.Version.GetVersion(), 10), Id: q.wishes.id,
+		ModelName: r.Deployment, ModelVersion: strconv.FormatUint(r.Version.GetVersion(), 10), Id: q.options.id,
 		Parameters: make(map[string]*inferencev2.InferParameter),
 	}
 	text := func(text string) *inferencev2.InferParameter {
@@ -118,8 +118,8 @@ func (q *Question) encodeGRPC(r *Request, result *Result, outputs []output) []by
 	for i := range outputs {
 		o := &outputs[i]
 		tensor := &inferencev2.ModelInferResponse_InferOutputTensor{Name: o.name, Datatype: o.datatype, Shape: o.shape}
-		// The answer has the form of the request.
-		if q.wishes.form == asRaw {
+		// The response uses the same encoding as the request.
+		if q.options.format == asRaw {
 			response.RawOutputContents = append(response.RawOutputContents, o.appendRaw(make([]byte, 0, o.rawBytes())))
 		} else {
 			tensor.Contents = o.contents()
@@ -128,18 +128,18 @@ func (q *Question) encodeGRPC(r *Request, result *Result, outputs []output) []by
 	}
 	content, err := proto.Marshal(response)
 	if err != nil {
-		panic(err) // The texts of classes and categories are in UTF-8, and those of the request came by the same way.
+		panic(err) // All strings are valid UTF-8: they come from the model or from a parsed message.
 	}
 	return content
 }
 
-// contents returns the values in the field of their type.
+// contents returns the values in the InferTensorContents field for their datatype.
 func (o *output) contents() *inferencev2.InferTensorContents {
 	c := &inferencev2.InferTensorContents{Fp32Contents: o.floats}
-	for _, place := range o.texts {
-		c.BytesContents = append(c.BytesContents, []byte(o.classes[place].name))
+	for _, index := range o.labels {
+		c.BytesContents = append(c.BytesContents, []byte(o.classes[index].name))
 	}
-	for _, word := range o.words {
+	for _, word := range o.strings {
 		c.BytesContents = append(c.BytesContents, []byte(word))
 	}
 	if len(o.data) == 0 {

@@ -5,50 +5,50 @@ import (
 	"slices"
 )
 
-// tensorHead is what a request says of a tensor besides its values.
+// tensorHead holds the metadata of an input tensor.
 type tensorHead struct {
 	name, datatype string
 	shape          []int64
 	hasShape       bool
-	coding         string // of its texts, see given.decode
-	size           int64  // binary_data_size; -1 for none
-	dataAt         int    // where its values begin in the JSON; -1 for none
+	coding         string // encoding of its strings; see inputTensor.decode
+	size           int64  // binary_data_size, or -1
+	dataAt         int    // offset of the data field in the JSON, or -1
 }
 
 func (h *tensorHead) isComplete() bool { return h.name != "" && h.datatype != "" && h.hasShape }
 
-// behind is a tensor whose values follow the JSON.
-type behind struct {
-	tensor   *given // nil if the model does not know it
+// binaryInput is a tensor whose values follow the JSON in binary form.
+type binaryInput struct {
+	tensor   *inputTensor // nil if the model has no such input
 	head     tensorHead
 	elements int
 }
 
 // errPlainRecord is the response to a record that is sent as the whole body.
-var errPlainRecord = Refuse(codeWrong,
+var errPlainRecord = Refuse(codeBadRequest,
 	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST {"instances": [RECORD, ...]} to /v1/models/NAME:predict`)
 
-// decodeV2 reads the JSON of a request and the binary tensors behind it.
+// decodeV2 reads a V2 request: JSON, optionally followed by binary tensors.
 func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 	var raw []byte
 	if jsonBytes > len(body) {
-		return Refuse(codeWrong, "%s is %d, but the body has %d bytes", headerLength, jsonBytes, len(body))
+		return Refuse(codeBadRequest, "%s is %d, but the body has %d bytes", headerLength, jsonBytes, len(body))
 	}
 	if jsonBytes >= 0 {
 		body, raw = body[:jsonBytes], body[jsonBytes:]
 	}
 	r := &q.reader
-	r.text, r.at, r.depth, r.words = body, 0, 0, q.model.words
-	var late []behind
+	r.text, r.at, r.depth, r.interned = body, 0, 0, q.model.interned
+	var binaryInputs []binaryInput
 	hasInputs, isV1, isRecord := false, false, false
 	err := r.fields("the body", func(field string) (err error) {
 		switch field {
 		case "id":
-			q.wishes.id, err = r.word("id")
+			q.options.id, err = r.stringField("id")
 		case "parameters":
 			err = r.fields("parameters", func(field string) (err error) {
 				if field == "binary_data_output" {
-					q.wishes.binary, err = r.truth("parameter binary_data_output")
+					q.options.binary, err = r.boolField("parameter binary_data_output")
 					return err
 				}
 				return r.skip()
@@ -61,7 +61,7 @@ func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 			err = r.list(func() error {
 				b, err := q.readTensor()
 				if b != nil {
-					late = append(late, *b)
+					binaryInputs = append(binaryInputs, *b)
 				}
 				return err
 			})
@@ -69,7 +69,7 @@ func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 			if r.peek() != '[' {
 				return r.mustBe("outputs", `a list such as [{"name": "label"}]`)
 			}
-			err = r.list(q.readWish)
+			err = r.list(q.readOutputRequest)
 		default:
 			isV1, isRecord = isV1 || field == "instances", true
 			err = r.skip()
@@ -83,50 +83,51 @@ func (q *Question) decodeV2(body []byte, jsonBytes int) error {
 		return err
 	}
 	if isV1 && !hasInputs {
-		return Refuse(codeWrong, `this is a V1 protocol request, with "instances"; send it to /v1/models/NAME:predict`)
+		return Refuse(codeBadRequest, `this is a V1 protocol request, with "instances"; send it to /v1/models/NAME:predict`)
 	}
 	if isRecord && !hasInputs {
 		return errPlainRecord
 	}
-	if only := q.only(); only != nil && len(late) == 0 {
+	if only := q.soleInput(); only != nil && len(binaryInputs) == 0 {
 		r.at = only.dataAt
 		return q.readData(only)
 	} else if only != nil {
-		if late[0].tensor, late[0].elements, err = q.open(only); err != nil {
+		if binaryInputs[0].tensor, binaryInputs[0].elements, err = q.openInput(only); err != nil {
 			return err
 		}
 	}
-	return q.readBehind(late, raw)
+	return q.readBinaryInputs(binaryInputs, raw)
 }
 
-// only returns the only tensor of a request, if the model takes no more than one: then it may have any name, as programs call it that know
-// no names.
-func (q *Question) only() *tensorHead {
-	g := q.model.only
-	if g == nil || len(q.given) > 0 || len(q.strangers) != 1 {
+// soleInput handles a request with a single tensor of unknown name, for a model that needs only one. It returns the
+// tensor's head with the expected name, or nil in all other cases. This supports clients that do not know the input
+// names.
+func (q *Question) soleInput() *tensorHead {
+	g := q.model.sole
+	if g == nil || len(q.inputs) > 0 || len(q.unknownInputs) != 1 {
 		return nil
 	}
-	h := q.strangers[0]
+	h := q.unknownInputs[0]
 	h.name = g.name
 	return &h
 }
 
-// readTensor reads an input. It returns one whose values follow the JSON.
-func (q *Question) readTensor() (*behind, error) {
+// readTensor reads one input. It returns a binaryInput if the values follow the JSON.
+func (q *Question) readTensor() (*binaryInput, error) {
 	r := &q.reader
 	h, isRead := tensorHead{size: -1, dataAt: -1}, false
 	err := r.fields("each input", func(field string) (err error) {
 		switch field {
 		case "name":
-			h.name, err = r.word("the name of an input")
+			h.name, err = r.stringField("the name of an input")
 		case "datatype":
-			h.datatype, err = r.word("the datatype of an input")
+			h.datatype, err = r.stringField("the datatype of an input")
 		case "shape":
 			h.shape, err = r.shape()
 			h.hasShape = true
 		case "parameters":
 			if err = r.tensorParameters(&h); err == nil && h.coding != "" && isRead {
-				err = Refuse(codeWrong, "input %q: parameters must come before data", h.name)
+				err = Refuse(codeBadRequest, "input %q: parameters must come before data", h.name)
 			}
 		case "data":
 			r.peek()
@@ -144,17 +145,17 @@ func (q *Question) readTensor() (*behind, error) {
 	case err != nil:
 		return nil, err
 	case h.name == "":
-		return nil, Refuse(codeWrong, "an input of the request has no name")
+		return nil, Refuse(codeBadRequest, "an input of the request has no name")
 	case !h.hasShape:
-		return nil, Refuse(codeWrong, "input %q has no shape", h.name)
+		return nil, Refuse(codeBadRequest, "input %q has no shape", h.name)
 	case h.dataAt >= 0 && h.size >= 0:
-		return nil, Refuse(codeWrong, "input %q has both data and a binary_data_size", h.name)
+		return nil, Refuse(codeBadRequest, "input %q has both data and a binary_data_size", h.name)
 	case h.size >= 0:
-		t, elements, err := q.open(&h)
-		return &behind{t, h, elements}, err
+		t, elements, err := q.openInput(&h)
+		return &binaryInput{t, h, elements}, err
 	case h.dataAt < 0:
-		return nil, Refuse(codeWrong, "input %q has no data", h.name)
-	case !isRead: // Its values came before what says how to read them.
+		return nil, Refuse(codeBadRequest, "input %q has no data", h.name)
+	case !isRead: // The data came before the metadata, so read it again.
 		end := r.at
 		r.at = h.dataAt
 		err = q.readData(&h)
@@ -163,7 +164,7 @@ func (q *Question) readTensor() (*behind, error) {
 	return nil, err
 }
 
-// tensorParameters reads those that say how the values of a tensor are written.
+// tensorParameters reads the parameters that specify how a tensor's values are encoded.
 func (r *reader) tensorParameters(h *tensorHead) error {
 	return r.fields("the parameters of an input", func(field string) (err error) {
 		switch {
@@ -173,7 +174,7 @@ func (r *reader) tensorParameters(h *tensorHead) error {
 				err = r.mustBe("parameter binary_data_size", "a number of bytes")
 			}
 		case field == "content_type" && r.peek() == '"':
-			h.coding, err = r.word(field)
+			h.coding, err = r.stringField(field)
 			if h.coding != codingJSON && h.coding != codingBase64 {
 				h.coding = ""
 			}
@@ -184,7 +185,7 @@ func (r *reader) tensorParameters(h *tensorHead) error {
 	})
 }
 
-// shape reads the dimensions of a tensor. They are valid until the next ones.
+// shape reads the dimensions of a tensor. The result is valid until the next call.
 func (r *reader) shape() ([]int64, error) {
 	const want = "a list of integers such as [1, 2]"
 	if r.peek() != '[' {
@@ -204,32 +205,32 @@ func (r *reader) shape() ([]int64, error) {
 	return shape, err
 }
 
-// open finds the place of a tensor in the model, and makes room for it. It returns nil for one that the model does not know, which does no
-// harm: whoever sends a whole table need not leave out columns.
-func (q *Question) open(h *tensorHead) (t *given, elements int, err error) {
+// openInput matches a tensor to the model's inputs, checks its shape and returns a buffer for it. It returns nil for an
+// unknown tensor, which is ignored, so that clients can send a table with extra columns.
+func (q *Question) openInput(h *tensorHead) (t *inputTensor, elements int, err error) {
 	if datatypes[h.datatype] == nil {
-		return nil, 0, Refuse(codeWrong, "input %q: unknown datatype %q; use a protocol datatype such as FP32, INT64 or BYTES", h.name, h.datatype)
+		return nil, 0, Refuse(codeBadRequest, "input %q: unknown datatype %q; use a protocol datatype such as FP32, INT64 or BYTES", h.name, h.datatype)
 	}
 	g := q.model.find(h.name, lastDimension(h.shape))
 	if g == nil {
-		q.strangers = append(q.strangers, *h)
-		q.strangers[len(q.strangers)-1].shape = slices.Clone(h.shape)
+		q.unknownInputs = append(q.unknownInputs, *h)
+		q.unknownInputs[len(q.unknownInputs)-1].shape = slices.Clone(h.shape)
 		return nil, 0, nil
 	}
 	records, elements, err := g.check(h.shape)
 	if err != nil {
 		return nil, 0, err
 	}
-	if t, err = q.take(g); err == nil {
+	if t, err = q.addInput(g); err == nil {
 		t.count, t.shape, t.coding = records, append(t.shape, h.shape...), h.coding
 	}
 	return t, elements, err
 }
 
-// readData reads the values of a tensor, which are next: flat, or in lists as its shape says.
+// readData reads a tensor's data field, which is either flat or nested according to its shape.
 func (q *Question) readData(h *tensorHead) error {
 	r := &q.reader
-	t, elements, err := q.open(h)
+	t, elements, err := q.openInput(h)
 	if err != nil {
 		return err
 	}
@@ -239,7 +240,7 @@ func (q *Question) readData(h *tensorHead) error {
 	if r.peek() != '[' {
 		return r.mustBe(fmt.Sprintf("the data of input %q", h.name), "a list")
 	}
-	if !t.isText && !t.isForeign { // Each value has two bytes at least, so a shape that claims too much costs little.
+	if !t.isString && !t.isImported { // A value takes at least two bytes, which bounds the allocation if the declared shape is too large (Y4).
 		t.numbers = slices.Grow(t.numbers, min(elements, (len(r.text)-r.at)/2))
 	}
 	first := r.at
@@ -257,11 +258,11 @@ func (q *Question) readData(h *tensorHead) error {
 	return q.readNested(t, h.shape, &n)
 }
 
-// readNested reads lists in lists. n counts the values before.
-func (q *Question) readNested(t *given, shape []int64, n *int) error {
+// readNested reads nested lists of the given shape. *n counts the values read so far.
+func (q *Question) readNested(t *inputTensor, shape []int64, n *int) error {
 	r, length := &q.reader, 0
 	if r.peek() != '[' {
-		return Refuse(codeWrong, "input %q: the nesting of its lists does not match shape %s", t.name, shapeText(t.shape))
+		return Refuse(codeBadRequest, "input %q: the nesting of its lists does not match shape %s", t.name, shapeText(t.shape))
 	}
 	var err error
 	if len(shape) == 1 {
@@ -274,15 +275,16 @@ func (q *Question) readNested(t *given, shape []int64, n *int) error {
 		})
 	}
 	if err == nil && int64(length) != shape[0] {
-		err = Refuse(codeWrong, "input %q has a list of %d values, but shape %s requires %d", t.name, length, shapeText(t.shape), shape[0])
+		err = Refuse(codeBadRequest, "input %q has a list of %d values, but shape %s requires %d", t.name, length, shapeText(t.shape), shape[0])
 	}
 	return err
 }
 
-// readValues reads a list of single values, before which the tensor had some, and returns their number.
-func (q *Question) readValues(t *given, before int) (n int, err error) {
+// readValues reads a flat list of values and returns its length. before is the number of the tensor's values that
+// precede it.
+func (q *Question) readValues(t *inputTensor, before int) (n int, err error) {
 	r := &q.reader
-	isNumber := !t.isText && !t.isForeign
+	isNumber := !t.isString && !t.isImported
 	r.at++
 	if r.peek() == ']' {
 		r.at++
@@ -307,32 +309,32 @@ func (q *Question) readValues(t *given, before int) (n int, err error) {
 			r.at++
 			return n, nil
 		default:
-			return n, r.wrong("a comma or ]")
+			return n, r.syntaxError("a comma or ]")
 		}
 	}
 }
 
 // readValue reads a single value.
-func (q *Question) readValue(t *given, i int) error {
+func (q *Question) readValue(t *inputTensor, i int) error {
 	v, err := q.reader.value()
 	if err != nil {
 		return err
 	}
 	if err := q.add(t, &v); err != nil {
-		return t.wrong(i, err)
+		return t.valueError(i, err)
 	}
 	return nil
 }
 
-// readBehind gives the tensors that follow the JSON their part of it.
-func (q *Question) readBehind(late []behind, raw []byte) error {
+// readBinaryInputs reads the binary data after the JSON into its tensors.
+func (q *Question) readBinaryInputs(binaryInputs []binaryInput, raw []byte) error {
 	all := len(raw)
-	if all > 0 && len(late) == 0 {
-		return Refuse(codeWrong, "%d bytes follow the JSON, but no input has a binary_data_size", all)
+	if all > 0 && len(binaryInputs) == 0 {
+		return Refuse(codeBadRequest, "%d bytes follow the JSON, but no input has a binary_data_size", all)
 	}
-	for i, b := range late {
-		if b.head.size > int64(len(raw)) || i == len(late)-1 && b.head.size != int64(len(raw)) {
-			return Refuse(codeWrong, "input %q has binary_data_size %d, but %d bytes of binary data remain for it", b.head.name, b.head.size, len(raw))
+	for i, b := range binaryInputs {
+		if b.head.size > int64(len(raw)) || i == len(binaryInputs)-1 && b.head.size != int64(len(raw)) {
+			return Refuse(codeBadRequest, "input %q has binary_data_size %d, but %d bytes of binary data remain for it", b.head.name, b.head.size, len(raw))
 		}
 		if b.tensor != nil {
 			if err := q.readRaw(b.tensor, b.head.datatype, raw[:b.head.size], b.elements); err != nil {

@@ -6,23 +6,23 @@ import (
 	"unicode/utf8"
 )
 
-// reader reads JSON from front to back, each byte once. It takes what encoding/json takes, and also NaN and Infinity, which Python
-// writes.
+// reader is a single-pass JSON parser. It accepts the same input as encoding/json, plus NaN and Infinity, which Python
+// emits.
 type reader struct {
 	text  []byte
 	at    int
 	depth int
-	// unescaped is the last text that had to be changed.
+	// unescaped is the buffer for the last string that needed unescaping.
 	unescaped []byte
-	// words are texts that are often there, and dimensions memory for the next shape.
-	words      map[string]string
+	// interned has common strings, to avoid allocations. dimensions is the buffer for shapes.
+	interned   map[string]string
 	dimensions []int64
 }
 
-// maxDepth bounds lists in lists and objects in objects.
+// maxDepth bounds the nesting of lists and objects.
 const maxDepth = 1000
 
-// peek returns the next byte that is no space, without taking it; 0 at the end.
+// peek skips whitespace and returns the next byte without consuming it, or 0 at the end.
 func (r *reader) peek() byte {
 	for ; r.at < len(r.text); r.at++ {
 		if c := r.text[r.at]; c > ' ' || c != ' ' && c != '\n' && c != '\r' && c != '\t' {
@@ -32,29 +32,29 @@ func (r *reader) peek() byte {
 	return 0
 }
 
-// wrong says what there should be at the place where the reader stands.
-func (r *reader) wrong(want string) error {
+// syntaxError returns an error that states what was expected at the current position.
+func (r *reader) syntaxError(want string) error {
 	r.peek()
 	found := "end of input"
 	if r.at < len(r.text) {
 		found = fmt.Sprintf("%q", r.text[r.at:min(r.at+20, len(r.text))])
 	}
-	return Refuse(codeWrong, "the request is not valid JSON: at byte %d, expected %s, got %s", r.at+1, want, found)
+	return Refuse(codeBadRequest, "the request is not valid JSON: at byte %d, expected %s, got %s", r.at+1, want, found)
 }
 
-// end refuses what follows the value.
+// end returns an error if any input remains.
 func (r *reader) end() error {
 	if r.peek() != 0 || r.at < len(r.text) {
-		return r.wrong("end of input")
+		return r.syntaxError("end of input")
 	}
 	return nil
 }
 
-// elements visits those of a list or the members of an object, whose opening bracket is the next byte.
+// elements calls visit for each element of the list or object whose opening bracket is next.
 func (r *reader) elements(closing byte, visit func() error) error {
 	r.at++
 	if r.depth++; r.depth > maxDepth {
-		return Refuse(codeWrong, "the request is nested more than %d levels deep", maxDepth)
+		return Refuse(codeBadRequest, "the request is nested more than %d levels deep", maxDepth)
 	}
 	defer func() { r.depth-- }()
 	if r.peek() == closing {
@@ -72,41 +72,41 @@ func (r *reader) elements(closing byte, visit func() error) error {
 			r.at++
 			return nil
 		default:
-			return r.wrong("a comma or " + string(closing))
+			return r.syntaxError("a comma or " + string(closing))
 		}
 	}
 }
 
-// object visits the members of an object. visit takes the value; the name lies in memory that it may not keep.
+// object calls visit for each member of an object. visit must consume the value and must not retain name.
 func (r *reader) object(visit func(name []byte) error) error {
 	if r.peek() != '{' {
-		return r.wrong("an object")
+		return r.syntaxError("an object")
 	}
 	return r.elements('}', func() error {
 		if r.peek() != '"' {
-			return r.wrong("a name in double quotes")
+			return r.syntaxError("a name in double quotes")
 		}
 		name, err := r.string()
 		if err != nil {
 			return err
 		}
 		if r.peek() != ':' {
-			return r.wrong("a colon")
+			return r.syntaxError("a colon")
 		}
 		r.at++
 		return visit(name)
 	})
 }
 
-// list visits the elements of a list.
+// list calls visit for each element of a list. visit must consume the element.
 func (r *reader) list(visit func() error) error {
 	if r.peek() != '[' {
-		return r.wrong("a list")
+		return r.syntaxError("a list")
 	}
 	return r.elements(']', visit)
 }
 
-// string returns a text, whose opening quote is the next byte. It is valid until the next one.
+// string reads the string whose opening quote is next. The result is valid until the next call.
 func (r *reader) string() ([]byte, error) {
 	r.at++
 	first := r.at
@@ -117,16 +117,16 @@ func (r *reader) string() ([]byte, error) {
 			return r.text[first:i], nil
 		case c < ' ':
 			r.at = i
-			return nil, r.wrong("a closing quote")
+			return nil, r.syntaxError("a closing quote")
 		case c == '\\' || c >= utf8.RuneSelf:
 			return r.unescape(first, i)
 		}
 	}
 	r.at = len(r.text)
-	return nil, r.wrong("a closing quote")
+	return nil, r.syntaxError("a closing quote")
 }
 
-// unescape reads a text that begins at first and has something else than plain ASCII at i.
+// unescape is the slow path for a string that starts at first and has an escape or a non-ASCII byte at i.
 func (r *reader) unescape(first, i int) ([]byte, error) {
 	dst := append(r.unescaped[:0], r.text[first:i]...)
 	for i < len(r.text) {
@@ -136,28 +136,29 @@ func (r *reader) unescape(first, i int) ([]byte, error) {
 			return dst, nil
 		case c < ' ':
 			r.at = i
-			return nil, r.wrong("a closing quote")
+			return nil, r.syntaxError("a closing quote")
 		case c == '\\':
 			r.at = i
 			var n int
 			if dst, n = appendEscaped(dst, r.text[i+1:]); n == 0 {
-				return nil, r.wrong(`an escape such as \n or \u00e9`)
+				return nil, r.syntaxError(`an escape such as \n or \u00e9`)
 			}
 			i += 1 + n
 		case c < utf8.RuneSelf:
 			dst = append(dst, c)
 			i++
-		default: // What is no UTF-8 becomes U+FFFD.
+		default: // Invalid UTF-8 becomes U+FFFD.
 			letter, n := utf8.DecodeRune(r.text[i:])
 			dst = utf8.AppendRune(dst, letter)
 			i += n
 		}
 	}
 	r.at = len(r.text)
-	return nil, r.wrong("a closing quote")
+	return nil, r.syntaxError("a closing quote")
 }
 
-// appendEscaped appends what stands behind a backslash and returns how many bytes it has; 0 if it is no escape.
+// appendEscaped decodes the escape sequence that follows a backslash. It returns the number of bytes consumed, or 0 if
+// the sequence is invalid.
 func appendEscaped(dst, text []byte) ([]byte, int) {
 	if len(text) == 0 {
 		return dst, 0
@@ -197,7 +198,7 @@ func appendEscaped(dst, text []byte) ([]byte, int) {
 	return dst, 0
 }
 
-// hexadecimal reads four digits.
+// hexadecimal parses four hex digits.
 func hexadecimal(text []byte) (rune, bool) {
 	if len(text) < 4 {
 		return 0, false
@@ -216,7 +217,7 @@ func hexadecimal(text []byte) (rune, bool) {
 	return n, true
 }
 
-// constant takes one of the constants of JSON and of Python if it is next; else it returns "".
+// constant consumes and returns true, false, null, NaN or Infinity. It returns "" if none of them is next.
 func (r *reader) constant() string {
 	word := ""
 	switch r.peek() {
@@ -238,7 +239,7 @@ func (r *reader) constant() string {
 	return word
 }
 
-// digits returns the number that is next as it is written; nil if none is.
+// digits consumes a JSON number and returns its literal, or nil if no number is next.
 func (r *reader) digits() []byte {
 	r.peek()
 	text, i := r.text[r.at:], 0
@@ -273,7 +274,7 @@ func (r *reader) digits() []byte {
 	return text[:i]
 }
 
-// skip passes over a value.
+// skip consumes the next value.
 func (r *reader) skip() error {
 	switch r.peek() {
 	case '{':
@@ -285,35 +286,35 @@ func (r *reader) skip() error {
 	return err
 }
 
-// isNull takes a null if it is next.
-func (r *reader) isNull() bool { return r.peek() == 'n' && r.constant() != "" }
+// skipNull consumes a null, and reports whether there was one.
+func (r *reader) skipNull() bool { return r.peek() == 'n' && r.constant() != "" }
 
-// value returns the single value that is next. It does not take a list or an object.
+// value reads the next scalar. For a list or an object it returns kindNested and consumes nothing.
 func (r *reader) value() (value, error) {
 	switch c := r.peek(); {
 	case c == '"':
 		text, err := r.string()
-		return value{kind: isText, text: text}, err
+		return value{kind: kindString, text: text}, err
 	case c-'0' <= 9 || c == '-':
 		if text := r.digits(); text != nil {
-			return value{kind: isDecimal, text: text}, nil
+			return value{kind: kindDecimal, text: text}, nil
 		}
 		if rest := r.text[r.at:]; len(rest) > len(minusInfinity) && string(rest[:len(minusInfinity)]) == minusInfinity {
 			r.at += len(minusInfinity)
-			return value{kind: isText, text: []byte(minusInfinity)}, nil
+			return value{kind: kindString, text: []byte(minusInfinity)}, nil
 		}
 	case c == '[' || c == '{':
-		return value{kind: isNested}, nil
+		return value{kind: kindNested}, nil
 	}
 	switch word := r.constant(); word {
 	case "":
-		return value{}, r.wrong("a value")
+		return value{}, r.syntaxError("a value")
 	case "true", "false":
-		return value{kind: isFlag, flag: word == "true"}, nil
+		return value{kind: kindBool, flag: word == "true"}, nil
 	case "Infinity":
-		return value{kind: isText, text: []byte(word)}, nil
+		return value{kind: kindString, text: []byte(word)}, nil
 	}
-	return value{kind: isMissing}, nil
+	return value{kind: kindMissing}, nil
 }
 
 const minusInfinity = "-Infinity"

@@ -12,14 +12,15 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// maxKeyBytes bounds a request that must be decompressed to find its key.
+// maxKeyBytes bounds the decompressed size of a request that is searched for a key.
 const maxKeyBytes = 16 << 20
 
-// Key returns the value that the first record of a request has for an input, or else the parameter of the request with that name. It is a
-// text, and the same for all ways to write a value. Key reads no more than it must, and knows no model: so it finds no column within a
-// tensor that has several. It finds nothing in a request that is wrong.
+// Key extracts a routing key from a request: the first record's value for the named input, or else the request
+// parameter of that name. The key is a canonical string that does not depend on the encoding. Key parses only as much
+// as it needs. It has no model, so it cannot find a column inside a multi-column tensor. found is false for a malformed
+// request.
 func Key(r *Request, input string) (key string, found bool) {
-	body, err := r.open(max(maxKeyBytes, len(r.Body)))
+	body, err := r.decompressedBody(max(maxKeyBytes, len(r.Body)))
 	if err != nil {
 		return "", false
 	}
@@ -40,20 +41,20 @@ func Key(r *Request, input string) (key string, found bool) {
 	return key, key != ""
 }
 
-// seeker looks for the value of an input in JSON.
-type seeker struct {
+// keyScanner searches JSON for the value of one input.
+type keyScanner struct {
 	reader
 	input     string
-	raw       []byte // behind the JSON
+	raw       []byte // binary data after the JSON
 	parameter *value
 	found     *value
 }
 
-// errEnough ends reading when the value is found.
-var errEnough = errors.New("enough")
+// errStopScan stops parsing early.
+var errStopScan = errors.New("enough")
 
 func keyInJSON(body []byte, jsonBytes int, input string) *value {
-	s := &seeker{input: input}
+	s := &keyScanner{input: input}
 	if s.text = body; jsonBytes >= 0 && jsonBytes <= len(body) {
 		s.text, s.raw = body[:jsonBytes], body[jsonBytes:]
 	}
@@ -73,13 +74,13 @@ func keyInJSON(body []byte, jsonBytes int, input string) *value {
 				if s.peek() == '{' {
 					s.found, err = s.member()
 				}
-				return errors.Join(err, errEnough)
+				return errors.Join(err, errStopScan)
 			})
 		}
 		return s.skip()
 	})
 	switch {
-	case err != nil && !errors.Is(err, errEnough):
+	case err != nil && !errors.Is(err, errStopScan):
 		return nil
 	case s.found == nil:
 		return s.parameter
@@ -87,8 +88,8 @@ func keyInJSON(body []byte, jsonBytes int, input string) *value {
 	return s.found
 }
 
-// member returns the value of the object's member with the name of the input, or the first one of its list.
-func (s *seeker) member() (found *value, err error) {
+// member returns the value of the object member named s.input, or its first element if it is a list.
+func (s *keyScanner) member() (found *value, err error) {
 	err = s.object(func(name []byte) error {
 		if string(name) != s.input {
 			return s.skip()
@@ -104,18 +105,18 @@ func (s *seeker) member() (found *value, err error) {
 	return found, err
 }
 
-// first returns the next value, or the first one of a list.
-func (s *seeker) first() (*value, error) {
+// first returns the next scalar, descending into lists.
+func (s *keyScanner) first() (*value, error) {
 	for s.peek() == '[' {
 		s.at++
 	}
 	v, err := s.value()
-	v.text = append([]byte(nil), v.text...) // Its memory may be that of the next text.
+	v.text = append([]byte(nil), v.text...) // The reader reuses its string buffer.
 	return &v, err
 }
 
-// tensor looks at one of the inputs of protocol V2.
-func (s *seeker) tensor() error {
+// tensor scans one input of a V2 request.
+func (s *keyScanner) tensor() error {
 	if s.peek() != '{' {
 		return s.skip()
 	}
@@ -124,9 +125,9 @@ func (s *seeker) tensor() error {
 	err := s.fields("an input", func(field string) (err error) {
 		switch field {
 		case "name":
-			name, err = s.word(field)
+			name, err = s.stringField(field)
 		case "datatype":
-			datatype, err = s.word(field)
+			datatype, err = s.stringField(field)
 		case "parameters":
 			err = s.fields(field, func(field string) error {
 				if field == "binary_data_size" {
@@ -154,14 +155,14 @@ func (s *seeker) tensor() error {
 		return nil
 	case dataAt < 0:
 		s.found = firstElement(datatype, s.raw)
-		return errEnough
+		return errStopScan
 	}
 	s.at = dataAt
 	s.found, err = s.first()
-	return errors.Join(err, errEnough)
+	return errors.Join(err, errStopScan)
 }
 
-// firstElement returns the first value of a tensor in binary form, or nil if there is none.
+// firstElement returns the first value of a binary tensor, or nil if there is none.
 func firstElement(datatype string, raw []byte) *value {
 	d := datatypes[datatype]
 	switch {
@@ -173,15 +174,15 @@ func firstElement(datatype string, raw []byte) *value {
 	case len(raw) < 4 || uint64(binary.LittleEndian.Uint32(raw)) > uint64(len(raw)-4):
 		return nil
 	}
-	return &value{kind: isText, text: raw[4:][:binary.LittleEndian.Uint32(raw)]}
+	return &value{kind: kindString, text: raw[4:][:binary.LittleEndian.Uint32(raw)]}
 }
 
-// keyInMessage looks into a ModelInferRequest without reading the tensors that it does not need.
+// keyInMessage searches an encoded ModelInferRequest without decoding the other tensors.
 func keyInMessage(body []byte, input string) *value {
-	const parameters, inputs, rawContents = 4, 5, 7 // fields of the message
+	const parameters, inputs, rawContents = 4, 5, 7 // field numbers
 	var tensor, parameter []byte
 	var raw [][]byte
-	place, count := 0, 0
+	index, count := 0, 0
 	for len(body) > 0 {
 		number, kind, n := protowire.ConsumeTag(body)
 		if n < 0 {
@@ -193,7 +194,7 @@ func keyInMessage(body []byte, input string) *value {
 		}
 		var content []byte
 		if kind == protowire.BytesType {
-			content, _ = protowire.ConsumeBytes(body) // whose length is known to be right
+			content, _ = protowire.ConsumeBytes(body) // The length was validated above.
 		}
 		body = body[n:]
 		switch number {
@@ -203,7 +204,7 @@ func keyInMessage(body []byte, input string) *value {
 			}
 		case inputs:
 			if nameOf(content) == input {
-				tensor, place = content, count
+				tensor, index = content, count
 			}
 			count++
 		case rawContents:
@@ -215,8 +216,8 @@ func keyInMessage(body []byte, input string) *value {
 		if proto.Unmarshal(tensor, t) != nil {
 			return nil
 		}
-		if place < len(raw) {
-			return firstElement(t.GetDatatype(), raw[place])
+		if index < len(raw) {
+			return firstElement(t.GetDatatype(), raw[index])
 		}
 		if c := contentsOf(t.GetContents()); c.length > 0 {
 			v := c.at(0)
@@ -226,7 +227,7 @@ func keyInMessage(body []byte, input string) *value {
 	return parameterValue(parameter)
 }
 
-// nameOf returns the first field of a message if it is a text: the name of a tensor, and the key of a map's entry.
+// nameOf returns field 1 of a message if it is a string. That is the name of a tensor, or the key of a map entry.
 func nameOf(message []byte) string {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
@@ -246,7 +247,7 @@ func nameOf(message []byte) string {
 	return ""
 }
 
-// parameterValue returns the value of an entry of the map of parameters; nil without an entry.
+// parameterValue decodes an entry of the parameters map. It returns nil for a nil or malformed entry.
 func parameterValue(entry []byte) *value {
 	const parameters = 4
 	message := protowire.AppendBytes(protowire.AppendTag(nil, parameters, protowire.BytesType), entry)
@@ -258,15 +259,15 @@ func parameterValue(entry []byte) *value {
 		var v value
 		switch choice := p.GetParameterChoice().(type) {
 		case *inferencev2.InferParameter_BoolParam:
-			v = value{kind: isFlag, flag: choice.BoolParam}
+			v = value{kind: kindBool, flag: choice.BoolParam}
 		case *inferencev2.InferParameter_Int64Param:
-			v = wholeValue(choice.Int64Param)
+			v = intValue(choice.Int64Param)
 		case *inferencev2.InferParameter_StringParam:
-			v = value{kind: isText, text: []byte(choice.StringParam)}
+			v = value{kind: kindString, text: []byte(choice.StringParam)}
 		case *inferencev2.InferParameter_DoubleParam:
-			v = value{kind: isReal, bits: 64, real: choice.DoubleParam}
+			v = value{kind: kindFloat, bits: 64, real: choice.DoubleParam}
 		case *inferencev2.InferParameter_Uint64Param:
-			v = value{kind: isWhole, whole: choice.Uint64Param}
+			v = value{kind: kindInt, whole: choice.Uint64Param}
 		}
 		return &v
 	}

@@ -11,68 +11,70 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Model is what requests are held against. It has no name and no version, since one model may answer under several.
+// Model decodes requests and encodes responses for one model signature. It has no name or version, because a model may
+// be served under several.
 type Model struct {
-	signature *model.Signature
-	predictor *model.Predictor // of a model of ours
-	isForeign bool
-	edition   edition.Edition
-	markers   model.Markers
-	groups    map[string]*group
-	packed    *group // all numbers; nil if there are none
-	only      *group // what one tensor must bring if the model takes no more; else nil
-	classes   []class
-	words     map[string]string // names of inputs and datatypes, each by itself
+	signature  *model.Signature
+	predictor  *model.Predictor // nil for an imported model
+	isImported bool
+	edition    edition.Edition
+	markers    model.Markers
+	groups     map[string]*group
+	packed     *group // all numeric features; nil if there are none
+	sole       *group // the group that covers all inputs, or nil if the model needs several tensors
+	classes    []class
+	interned   map[string]string // input and datatype names, for interning
 }
 
-// group is what one tensor of a request can bring: an input of the model, or several numbers that belong together.
+// group is a range of model inputs that one request tensor can supply: a single input, or several numeric features.
 type group struct {
 	name         string
 	columns      []model.Port
-	first, width int // among the inputs of the model
-	isText       bool
-	isName       bool // The text is the name of a category.
-	isForeign    bool // The model is none of ours.
+	first, width int // range within the model's inputs
+	isString     bool
+	isName       bool // The string is used as a category name.
+	isImported   bool // The model was trained outside Weir.
 }
 
-// New returns what the protocol must know of a model. The predictor is nil for a model from elsewhere.
+// New returns a Model for a signature. predictor is nil for an imported model.
 func New(signature *model.Signature, predictor *model.Predictor) *Model {
-	m := &Model{signature: signature, predictor: predictor, isForeign: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
-	if !m.isForeign {
+	m := &Model{signature: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
+	if !m.isImported {
 		m.edition, m.markers = predictor.Bundle.Schema.Edition, predictor.Markers
 	}
 	for i := range signature.Inputs {
 		g := m.newGroup(signature.Inputs[i].Name, i, 1)
-		g.isText = i >= signature.Numbers && !m.isForeign
-		g.isName = g.isText && slices.ContainsFunc(predictor.Categories, func(c model.Category) bool {
+		g.isString = i >= signature.Numbers && !m.isImported
+		g.isName = g.isString && slices.ContainsFunc(predictor.Categories, func(c model.Category) bool {
 			return slices.ContainsFunc(c.Terms, func(t model.Term) bool { return t.Column == g.name && t.TakesNames() })
 		})
 		m.groups[g.name] = g
 	}
 	m.addVectors()
-	m.words = map[string]string{model.FeaturesInput: model.FeaturesInput}
+	m.interned = map[string]string{model.FeaturesInput: model.FeaturesInput}
 	for name := range m.groups {
-		m.words[name] = name
+		m.interned[name] = name
 	}
 	for name := range datatypes {
-		m.words[name] = name
+		m.interned[name] = name
 	}
 	if signature.Numbers > 0 {
 		m.packed = m.newGroup(model.FeaturesInput, 0, signature.Numbers)
 	}
 	if signature.Numbers == len(signature.Inputs) {
-		m.only = m.packed
+		m.sole = m.packed
 	} else if len(signature.Inputs) == 1 {
-		m.only = m.groups[signature.Inputs[0].Name]
+		m.sole = m.groups[signature.Inputs[0].Name]
 	}
 	return m
 }
 
 func (m *Model) newGroup(name string, first, width int) *group {
-	return &group{name: name, columns: m.signature.Inputs[first : first+width], first: first, width: width, isForeign: m.isForeign}
+	return &group{name: name, columns: m.signature.Inputs[first : first+width], first: first, width: width, isImported: m.isImported}
 }
 
-// addVectors lets a tensor named embedding bring the columns embedding0, embedding1 …, which is what becomes of a vector in the data.
+// addVectors adds a group for each run of columns such as embedding0, embedding1, …, into which a vector in the
+// training data is expanded. A single tensor named embedding can then supply them.
 func (m *Model) addVectors() {
 	numbers := m.signature.Inputs[:m.signature.Numbers]
 	for first := 0; first < len(numbers); first++ {
@@ -88,11 +90,11 @@ func (m *Model) addVectors() {
 	}
 }
 
-// Signature returns that of the model.
+// Signature returns the model's signature.
 func (m *Model) Signature() *model.Signature { return m.signature }
 
-// find returns what a tensor with a name can bring; nil if the model does not know it. A column may be called features as well: then it
-// is meant where the tensor has one value for each record.
+// find returns the group for a tensor name, or nil if there is none. If a column is itself named "features", a tensor
+// with one value per record refers to that column.
 func (m *Model) find(name string, width int64) *group {
 	g := m.groups[name]
 	if name == model.FeaturesInput && m.packed != nil && (g == nil || width != 1) {
@@ -101,22 +103,22 @@ func (m *Model) find(name string, width int64) *group {
 	return g
 }
 
-// check returns the number of records and of values that a tensor with this shape has.
+// check validates a tensor's shape and returns its numbers of records and elements.
 func (g *group) check(shape []int64) (records, elements int, err error) {
 	elements, fits := 1, len(shape) > 0
 	for _, n := range shape {
 		if n < 0 || n > 0 && int64(elements) > math.MaxInt32/n {
-			return 0, 0, Refuse(codeWrong, "input %q cannot have the shape %s", g.name, shapeText(shape))
+			return 0, 0, Refuse(codeBadRequest, "input %q cannot have the shape %s", g.name, shapeText(shape))
 		}
 		elements *= int(n)
 	}
-	own := g.columns[0].Shape
+	declared := g.columns[0].Shape
 	switch {
-	case g.isForeign:
-		got := g.fit(shape)
-		fits = fits && len(got) == len(own)+1
-		for i := range min(len(own), len(got)-1) {
-			fits = fits && (own[i] < 0 || own[i] == got[i+1])
+	case g.isImported:
+		got := g.adaptShape(shape)
+		fits = fits && len(got) == len(declared)+1
+		for i := range min(len(declared), len(got)-1) {
+			fits = fits && (declared[i] < 0 || declared[i] == got[i+1])
 		}
 	case g.width == 1:
 		fits = fits && (len(shape) == 1 || len(shape) == 2 && shape[1] == 1)
@@ -126,20 +128,20 @@ func (g *group) check(shape []int64) (records, elements int, err error) {
 	if fits {
 		return int(shape[0]), elements, nil
 	}
-	want := strings.Replace(shapeText(append([]int64{0}, own...)), "[0", "[records", 1)
+	want := strings.Replace(shapeText(append([]int64{0}, declared...)), "[0", "[records", 1)
 	if g.width > 1 {
 		want = fmt.Sprintf("[records, %d], one value for each feature", g.width)
 	}
-	return 0, 0, Refuse(codeWrong, "input %q must have shape %s, got %s", g.name, want, shapeText(shape))
+	return 0, 0, Refuse(codeBadRequest, "input %q must have shape %s, got %s", g.name, want, shapeText(shape))
 }
 
-// fit returns the shape of a tensor as a model from elsewhere has it: [n, 1] and [n] are the same values.
-func (g *group) fit(shape []int64) []int64 {
-	own := g.columns[0].Shape
+// adaptShape converts between the equivalent shapes [n, 1] and [n] to match an imported model's input.
+func (g *group) adaptShape(shape []int64) []int64 {
+	declared := g.columns[0].Shape
 	switch {
-	case len(own) == 0 && len(shape) == 2 && shape[1] == 1:
+	case len(declared) == 0 && len(shape) == 2 && shape[1] == 1:
 		return shape[:1]
-	case len(own) == 1 && len(shape) == 1:
+	case len(declared) == 1 && len(shape) == 1:
 		return append(slices.Clip(shape), 1)
 	}
 	return shape
@@ -147,7 +149,7 @@ func (g *group) fit(shape []int64) []int64 {
 
 func shapeText(shape []int64) string { return strings.ReplaceAll(fmt.Sprint(shape), " ", ", ") }
 
-// lastDimension returns the number of values that a tensor has for each record, if its shape says it.
+// lastDimension returns the number of values per record that a shape implies.
 func lastDimension(shape []int64) int64 {
 	if len(shape) < 2 {
 		return 1
@@ -155,7 +157,7 @@ func lastDimension(shape []int64) int64 {
 	return shape[len(shape)-1]
 }
 
-// describeInputs names what a request can have.
+// describeInputs lists the model's inputs for an error message.
 func (m *Model) describeInputs() string {
 	const most = 10
 	var names []string

@@ -2,17 +2,17 @@ package protocol
 
 import "math"
 
-// powers of ten that a float64 holds exactly.
+// powers lists the powers of ten that a float64 represents exactly.
 var powers = [...]float64{1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22}
 
-// maxDigits is how many decimal digits fit a uint64 for sure.
+// maxDigits is the number of decimal digits that always fit in a uint64.
 const maxDigits = 19
 
-// float takes the number that is next and rounds it to a float32 as strconv does. It leaves all that it is not sure of: other values,
-// wrong ones, and numbers near the middle between two of float32.
+// float is the fast path for parsing a number as a float32, with the same rounding as strconv. It returns false and
+// consumes nothing for other values, malformed numbers, and numbers near the midpoint of two adjacent float32 values.
 //
-// Digits without their point are a uint64, and the point is a power of ten. As float64 their quotient is off by two units in the last
-// place at most: so its nearest float32 is that of the number itself, unless the middle between two float32 is as near.
+// The digits are read as a uint64 and scaled by a power of ten in float64, which is off by at most 2 ulps. Rounding
+// that to float32 is therefore correct unless a midpoint is within that error.
 func (r *reader) float() (x float32, ok bool) {
 	text, i := r.text, r.at
 	isNegative := i < len(text) && text[i] == '-'
@@ -69,7 +69,7 @@ func (r *reader) float() (x float32, ok bool) {
 	default:
 		return 0, false
 	}
-	const middle, near = 1 << 28, 4 // of the 29 bits that a float32 lacks
+	const middle, near = 1 << 28, 4 // in the 29 mantissa bits that a float32 lacks
 	if low := math.Float64bits(wide) & (2*middle - 1); low-middle+near <= 2*near || wide > math.MaxFloat32 {
 		return 0, false
 	}

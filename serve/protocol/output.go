@@ -13,38 +13,38 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Tensor has the values of an input or output of a model from elsewhere.
+// Tensor is an input or output of an imported model.
 type Tensor struct {
 	Datatype string
-	// Shape begins with the number of records.
+	// Shape starts with the number of records.
 	Shape []int64
-	// Data is in row-major order and little-endian. BOOL takes a byte; a text of BYTES begins with its length as uint32.
+	// Data is row-major and little-endian. A BOOL is one byte, and a BYTES element has a uint32 length prefix.
 	Data []byte
 }
 
-// Result is what a model says about the records of a question.
+// Result holds a model's predictions for the records of a Query.
 type Result struct {
-	// Values are those of our own models, for one record after the other: the probability of every class, or one number.
+	// Values is set for a model that Weir trained. Each record has either one probability per class or one number.
 	Values []float32
-	// Tensors are those of a model from elsewhere instead, in the order of its outputs.
+	// Tensors is set for an imported model, in the order of its outputs.
 	Tensors []Tensor
-	// Unknown counts what the model has never seen.
+	// Unknown counts the category values that the model did not see in training.
 	Unknown Unknown
 }
 
-// output is a tensor of an answer. One of floats, texts, words and data has its values.
+// output is a response tensor. Its values are in one of floats, labels, strings and data.
 type output struct {
 	name, datatype string
 	shape          []int64
 	binary         bool
 	floats         []float32
-	texts          []int // places of the classes
-	words          []string
-	data           []byte // numbers of a model from elsewhere
+	labels         []int // indexes into classes
+	strings        []string
+	data           []byte // raw values from an imported model
 	classes        []class
 }
 
-// class is one of the label, with what each form of an answer writes for it.
+// class is a class name with its precomputed JSON encoding.
 type class struct {
 	name string
 	json []byte
@@ -62,47 +62,48 @@ func newClasses(names []string) []class {
 	return classes
 }
 
-// outputs returns the tensors that the caller wishes.
+// outputs builds the tensors that the client requested.
 func (q *Question) outputs(result *Result) ([]output, error) {
 	m := q.model
-	outputs := make([]output, len(q.wishes.outputs))
-	for i, w := range q.wishes.outputs {
+	outputs := make([]output, len(q.options.outputs))
+	for i, w := range q.options.outputs {
 		port := &m.signature.Outputs[w.output]
 		o := &outputs[i]
 		*o = output{name: port.Name, datatype: port.Datatype, binary: w.binary, classes: m.classes}
 		switch {
-		case m.isForeign:
+		case m.isImported:
 			t := &result.Tensors[w.output]
 			if o.datatype, o.shape = t.Datatype, t.Shape; t.Datatype == model.DatatypeText {
-				o.words = words(t.Data)
+				o.strings = decodeStrings(t.Data)
 			} else {
 				o.data = t.Data
 			}
 		case port.Name == model.LabelOutput:
-			o.shape, o.texts = []int64{int64(q.Records.Count)}, labels(result.Values, len(m.classes))
+			o.shape, o.labels = []int64{int64(q.Records.Count)}, labels(result.Values, len(m.classes))
 		default:
 			o.shape, o.floats = append([]int64{int64(q.Records.Count)}, port.Shape...), result.Values
 		}
 		if w.classes > 0 {
 			o.classify(w.classes)
 		}
-		if !o.binary && (q.wishes.form < asTyped) && !o.isFinite() {
-			return nil, Refuse(codeWrong, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
+		if !o.binary && (q.options.format < asTyped) && !o.isFinite() {
+			return nil, Refuse(codeBadRequest, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
 		}
 	}
 	return outputs, nil
 }
 
-// labels returns the most probable class of every record; of equally probable ones the first.
+// labels returns the index of each record's most probable class. Ties go to the first.
 func labels(probabilities []float32, classes int) []int {
-	places := make([]int, 0, len(probabilities)/classes)
+	indexes := make([]int, 0, len(probabilities)/classes)
 	for ; len(probabilities) > 0; probabilities = probabilities[classes:] {
-		places = append(places, model.Class(probabilities[:classes]))
+		indexes = append(indexes, model.Class(probabilities[:classes]))
 	}
-	return places
+	return indexes
 }
 
-// classify puts the highest values of each record in the place of all, as texts "value:place:class".
+// classify implements Triton's classification extension: it replaces each record's values by the count highest, as
+// "value:index:class" strings.
 func (o *output) classify(count int) {
 	if o.data != nil {
 		o.floats = make([]float32, len(o.data)/4)
@@ -115,25 +116,25 @@ func (o *output) classify(count int) {
 		width = len(o.floats) / records
 	}
 	count = min(count, width)
-	o.words = make([]string, 0, records*count)
+	o.strings = make([]string, 0, records*count)
 	order := make([]int, width)
 	for values := o.floats; len(values) > 0 && width > 0; values = values[width:] {
 		for i := range order {
 			order[i] = i
 		}
 		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(values[b], values[a]) })
-		for _, place := range order[:count] {
-			text := fmt.Sprintf("%f:%d", values[place], place)
+		for _, index := range order[:count] {
+			text := fmt.Sprintf("%f:%d", values[index], index)
 			if len(o.classes) == width {
-				text += ":" + o.classes[place].name
+				text += ":" + o.classes[index].name
 			}
-			o.words = append(o.words, text)
+			o.strings = append(o.strings, text)
 		}
 	}
 	o.datatype, o.shape, o.floats, o.data = model.DatatypeText, []int64{int64(records), int64(count)}, nil, nil
 }
 
-// isFinite reports whether JSON can express the values.
+// isFinite reports whether all values are finite, which JSON requires.
 func (o *output) isFinite() bool {
 	if o.data == nil {
 		return kernel.Finite(o.floats)
@@ -150,24 +151,24 @@ func (o *output) isFinite() bool {
 	return true
 }
 
-// rawBytes is the length of the binary form.
+// rawBytes returns the size of the binary encoding.
 func (o *output) rawBytes() int {
-	n := 4*len(o.floats) + 4*len(o.texts) + 4*len(o.words) + len(o.data)
-	for _, place := range o.texts {
-		n += len(o.classes[place].name)
+	n := 4*len(o.floats) + 4*len(o.labels) + 4*len(o.strings) + len(o.data)
+	for _, index := range o.labels {
+		n += len(o.classes[index].name)
 	}
-	for _, word := range o.words {
+	for _, word := range o.strings {
 		n += len(word)
 	}
 	return n
 }
 
-// appendRaw appends the binary form.
+// appendRaw appends the binary encoding.
 func (o *output) appendRaw(b []byte) []byte {
-	for _, place := range o.texts {
-		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(o.classes[place].name))), o.classes[place].name...)
+	for _, index := range o.labels {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(o.classes[index].name))), o.classes[index].name...)
 	}
-	for _, word := range o.words {
+	for _, word := range o.strings {
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(word))), word...)
 	}
 	for _, x := range o.floats {
@@ -176,16 +177,16 @@ func (o *output) appendRaw(b []byte) []byte {
 	return append(b, o.data...)
 }
 
-// length is the number of values.
+// length returns the number of values.
 func (o *output) length() int {
-	n := len(o.texts) + len(o.words) + len(o.floats)
+	n := len(o.labels) + len(o.strings) + len(o.floats)
 	if len(o.data) > 0 {
 		n += len(o.data) / datatypes[o.datatype].size
 	}
 	return n
 }
 
-// appendList appends the values from first to end as a flat list of JSON.
+// appendList appends the values in [first, end) as a flat JSON list.
 func (o *output) appendList(b []byte, first, end int) []byte {
 	b = append(b, '[')
 	for i := first; i < end; i++ {
@@ -201,21 +202,21 @@ func (o *output) appendValue(b []byte, i int) []byte {
 	switch {
 	case len(o.floats) > 0:
 		return appendFloat(b, float64(o.floats[i]), 32)
-	case len(o.texts) > 0:
-		return append(b, o.classes[o.texts[i]].json...)
-	case len(o.words) > 0:
-		return appendWord(b, o.words[i])
+	case len(o.labels) > 0:
+		return append(b, o.classes[o.labels[i]].json...)
+	case len(o.strings) > 0:
+		return appendString(b, o.strings[i])
 	}
 	d := datatypes[o.datatype]
 	v := d.read(o.data[i*d.size:])
-	if v.kind == isReal {
+	if v.kind == kindFloat {
 		return appendFloat(b, v.real, v.bits)
 	}
 	return append(b, v.String()...)
 }
 
-// words returns the texts of a tensor in binary form.
-func words(data []byte) []string {
+// decodeStrings decodes the length-prefixed strings of a BYTES tensor.
+func decodeStrings(data []byte) []string {
 	var list []string
 	for len(data) >= 4 {
 		n := 4 + int(binary.LittleEndian.Uint32(data))
@@ -224,8 +225,8 @@ func words(data []byte) []string {
 	return list
 }
 
-// appendWord writes a text as encoding/json does.
-func appendWord(b []byte, word string) []byte {
+// appendString appends a JSON string, escaped as by encoding/json.
+func appendString(b []byte, word string) []byte {
 	isPlain := true
 	for i := range len(word) {
 		c := word[i]
@@ -241,7 +242,7 @@ func appendWord(b []byte, word string) []byte {
 	return append(b, content...)
 }
 
-// appendFloat writes a number as encoding/json does.
+// appendFloat appends a number, formatted as by encoding/json.
 func appendFloat(b []byte, x float64, bits int) []byte {
 	format, size := byte('f'), math.Abs(x)
 	if size != 0 && (bits == 64 && (size < 1e-6 || size >= 1e21) || bits == 32 && (float32(size) < 1e-6 || float32(size) >= 1e21)) {

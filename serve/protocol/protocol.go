@@ -1,20 +1,22 @@
-// Package protocol decodes prediction requests and encodes responses: the Open Inference Protocol v2 over HTTP and gRPC, and the
-// V1 protocol of KServe and TensorFlow Serving. It turns a Request into records, and what a model says about them into an Answer.
+// Package protocol decodes prediction requests and encodes responses: the Open Inference Protocol v2 over HTTP and
+// gRPC, and the V1 protocol of KServe and TensorFlow Serving. It decodes a Request into records, and encodes their
+// predictions as an Answer.
 //
-// A request names columns: each is a tensor of its own, or all numbers come as one tensor. The order of columns does not matter, nor does
-// the type in which a number is written, and a value is the same one in every form. So a request means the same as the line of a file.
+// A request identifies columns by name, with one tensor per column or one for all numeric features. The column order,
+// the numeric datatype and the encoding do not affect the decoded values, so a request means the same as the
+// corresponding row of a data file (Y1, Y2).
 //
-// It is a pure function of bytes: it opens no connection, knows no clock and starts nothing. A Model may be used from several
-// goroutines at once, a Question by one at a time. Start with Model.Decode.
+// The package does no I/O, reads no clock and starts no goroutines. A Model is safe for concurrent use, but a Query is
+// not. Start with Model.Decode.
 package protocol
 
-// headerLength says how much of a body is JSON; binary tensors follow it.
+// headerLength is the header with the length of a body's JSON part. Binary tensors follow that part.
 const headerLength = "Inference-Header-Content-Length"
 
-// Decode reads a request for predictions, whose body may take so many bytes after decompression. An error is a *Refusal.
+// Decode decodes a prediction request into q. maxBytes limits the decompressed body. Any error is a *StatusError.
 func (m *Model) Decode(r *Request, maxBytes int, q *Question) error {
-	q.begin(m)
-	body, err := r.open(maxBytes)
+	q.start(m)
+	body, err := r.decompressedBody(maxBytes)
 	if err != nil {
 		return err
 	}
@@ -24,9 +26,9 @@ func (m *Model) Decode(r *Request, maxBytes int, q *Question) error {
 	case r.Path == PathPredictV1:
 		err = q.decodeV1(body)
 	case r.Path == PathClassifyV1, r.Path == PathRegressV1:
-		q.wishes.form = asClasses
+		q.options.format = asClasses
 		if r.Path == PathRegressV1 {
-			q.wishes.form = asNumbers
+			q.options.format = asNumbers
 		}
 		err = q.decodeExamples(body)
 	default:
@@ -35,37 +37,37 @@ func (m *Model) Decode(r *Request, maxBytes int, q *Question) error {
 	if err != nil {
 		return err
 	}
-	q.settle()
+	q.applyDefaults()
 	return q.finish()
 }
 
-// Encode writes the answer to a question that Decode has read from the request. An error is a *Refusal.
+// Encode builds the response to r, which Decode has decoded into q. Any error is a *StatusError.
 func (m *Model) Encode(r *Request, q *Question, result *Result) (*Answer, error) {
 	outputs, err := q.outputs(result)
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range outputs { // A model may return a state beside its sequence.
-		if q.wishes.form == asRows && (len(o.shape) == 0 || o.shape[0] != int64(q.Records.Count)) {
-			return nil, Refuse(codeWrong, `output %q has shape %s, which does not have one row per instance; send "inputs" instead of "instances"`,
+	for _, o := range outputs { // A sequence model may also return a state that has no row per record.
+		if q.options.format == asRows && (len(o.shape) == 0 || o.shape[0] != int64(q.Records.Count)) {
+			return nil, Refuse(codeBadRequest, `output %q has shape %s, which does not have one row per instance; send "inputs" instead of "instances"`,
 				o.name, shapeText(o.shape))
 		}
 	}
-	answer := &Answer{Code: codeRight, Header: Header{ContentType: contentJSON, JSONBytes: -1}}
-	switch q.wishes.form {
+	response := &Answer{Code: codeOK, Header: Header{ContentType: contentJSON, JSONBytes: -1}}
+	switch q.options.format {
 	case asRows, asColumns:
-		answer.Body = q.encodeV1(outputs)
+		response.Body = q.encodeV1(outputs)
 	case asClasses, asNumbers:
-		answer.Body = q.encodeResults(result)
+		response.Body = q.encodeResults(result)
 	case asTyped, asRaw:
-		answer.Header.ContentType = contentGRPC
-		answer.Body = q.encodeGRPC(r, result, outputs)
-		return answer, nil
+		response.Header.ContentType = contentGRPC
+		response.Body = q.encodeGRPC(r, result, outputs)
+		return response, nil
 	default:
-		if answer.Body, answer.Header.JSONBytes = q.encodeV2(r, result, outputs); answer.Header.JSONBytes >= 0 {
-			answer.Header.ContentType = contentBinary
+		if response.Body, response.Header.JSONBytes = q.encodeV2(r, result, outputs); response.Header.JSONBytes >= 0 {
+			response.Header.ContentType = contentBinary
 		}
 	}
-	answer.compress(r.Header.AcceptEncoding)
-	return answer, nil
+	response.compress(r.Header.AcceptEncoding)
+	return response, nil
 }

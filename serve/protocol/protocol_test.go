@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// newModel returns a model of the data that a schema describes.
+// newModel returns a linear model for a schema.
 func newModel(tb testing.TB, schema model.Schema) *Model {
 	tb.Helper()
 	b := &model.Bundle{Schema: schema}
@@ -40,7 +40,7 @@ func newModel(tb testing.TB, schema model.Schema) *Model {
 	return New(s, p)
 }
 
-// houses have two numbers, of which the second may be missing, and houses in cities also a category, a time and a list.
+// houses returns a model with two numeric features, of which the second is optional, and the given categories.
 func houses(tb testing.TB, categories ...string) *Model {
 	mean := float32(80)
 	return newModel(tb, model.Schema{
@@ -49,12 +49,12 @@ func houses(tb testing.TB, categories ...string) *Model {
 	})
 }
 
-// infer returns a request over HTTP.
+// infer returns a V2 HTTP request with the given body.
 func infer(body string) *Request {
 	return &Request{Deployment: "houses", Version: &weirv1.ServedVersion{Version: 3}, Path: PathInfer, Header: Header{JSONBytes: -1}, Body: []byte(body)}
 }
 
-// features are the records of a question as text: rows of numbers, and of texts behind a bar.
+// String formats the records, with spaces between values and semicolons between records.
 func (q *Question) String() string {
 	var rows []string
 	width := q.model.signature.Numbers
@@ -71,12 +71,12 @@ func (q *Question) String() string {
 	return strings.Join(rows, "; ")
 }
 
-func TestRequestsMeanWhatTheySay(t *testing.T) {
+func TestDecodeV2(t *testing.T) {
 	numbers, mixed := houses(t), houses(t, "city", "hour(seen)", "each(tags)")
 	for _, c := range []struct {
 		model      *Model
 		name, body string
-		want       string // the records, or what the refusal says
+		want       string // the records, or part of the error message
 	}{
 		{numbers, "one tensor for all numbers", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75.5]}]}`, "3 75.5"},
 		{numbers, "several records, nested", `{"inputs":[{"name":"features","shape":[3,2],"datatype":"FP32","data":[[1,30],[4,100],[7,170]]}]}`, "1 30; 4 100; 7 170"},
@@ -86,41 +86,41 @@ func TestRequestsMeanWhatTheySay(t *testing.T) {
 		{numbers, "columns that the model does not know", `{"inputs":[{"name":"owner","shape":[1],"datatype":"BYTES","data":["me"]},{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75.5]}]}`, "3 75.5"},
 		{numbers, "numbers of other types", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP64","data":[3,75.5]}]}`, "3 75.5"},
 		{numbers, "whole numbers", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"INT64","data":[3,75]}]}`, "3 75"},
-		{numbers, "numbers as text, and truth", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"BYTES","data":[" 3 "]},{"name":"area","shape":[1],"datatype":"BOOL","data":[true]}]}`, "3 1"},
-		{numbers, "what is missing, in three ways", `{"inputs":[{"name":"rooms","shape":[3],"datatype":"FP32","data":[1,2,3]},{"name":"area","shape":[3],"datatype":"FP32","data":[null,NaN,"NA"]}]}`, "1 NaN; 2 NaN; 3 NaN"},
+		{numbers, "numbers as strings and booleans", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"BYTES","data":[" 3 "]},{"name":"area","shape":[1],"datatype":"BOOL","data":[true]}]}`, "3 1"},
+		{numbers, "three spellings of a missing value", `{"inputs":[{"name":"rooms","shape":[3],"datatype":"FP32","data":[1,2,3]},{"name":"area","shape":[3],"datatype":"FP32","data":[null,NaN,"NA"]}]}`, "1 NaN; 2 NaN; 3 NaN"},
 		{numbers, "one tensor of any name", `{"inputs":[{"name":"input-0","shape":[1,2],"datatype":"FP64","data":[3,75.5]}]}`, "3 75.5"},
-		{mixed, "texts that hold JSON, as MLServer writes them", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[3,75,4,80]},{"name":"city","shape":[2,1],"datatype":"BYTES","parameters":{"content_type":"pd_json"},"data":["\"Rome\"","7"]},{"name":"seen","shape":[2],"datatype":"BYTES","parameters":{"content_type":"str"},"data":["",""]},{"name":"tags","shape":[2],"datatype":"BYTES","parameters":{"content_type":"base64"},"data":["YXxi",""]}]}`, "3 75 Rome  a|b; 4 80 7  "},
+		{mixed, "strings that contain JSON, as MLServer writes them", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[3,75,4,80]},{"name":"city","shape":[2,1],"datatype":"BYTES","parameters":{"content_type":"pd_json"},"data":["\"Rome\"","7"]},{"name":"seen","shape":[2],"datatype":"BYTES","parameters":{"content_type":"str"},"data":["",""]},{"name":"tags","shape":[2],"datatype":"BYTES","parameters":{"content_type":"base64"},"data":["YXxi",""]}]}`, "3 75 Rome  a|b; 4 80 7  "},
 		{numbers, "no records", `{"inputs":[{"name":"features","shape":[0,2],"datatype":"FP32","data":[]}]}`, ""},
-		{mixed, "categories as texts", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75]},{"name":"city","shape":[1,1],"datatype":"BYTES","data":["Zürich"]},{"name":"seen","shape":[1],"datatype":"BYTES","data":["2024-03-01 14:00"]},{"name":"tags","shape":[1],"datatype":"BYTES","data":["a|b"]}]}`, "3 75 Zürich 2024-03-01 14:00 a|b"},
-		{mixed, "a whole number is its text", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[3,75,4,80]},{"name":"city","shape":[2],"datatype":"INT64","data":[7,7.0]},{"name":"seen","shape":[2],"datatype":"BYTES","data":["",null]},{"name":"tags","shape":[2],"datatype":"BYTES","data":["",""]}]}`, "3 75 7  ; 4 80 7  "},
+		{mixed, "categories as strings", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75]},{"name":"city","shape":[1,1],"datatype":"BYTES","data":["Zürich"]},{"name":"seen","shape":[1],"datatype":"BYTES","data":["2024-03-01 14:00"]},{"name":"tags","shape":[1],"datatype":"BYTES","data":["a|b"]}]}`, "3 75 Zürich 2024-03-01 14:00 a|b"},
+		{mixed, "an integer as a category", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[3,75,4,80]},{"name":"city","shape":[2],"datatype":"INT64","data":[7,7.0]},{"name":"seen","shape":[2],"datatype":"BYTES","data":["",null]},{"name":"tags","shape":[2],"datatype":"BYTES","data":["",""]}]}`, "3 75 7  ; 4 80 7  "},
 
-		{numbers, "numbers as files have them", `{"inputs":[{"name":"rooms","shape":[2],"datatype":"BYTES","data":["12.5%","3"]},{"name":"area","shape":[2],"datatype":"BYTES","data":["$1,000.50","(5 €)"]}]}`, "12.5 1000.5; 3 -5"},
+		{numbers, "percentages and currency amounts", `{"inputs":[{"name":"rooms","shape":[2],"datatype":"BYTES","data":["12.5%","3"]},{"name":"area","shape":[2],"datatype":"BYTES","data":["$1,000.50","(5 €)"]}]}`, "12.5 1000.5; 3 -5"},
 		{numbers, "a comma before the decimals", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"BYTES","data":["1.234,5"]}]}`, `input "rooms", record 1: "1.234,5" is not a number: use a decimal point`},
-		{numbers, "a table that was turned", `{"inputs":[{"name":"features","shape":[3,2],"datatype":"FP32","data":[[1,4,7],[30,100,170]]}]}`, `input "features" has a list of 3 values, but shape [3, 2] requires 2`},
+		{numbers, "a transposed table", `{"inputs":[{"name":"features","shape":[3,2],"datatype":"FP32","data":[[1,4,7],[30,100,170]]}]}`, `input "features" has a list of 3 values, but shape [3, 2] requires 2`},
 		{numbers, "too few values", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[1,2,3]}]}`, `input "features" has 3 values, but its shape requires 4`},
 		{numbers, "too few lists", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[[1,2]]}]}`, `input "features" has a list of 1 values, but shape [2, 2] requires 2`},
 		{numbers, "lists and values", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[[1,2],3,4]}]}`, `the nesting of its lists does not match shape [2, 2]`},
 		{numbers, "values and lists", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[1,2,[3,4]]}]}`, `input "features", record 2, rooms: expected a single value, got a list`},
 		{numbers, "no data", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":null}]}`, `input "features" has no data`},
 		{numbers, "inputs in an object", `{"inputs":{"features":[3,75.5]}}`, `inputs must be a list such as [{"name": "x", "shape": [1], "datatype": "FP32", "data": [3]}], got {"features":[3,75.5]}`},
-		{numbers, "a shape of texts", `{"inputs":[{"name":"features","shape":["1","2"],"datatype":"FP32","data":[3,75.5]}]}`, `the shape of an input must be a list of integers such as [1, 2], got ["1","2"]`},
+		{numbers, "a shape of strings", `{"inputs":[{"name":"features","shape":["1","2"],"datatype":"FP32","data":[3,75.5]}]}`, `the shape of an input must be a list of integers such as [1, 2], got ["1","2"]`},
 		{numbers, "an id that is a number", `{"id":42,"inputs":[]}`, `id must be a string, got 42`},
 		{numbers, "an output twice", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75.5]}],"outputs":[{"name":"label"},{"name":"label"}]}`, `lists output "label" twice`},
-		{numbers, "an output that there is not", `{"outputs":[{"name":"score"}]}`, `unknown output "score" in the request; the model has "label" and "probabilities"`},
+		{numbers, "an unknown output", `{"outputs":[{"name":"score"}]}`, `unknown output "score" in the request; the model has "label" and "probabilities"`},
 		{numbers, "protocol V1", `{"instances":[[3,75.5]]}`, `this is a V1 protocol request, with "instances"`},
 		{numbers, "an input twice", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75.5]},{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "rooms" appears twice`},
-		{numbers, "a column too few", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "area" is missing; the model expects "features" with 2 numbers per record, or each feature by name: "rooms", "area"`},
-		{numbers, "a name that is spelled otherwise", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]},{"name":"Area","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "area" is missing, and "Area" is unknown`},
+		{numbers, "a missing column", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "area" is missing; the model expects "features" with 2 numbers per record, or each feature by name: "rooms", "area"`},
+		{numbers, "a misspelled name", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]},{"name":"Area","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "area" is missing, and "Area" is unknown`},
 		{numbers, "no inputs", `{}`, `input "features" is missing`},
 		{numbers, "columns of different lengths", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]},{"name":"area","shape":[2],"datatype":"FP32","data":[3,4]}]}`, `input "area" has 2 records, but "rooms" has 1`},
-		{numbers, "a text that is no number", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[1,2,3,"many"]}]}`, `input "features", record 2, area: "many" is not a number`},
+		{numbers, "a non-numeric string", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[1,2,3,"many"]}]}`, `input "features", record 2, area: "many" is not a number`},
 		{numbers, "a number that is too large", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP64","data":[1,1e39]}]}`, `input "features", record 1, area: 1e39 is out of range for a 32-bit number`},
 		{numbers, "a missing value that the model needs", `{"inputs":[{"name":"rooms","shape":[2],"datatype":"FP32","data":[3,null]},{"name":"area","shape":[2],"datatype":"FP32","data":[3,4]}]}`, `input "rooms", record 2: the value is missing`},
 		{numbers, "an infinite value", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[-Infinity,1]}]}`, `the value of rooms is infinite`},
-		{numbers, "a type that there is not", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"float32","data":[3,75.5]}]}`, `input "features": unknown datatype "float32"; use a protocol datatype such as FP32`},
+		{numbers, "an unknown datatype", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"float32","data":[3,75.5]}]}`, `input "features": unknown datatype "float32"; use a protocol datatype such as FP32`},
 		{numbers, "no JSON", `rooms=3`, `the request is not valid JSON: at byte 1, expected a value, got "rooms=3"`},
 		{numbers, "JSON that ends early", `{"inputs":[{"name":"features"`, `at byte 30, expected a comma or }, got end of input`},
-		{numbers, "more than the request", `{} {}`, `at byte 4, expected end of input, got "{}"`},
+		{numbers, "trailing data", `{} {}`, `at byte 4, expected end of input, got "{}"`},
 		{numbers, "a shape that is too large", `{"inputs":[{"name":"features","shape":[4294967296,4294967296],"datatype":"FP32","data":[1]}]}`, `cannot have the shape [4294967296, 4294967296]`},
 	} {
 		q := new(Question)
@@ -128,14 +128,14 @@ func TestRequestsMeanWhatTheySay(t *testing.T) {
 		if err == nil && c.want != q.String() {
 			t.Errorf("%s: got records %q, want %q", c.name, q, c.want)
 		}
-		var refusal *Refusal
-		if err != nil && (!errors.As(err, &refusal) || refusal.Code != http.StatusBadRequest || c.want == "" || !strings.Contains(err.Error(), c.want)) {
+		var statusErr *Refusal
+		if err != nil && (!errors.As(err, &statusErr) || statusErr.Code != http.StatusBadRequest || c.want == "" || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s:\ngot  %v\nwant %s", c.name, err, c.want)
 		}
 	}
 }
 
-// Binary tensors of every type hold the same values.
+// Binary tensors of every datatype decode to the same values.
 func TestAllDatatypesAreRead(t *testing.T) {
 	m := houses(t)
 	for datatype, data := range map[string]string{
@@ -160,22 +160,22 @@ func TestAllDatatypesAreRead(t *testing.T) {
 	}
 }
 
-// A model from elsewhere gets its own types, and nothing that these cannot hold.
-func TestModelsFromElsewhereGetTheirTypes(t *testing.T) {
+// Values are converted to an imported model's datatypes, and rejected if they do not fit.
+func TestImportedModelDatatypeConversion(t *testing.T) {
 	for datatype, c := range map[string]struct{ takes, refuses string }{
 		"BOOL": {"true", "2"}, "UINT8": {"255", "256"}, "INT8": {"-128", "-129"}, "UINT64": {"18446744073709551615", "-1"}, "INT64": {"-9223372036854775808", "9223372036854775808"},
 		"FP16": {"0.5", `"half"`}, "BF16": {"0.5", `"half"`}, "FP32": {"1.5", "1e39"}, "FP64": {"1e39", `"half"`}, "BYTES": {`"half"`, "[1]"},
 	} {
 		ports := []model.Port{{Name: "x", Datatype: datatype}}
 		m := New(&model.Signature{Inputs: ports, Outputs: ports}, nil)
-		ask := func(value string) string {
-			a := answer(t, m, infer(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
+		send := func(value string) string {
+			a := respond(t, m, infer(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
 			return string(a.Body)
 		}
-		if got := ask(c.takes); !strings.Contains(got, `"data":[`+strings.Replace(c.takes, "1e39", "1e+39", 1)+`]`) {
+		if got := send(c.takes); !strings.Contains(got, `"data":[`+strings.Replace(c.takes, "1e39", "1e+39", 1)+`]`) {
 			t.Errorf("%s of %s: %s", datatype, c.takes, got)
 		}
-		if got := ask(c.refuses); !strings.Contains(got, `"error":"input \"x\"`) {
+		if got := send(c.refuses); !strings.Contains(got, `"error":"input \"x\"`) {
 			t.Errorf("%s of %s: %s", datatype, c.refuses, got)
 		}
 	}

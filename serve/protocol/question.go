@@ -12,113 +12,114 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Question is a request as a model reads it. Its memory is used again by the next Decode into it; only texts may be kept.
+// Query is a decoded prediction request. The next Decode into it reuses its buffers, so only its strings may be
+// retained.
 type Question struct {
-	// Records is what one of our own models is asked about.
+	// Records is the input for a model that Weir trained.
 	Records model.Records
-	// Tensors are those of a model from elsewhere instead, in the order of its inputs.
+	// Tensors is the input for an imported model, in the order of its inputs.
 	Tensors []Tensor
 
-	model  *Model
-	wishes wishes
-	reader reader
-	// given has what the tensors of the request brought, in their order. Those behind its length have memory for the next ones.
-	given   []*given
-	isThere []bool // of each input of the model
-	// strangers are tensors that the model does not know.
-	strangers []tensorHead
-	texts     []byte // of all categories, one behind the other
+	model   *Model
+	options responseOptions
+	reader  reader
+	// inputs has the request's tensors in order. Elements beyond its length are kept for reuse.
+	inputs   []*inputTensor
+	supplied []bool // for each model input, whether the request has supplied it
+	// unknownInputs are the tensors that match no model input.
+	unknownInputs []tensorHead
+	stringData    []byte // all string values, concatenated
 }
 
-// given is the content of one tensor.
-type given struct {
+// inputTensor holds the decoded values of one request tensor.
+type inputTensor struct {
 	*group
-	count   int     // of records
-	shape   []int64 // as the request has it
+	count   int     // number of records
+	shape   []int64 // as declared in the request
 	numbers []float32
-	texts   []span // in Question.texts
-	raw     []byte // for a model from elsewhere
-	coding  string // of texts that hold something else
+	spans   []span // ranges of Query.stringData
+	raw     []byte // for an imported model
+	coding  string // codingJSON, codingBase64 or empty
 }
 
 type span struct{ begin, end int }
 
-// begin makes the question ready for a request to a model.
-func (q *Question) begin(m *Model) {
-	q.model, q.given, q.texts, q.Tensors = m, q.given[:0], q.texts[:0], q.Tensors[:0]
-	q.strangers = q.strangers[:0]
-	q.isThere = sparse.Resize(q.isThere, len(m.signature.Inputs))
-	clear(q.isThere)
-	q.wishes = wishes{outputs: q.wishes.outputs[:0]}
+// start resets the query for a request to m.
+func (q *Question) start(m *Model) {
+	q.model, q.inputs, q.stringData, q.Tensors = m, q.inputs[:0], q.stringData[:0], q.Tensors[:0]
+	q.unknownInputs = q.unknownInputs[:0]
+	q.supplied = sparse.Resize(q.supplied, len(m.signature.Inputs))
+	clear(q.supplied)
+	q.options = responseOptions{outputs: q.options.outputs[:0]}
 }
 
-// Forget lets go of the model and of the request, and keeps the memory for the next one.
+// Reset drops the references to the model and the request, and keeps the buffers for reuse.
 func (q *Question) Forget() {
-	q.model, q.reader.text, q.reader.words = nil, nil, nil
+	q.model, q.reader.text, q.reader.interned = nil, nil, nil
 	clear(q.Tensors)
-	for _, t := range q.given {
+	for _, t := range q.inputs {
 		t.group, t.raw = nil, nil
 	}
 }
 
-// take makes room for the content of a tensor.
-func (q *Question) take(g *group) (*given, error) {
+// addInput marks the group's inputs as supplied and returns an empty buffer for their values.
+func (q *Question) addInput(g *group) (*inputTensor, error) {
 	for i := range g.columns {
-		if q.isThere[g.first+i] {
-			return nil, Refuse(codeWrong, "input %q appears twice", g.columns[i].Name)
+		if q.supplied[g.first+i] {
+			return nil, Refuse(codeBadRequest, "input %q appears twice", g.columns[i].Name)
 		}
-		q.isThere[g.first+i] = true
+		q.supplied[g.first+i] = true
 	}
-	n := len(q.given)
-	if n == cap(q.given) || q.given[:n+1][n] == nil {
-		q.given = append(q.given, new(given))
+	n := len(q.inputs)
+	if n == cap(q.inputs) || q.inputs[:n+1][n] == nil {
+		q.inputs = append(q.inputs, new(inputTensor))
 	} else {
-		q.given = q.given[:n+1]
+		q.inputs = q.inputs[:n+1]
 	}
-	t := q.given[n]
-	t.group, t.count, t.shape, t.numbers, t.texts, t.raw = g, 0, t.shape[:0], t.numbers[:0], t.texts[:0], nil
+	t := q.inputs[n]
+	t.group, t.count, t.shape, t.numbers, t.spans, t.raw = g, 0, t.shape[:0], t.numbers[:0], t.spans[:0], nil
 	t.coding = ""
 	return t, nil
 }
 
-// What the texts of a tensor may hold, which its parameter content_type says. MLServer's codec for data frames writes each value of a column
-// of objects as JSON.
+// Values of a tensor's content_type parameter that specify how its strings are encoded. MLServer's data frame codec
+// encodes each value of an object column as JSON.
 const (
 	codingJSON   = "pd_json"
 	codingBase64 = "base64"
 )
 
-// decode returns the value that a text holds.
-func (t *given) decode(v *value) (*value, error) {
+// decode unwraps a string that is encoded as base64 or JSON.
+func (t *inputTensor) decode(v *value) (*value, error) {
 	if t.coding == codingBase64 {
 		content, err := base64.StdEncoding.DecodeString(string(v.text))
 		if err != nil {
 			return nil, fmt.Errorf("%s is not valid base64", v)
 		}
-		return &value{kind: isText, text: content}, nil
+		return &value{kind: kindString, text: content}, nil
 	}
 	r := &reader{text: v.text}
 	inner, err := r.value()
-	if err != nil || inner.kind != isNested && r.end() != nil {
+	if err != nil || inner.kind != kindNested && r.end() != nil {
 		return nil, fmt.Errorf("%s is not valid JSON", v)
 	}
 	return &inner, nil
 }
 
-// add takes the next value of a tensor.
-func (q *Question) add(t *given, v *value) (err error) {
-	if t.coding != "" && v.kind == isText {
+// add converts a value to the input's type and appends it to t.
+func (q *Question) add(t *inputTensor, v *value) (err error) {
+	if t.coding != "" && v.kind == kindString {
 		if v, err = t.decode(v); err != nil {
 			return err
 		}
 	}
 	switch {
-	case t.isForeign:
+	case t.isImported:
 		t.raw, err = v.appendRaw(t.raw, t.columns[0].Datatype)
-	case t.isText:
-		begin := len(q.texts)
-		q.texts, err = v.appendText(q.texts, q.model.edition, t.isName)
-		t.texts = append(t.texts, span{begin, len(q.texts)})
+	case t.isString:
+		begin := len(q.stringData)
+		q.stringData, err = v.appendText(q.stringData, q.model.edition, t.isName)
+		t.spans = append(t.spans, span{begin, len(q.stringData)})
 	default:
 		var x float32
 		x, err = v.number(&q.model.markers)
@@ -127,32 +128,32 @@ func (q *Question) add(t *given, v *value) (err error) {
 	return err
 }
 
-// wrong says which value of a tensor cannot be used; i counts all of them.
-func (t *given) wrong(i int, err error) error {
-	if t.isForeign {
-		return Refuse(codeWrong, "input %q, value %d: %v", t.name, i+1, err)
+// valueError returns the error for the invalid value at flat index i.
+func (t *inputTensor) valueError(i int, err error) error {
+	if t.isImported {
+		return Refuse(codeBadRequest, "input %q, value %d: %v", t.name, i+1, err)
 	}
 	column := ""
 	if t.width > 1 {
 		column = fmt.Sprintf(", %s", t.columns[i%t.width].Name)
 	}
-	return Refuse(codeWrong, "input %q, record %d%s: %v", t.name, i/t.width+1, column, err)
+	return Refuse(codeBadRequest, "input %q, record %d%s: %v", t.name, i/t.width+1, column, err)
 }
 
-// readRaw takes the binary form of a tensor with so many elements.
-func (q *Question) readRaw(t *given, datatype string, raw []byte, elements int) error {
+// readRaw decodes a binary tensor with the given number of elements.
+func (q *Question) readRaw(t *inputTensor, datatype string, raw []byte, elements int) error {
 	d := datatypes[datatype]
 	if d.size == 0 {
-		return q.readTexts(t, raw, elements)
+		return q.readRawStrings(t, raw, elements)
 	}
 	if len(raw) != d.size*elements {
-		return Refuse(codeWrong, "input %q has %d bytes, but its shape requires %d", t.name, len(raw), d.size*elements)
+		return Refuse(codeBadRequest, "input %q has %d bytes, but its shape requires %d", t.name, len(raw), d.size*elements)
 	}
 	switch {
-	case t.isForeign && t.columns[0].Datatype == datatype:
+	case t.isImported && t.columns[0].Datatype == datatype:
 		t.raw = raw
 		return nil
-	case datatype == model.DatatypeFloat && !t.isText && !t.isForeign:
+	case datatype == model.DatatypeFloat && !t.isString && !t.isImported:
 		t.numbers = sparse.Resize(t.numbers, elements)
 		for i := range t.numbers {
 			t.numbers[i] = math.Float32frombits(binary.LittleEndian.Uint32(raw[4*i:]))
@@ -162,23 +163,23 @@ func (q *Question) readRaw(t *given, datatype string, raw []byte, elements int) 
 	for i := range elements {
 		v := d.read(raw[i*d.size:])
 		if err := q.add(t, &v); err != nil {
-			return t.wrong(i, err)
+			return t.valueError(i, err)
 		}
 	}
 	return nil
 }
 
-// readTexts takes texts, each behind its length as uint32.
-func (q *Question) readTexts(t *given, raw []byte, elements int) error {
+// readRawStrings decodes strings that each have a uint32 length prefix.
+func (q *Question) readRawStrings(t *inputTensor, raw []byte, elements int) error {
 	n := 0
 	for ; len(raw) > 0; n++ {
 		if len(raw) < 4 || uint64(binary.LittleEndian.Uint32(raw)) > uint64(len(raw)-4) {
-			return Refuse(codeWrong, "input %q ends in the middle of a string", t.name)
+			return Refuse(codeBadRequest, "input %q ends in the middle of a string", t.name)
 		}
 		end := 4 + int(binary.LittleEndian.Uint32(raw))
-		v := value{kind: isText, text: raw[4:end]}
+		v := value{kind: kindString, text: raw[4:end]}
 		if err := q.add(t, &v); err != nil {
-			return t.wrong(n, err)
+			return t.valueError(n, err)
 		}
 		raw = raw[end:]
 	}
@@ -189,38 +190,38 @@ func (q *Question) readTexts(t *given, raw []byte, elements int) error {
 }
 
 func errCount(name string, got, want int) error {
-	return Refuse(codeWrong, "input %q has %d values, but its shape requires %d", name, got, want)
+	return Refuse(codeBadRequest, "input %q has %d values, but its shape requires %d", name, got, want)
 }
 
-// finish makes records of what was given, or says what is missing.
+// finish checks that the inputs are complete and consistent, and assembles Records or Tensors.
 func (q *Question) finish() error {
 	if err := q.checkComplete(); err != nil {
 		return err
 	}
-	first := q.given[0]
-	for _, t := range q.given {
+	first := q.inputs[0]
+	for _, t := range q.inputs {
 		if t.count != first.count {
-			return Refuse(codeWrong, "input %q has %d records, but %q has %d", t.name, t.count, first.name, first.count)
+			return Refuse(codeBadRequest, "input %q has %d records, but %q has %d", t.name, t.count, first.name, first.count)
 		}
 	}
 	m := q.model
 	q.Records.Count = first.count
-	if m.isForeign {
+	if m.isImported {
 		q.Tensors = sparse.Resize(q.Tensors, len(m.signature.Inputs))
-		for _, t := range q.given {
-			q.Tensors[t.first] = Tensor{Datatype: t.columns[0].Datatype, Shape: t.fit(t.shape), Data: t.raw}
+		for _, t := range q.inputs {
+			q.Tensors[t.first] = Tensor{Datatype: t.columns[0].Datatype, Shape: t.adaptShape(t.shape), Data: t.raw}
 		}
 		return nil
 	}
 	q.joinNumbers()
 	q.Records.Columns = sparse.Resize(q.Records.Columns, len(m.signature.Inputs)-m.signature.Numbers)
-	texts := string(q.texts) // once for all, and never changed: models remember texts that they have seen
-	for _, t := range q.given {
-		if !t.isText {
+	texts := string(q.stringData) // One immutable copy for all values, because models cache the strings that they see.
+	for _, t := range q.inputs {
+		if !t.isString {
 			continue
 		}
 		column := sparse.Resize(q.Records.Columns[t.first-m.signature.Numbers], t.count)
-		for i, s := range t.texts {
+		for i, s := range t.spans {
 			column[i] = texts[s.begin:s.end]
 		}
 		q.Records.Columns[t.first-m.signature.Numbers] = column
@@ -228,13 +229,13 @@ func (q *Question) finish() error {
 	return q.Explain(m.predictor.CheckNumbers(q.Records.Features))
 }
 
-// joinNumbers puts the numbers of each record together.
+// joinNumbers interleaves the numeric tensors into row-major Records.Features.
 func (q *Question) joinNumbers() {
 	width, features := q.model.signature.Numbers, q.Records.Features
-	for _, t := range q.given {
+	for _, t := range q.inputs {
 		switch {
-		case t.isText:
-		case t.width == width: // They are together already. The memory changes hands.
+		case t.isString:
+		case t.width == width: // One tensor has all features, so swap buffers instead of copying.
 			q.Records.Features, t.numbers = t.numbers, features
 			return
 		default:
@@ -247,43 +248,44 @@ func (q *Question) joinNumbers() {
 	q.Records.Features = features[:q.Records.Count*width]
 }
 
-// checkComplete wants each input of the model.
+// checkComplete returns an error if a model input is missing.
 func (q *Question) checkComplete() error {
-	missing := slices.Index(q.isThere, false)
+	missing := slices.Index(q.supplied, false)
 	if missing < 0 {
 		return nil
 	}
 	m := q.model
 	name := m.signature.Inputs[missing].Name
-	if n := m.signature.Numbers; missing == 0 && n > 1 && !slices.Contains(q.isThere[:n], true) {
+	if n := m.signature.Numbers; missing == 0 && n > 1 && !slices.Contains(q.supplied[:n], true) {
 		name = model.FeaturesInput
 	}
-	if len(q.strangers) > 0 {
-		return Refuse(codeWrong, "input %q is missing, and %q is unknown; the model expects %s", name, q.strangers[0].name, m.describeInputs())
+	if len(q.unknownInputs) > 0 {
+		return Refuse(codeBadRequest, "input %q is missing, and %q is unknown; the model expects %s", name, q.unknownInputs[0].name, m.describeInputs())
 	}
-	return Refuse(codeWrong, "input %q is missing; the model expects %s", name, m.describeInputs())
+	return Refuse(codeBadRequest, "input %q is missing; the model expects %s", name, m.describeInputs())
 }
 
-// Explain says what is wrong with a record, in the words of the request. It returns other errors as they are.
+// WrapError converts a *model.RecordError to a client error that uses the request's input names. It returns other
+// errors unchanged.
 func (q *Question) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	wrong := (*model.RecordError)(nil)
-	if !errors.As(err, &wrong) {
+	recordErr := (*model.RecordError)(nil)
+	if !errors.As(err, &recordErr) {
 		return err
 	}
-	if !wrong.IsNumber {
-		return Refuse(codeWrong, "input %q, record %d: %v", wrong.Column, wrong.Record+1, wrong.Err)
+	if !recordErr.IsNumber {
+		return Refuse(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
 	}
-	for _, t := range q.given {
-		if !t.isText && t.width == 1 && t.name == wrong.Column {
-			return Refuse(codeWrong, "input %q, record %d: %v", wrong.Column, wrong.Record+1, wrong.Err)
+	for _, t := range q.inputs {
+		if !t.isString && t.width == 1 && t.name == recordErr.Column {
+			return Refuse(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
 		}
 	}
-	if errors.Is(wrong.Err, model.ErrInfinite) {
-		return Refuse(codeWrong, "input %q, record %d: the value of %s is infinite", model.FeaturesInput, wrong.Record+1, wrong.Column)
+	if errors.Is(recordErr.Err, model.ErrInfinite) {
+		return Refuse(codeBadRequest, "input %q, record %d: the value of %s is infinite", model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 	}
-	return Refuse(codeWrong, "input %q, record %d: %s is missing, and the model has no value to impute; see the 'missing' setting of the split operator",
-		model.FeaturesInput, wrong.Record+1, wrong.Column)
+	return Refuse(codeBadRequest, "input %q, record %d: %s is missing, and the model has no value to impute; see the 'missing' setting of the split operator",
+		model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 }

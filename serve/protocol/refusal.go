@@ -6,48 +6,48 @@ import (
 	"strings"
 )
 
-// Codes of HTTP, as package net/http has them: but this package must not know the network.
+// HTTP status codes. They are repeated here because this package must not import net/http.
 const (
-	codeRight         = 200
-	codeWrong         = 400
-	codeMissing       = 404
-	codeWrongMethod   = 405
-	codeTooLarge      = 413
-	codeUnsupported   = 415
-	codeUnknownMethod = 501
+	codeOK               = 200
+	codeBadRequest       = 400
+	codeNotFound         = 404
+	codeMethodNotAllowed = 405
+	codeTooLarge         = 413
+	codeUnsupported      = 415
+	codeNotImplemented   = 501
 
-	// CodeClientGone is what a request counts as whose caller did not wait for the answer.
+	// CodeClientGone is the status recorded for a request whose client disconnected before the response.
 	CodeClientGone = 499
 )
 
-// Refusal is an error that a caller gets to read.
+// StatusError is an error that is returned to the client.
 type Refusal struct {
-	// Code is that of HTTP. Other protocols translate it.
+	// Code is an HTTP status. Other protocols translate it.
 	Code    int
 	Message string
 }
 
 func (r *Refusal) Error() string { return r.Message }
 
-// maxRefusalBytes bounds the message of a refusal. It may quote the request, which can be long.
-const maxRefusalBytes = 1 << 10
+// maxErrorBytes bounds an error message, which may quote a long request.
+const maxErrorBytes = 1 << 10
 
-// Refuse returns a refusal.
+// Errorf returns a StatusError with a formatted message, truncated if necessary.
 func Refuse(code int, format string, args ...any) *Refusal {
 	const cut = "…"
 	message := fmt.Sprintf(format, args...)
-	if len(message) > maxRefusalBytes {
-		message = strings.ToValidUTF8(message[:maxRefusalBytes-len(cut)], "") + cut
+	if len(message) > maxErrorBytes {
+		message = strings.ToValidUTF8(message[:maxErrorBytes-len(cut)], "") + cut
 	}
 	return &Refusal{Code: code, Message: message}
 }
 
-// RefusePlace refuses an address that there is not, and names the one that most callers look for.
-func RefusePlace(place string) *Refusal {
-	return Refuse(codeMissing, "no endpoint at %s; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", place)
+// NoEndpoint returns the error for an unknown path. The message suggests the common endpoints.
+func RefusePlace(path string) *Refusal {
+	return Refuse(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
 }
 
-// Answer returns the refusal in the form that clients of all protocols read. For gRPC, the front makes a status of it.
+// Response returns the error as a JSON response. For gRPC, package front converts that to a status.
 func (r *Refusal) Answer() *Answer {
 	body, err := json.Marshal(map[string]string{"error": r.Message})
 	if err != nil {
@@ -56,9 +56,9 @@ func (r *Refusal) Answer() *Answer {
 	return &Answer{Code: r.Code, Header: Header{ContentType: contentJSON, JSONBytes: -1}, Body: body}
 }
 
-// What bodies are.
+// Content types.
 const (
 	contentJSON   = "application/json"
-	contentBinary = "application/octet-stream" // JSON with binary tensors behind it
+	contentBinary = "application/octet-stream" // JSON followed by binary tensors
 	contentGRPC   = "application/grpc"
 )

@@ -8,44 +8,45 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
-// Transport says how a request came, and so what its body is.
+// Transport is the protocol over which a request arrived. It determines the format of the body.
 type Transport uint8
 
 const (
-	// HTTP bodies are as they came, compressed or not.
+	// HTTP bodies are passed on as received, and may be compressed.
 	HTTP Transport = iota
-	// GRPC bodies are messages of the Open Inference Protocol, without their framing.
+	// GRPC bodies are Open Inference Protocol messages without the gRPC framing.
 	GRPC
 )
 
-// Request asks one version of a model, or about it.
+// Request is a prediction or metadata request, independent of the connection on which it arrived.
 type Request struct {
-	// Deployment is the name by which the caller knows the model, and Version what answers.
+	// Deployment is the model name that the client used. Version is the version that must serve the request.
 	Deployment string
 	Version    *weirv1.ServedVersion
-	// Named is the version that the caller names: its number, "sha256-…", or an alias. Empty stands for whichever answers. Who sets
-	// Version has looked it up.
+	// Named is the version as the client specified it: a number, "sha256-…", an alias, or empty for the default. If
+	// Version is set, Named has already been resolved.
 	Named    string
 	Protocol Transport
-	// Method is that of HTTP. Path is one of the constants Path…; with gRPC it is the name of the method, such as ModelInfer. Without a
-	// Deployment it is what follows /v2/, such as "health/ready".
+	// Method is the HTTP method. Path is one of the Path constants, or a gRPC method name such as ModelInfer. Without a
+	// Deployment, it is the part of the URL path after /v2/, such as "health/ready".
 	Method, Path string
-	// Key names what the request is about, such as a user, if the caller says so: see package traffic.
+	// Key is the client's optional routing key, such as a user id. See package traffic.
 	Key    string
 	Header Header
-	// Body belongs to the request until it is answered, and not longer.
+	// Body is valid only until the handler returns.
 	Body []byte
-	// Prediction names the answer of a trial, so that the process can keep it beside what it logs.
+	// Prediction is the feedback token during a rollout. The process includes it in the response and the request log.
 	Prediction string
-	// Keep tells the process to log the request and its answer.
+	// Keep asks the process to add the request and its prediction to the request log.
 	Keep bool
-	// Shadow marks a copy: nobody waits for its answer, and it is the first to be refused.
+	// Shadow marks a copy for a shadow rollout. No client waits for it, and it is shed first under load.
 	Shadow bool
-	// Visitor is who asks; nil for somebody who sees everything, as gateways do.
+	// Visitor is the authenticated client. It is nil for a client with access to all teams, such as a gateway.
 	Visitor *auth.Visitor
 }
 
-// What follows the name and version of the model in the path of a request. That of /v1/models/NAME begins with a colon.
+// Values of Request.Path: the part of the URL path after the model's name and version. Those of the V1 protocol start
+// with a colon.
 const (
 	PathMetadata = ""
 	PathInfer    = "infer"
@@ -59,11 +60,11 @@ const (
 	PathClassifyV1 = ":classify"
 	PathRegressV1  = ":regress"
 
-	// PathFeedback tells what became of predictions. Gateways answer it.
+	// PathFeedback receives feedback on predictions. Gateways handle it.
 	PathFeedback = "feedback"
 )
 
-// Place is the address that the request came to, by HTTP.
+// Place reconstructs the request's URL path, for error messages.
 func (r *Request) Place() string {
 	switch {
 	case r.Deployment == "" && r.Path == ":models":
@@ -78,7 +79,7 @@ func (r *Request) Place() string {
 	return strings.TrimSuffix("/v2/models/"+r.Deployment+"/"+r.Path, "/")
 }
 
-// CheckPlace returns an answer to a request about a model whose path or method of HTTP is wrong, else nil.
+// CheckPlace returns an error response if the HTTP path or method of a model request is invalid, and nil otherwise.
 func (r *Request) CheckPlace() *Answer {
 	if r.Protocol == GRPC {
 		return nil
@@ -92,7 +93,7 @@ func (r *Request) CheckPlace() *Answer {
 	return RefusePlace(r.Place()).Answer()
 }
 
-// IsPrediction reports whether the request is to be answered by Model.Decode and Model.Encode.
+// IsPrediction reports whether the request must be handled with Model.Decode and Model.Encode.
 func (r *Request) IsPrediction() bool {
 	switch r.Path {
 	case PathInfer, PathPredictV1, PathClassifyV1, PathRegressV1:
@@ -101,30 +102,30 @@ func (r *Request) IsPrediction() bool {
 	return r.Protocol == GRPC && r.Path == "ModelInfer"
 }
 
-// Header has the few fields of HTTP that matter for a request or an answer.
+// Header holds the HTTP headers that affect how a body is decoded or encoded.
 type Header struct {
 	ContentType     string
 	ContentEncoding string
-	AcceptEncoding  string // of requests
-	// JSONBytes is where the JSON ends and binary tensors begin; -1 if all of the body is JSON.
+	AcceptEncoding  string // requests only
+	// JSONBytes is the length of the JSON that precedes binary tensors, or -1 if the whole body is JSON.
 	JSONBytes int
 }
 
-// Answer is what a process says.
+// Answer is the response to a Request.
 type Answer struct {
-	// Code is that of HTTP, also for gRPC. With 4xx and 5xx the body is {"error": "…"}.
+	// Code is an HTTP status, also for gRPC. For 4xx and 5xx the body is {"error": "…"}.
 	Code   int
 	Header Header
-	// Body must not change after the answer is given.
+	// Body must not be modified after the handler returns.
 	Body []byte
-	// Allow is the method that a path takes, with code 405.
+	// Allow is the Allow header of a 405 response.
 	Allow string
-	// Untouched says that the process has not begun with the request, so that another one may be asked.
+	// Untouched is set if the process rejected the request without handling it, so that another process can be tried.
 	Untouched bool
-	// RetryAfter is in seconds; 0 for none.
+	// RetryAfter is the Retry-After header in seconds, or 0 for none.
 	RetryAfter int
-	// Working and Waiting are how many requests the process has, as it answers this one.
+	// Working and Waiting are the numbers of running and queued requests in the process. Gateways balance load by them.
 	Working, Waiting uint32
-	// Took is how long the process has computed for it and for those that it predicted with it, without the time that it waited.
+	// Took is the request's share of its batch's computation time. It excludes queuing.
 	Took time.Duration
 }

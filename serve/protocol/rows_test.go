@@ -17,9 +17,9 @@ func TestOutputWithoutARowPerInstanceNeedsTheColumnarFormat(t *testing.T) {
 		if err := m.Decode(r, 1<<20, &q); err != nil {
 			t.Fatal(err)
 		}
-		answer, err := m.Encode(r, &q, &Result{Tensors: []Tensor{{Datatype: "FP32", Shape: []int64{2}, Data: make([]byte, 8)}}})
-		if err != nil && !strings.Contains(err.Error(), want) || err == nil && string(answer.Body) != want {
-			t.Errorf("%s: %v, %v; want %s", key, answer, err, want)
+		response, err := m.Encode(r, &q, &Result{Tensors: []Tensor{{Datatype: "FP32", Shape: []int64{2}, Data: make([]byte, 8)}}})
+		if err != nil && !strings.Contains(err.Error(), want) || err == nil && string(response.Body) != want {
+			t.Errorf("%s: %v, %v; want %s", key, response, err, want)
 		}
 	}
 }

@@ -10,17 +10,17 @@ import (
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 )
 
-// Server answers requests that are about no model, but for statistics. Gateways and serving processes say the same about themselves.
+// Server handles the requests that name no model, except for statistics. Gateways and serving processes both use it.
 type Server struct {
-	// Version is that of the program.
+	// Version is the program version.
 	Version string
-	// Ready returns why no model can be asked, or nil.
+	// Ready returns nil if requests can be served, and otherwise the reason.
 	Ready func() error
-	// Models returns the versions that can be asked, sorted by name.
+	// Models returns the available versions, sorted by name.
 	Models func() []ModelState
 }
 
-// ModelState is a version in the index of the models.
+// ModelState is an entry of the model repository index.
 type ModelState struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
@@ -38,14 +38,14 @@ const (
 // not announced: deployments decide what is loaded.
 var extensions = []string{"binary_tensor_data", "classification", "model_configuration", "statistics"}
 
-// Answer answers a request without a deployment. An error is that of Ready, or a *Refusal.
+// Handle responds to a request without a deployment. Any error is either from Ready or a *StatusError.
 func (s *Server) Answer(r *Request) (*Answer, error) {
 	if isModelControl(r) {
-		return nil, Refuse(codeUnknownMethod,
+		return nil, Refuse(codeNotImplemented,
 			"model repository: load and unload are not supported; use 'weir deploy' and 'weir deployment rm'")
 	}
 	if r.Protocol == GRPC {
-		return s.answerGRPC(r)
+		return s.handleGRPC(r)
 	}
 	want, value := methodGet, any(nil)
 	switch r.Path {
@@ -63,10 +63,10 @@ func (s *Server) Answer(r *Request) (*Answer, error) {
 		}
 		value = map[string]bool{"live": true, "ready": true}
 	case "repository/index":
-		var wish struct{ Ready bool }
-		_ = json.Unmarshal(r.Body, &wish) // Without a wish all are listed.
-		want, value = methodPost, s.index(wish.Ready)
-	case ":models": // of protocol V1
+		var request struct{ Ready bool }
+		_ = json.Unmarshal(r.Body, &request) // An empty or invalid body lists all models.
+		want, value = methodPost, s.index(request.Ready)
+	case ":models": // V1 protocol
 		names := []string{}
 		for _, m := range s.Models() {
 			names = append(names, m.Name)
@@ -75,8 +75,8 @@ func (s *Server) Answer(r *Request) (*Answer, error) {
 	default:
 		return nil, RefusePlace(r.Place())
 	}
-	if refusal := r.CheckMethod(want); refusal != nil {
-		return refusal, nil
+	if statusErr := r.CheckMethod(want); statusErr != nil {
+		return statusErr, nil
 	}
 	return JSONAnswer(value), nil
 }
@@ -89,7 +89,7 @@ func isModelControl(r *Request) bool {
 	return strings.HasPrefix(r.Path, "repository/models/")
 }
 
-func (s *Server) answerGRPC(r *Request) (*Answer, error) {
+func (s *Server) handleGRPC(r *Request) (*Answer, error) {
 	switch r.Path {
 	case "ServerLive":
 		return MessageAnswer(&inferencev2.ServerLiveResponse{Live: true}), nil
@@ -98,20 +98,20 @@ func (s *Server) answerGRPC(r *Request) (*Answer, error) {
 	case "ServerMetadata":
 		return MessageAnswer(&inferencev2.ServerMetadataResponse{Name: Platform, Version: s.Version, Extensions: extensions}), nil
 	case "RepositoryIndex":
-		wish := new(inferencev2.RepositoryIndexRequest)
-		if err := proto.Unmarshal(r.Body, wish); err != nil {
-			return nil, Refuse(codeWrong, "invalid message: %v", err)
+		request := new(inferencev2.RepositoryIndexRequest)
+		if err := proto.Unmarshal(r.Body, request); err != nil {
+			return nil, Refuse(codeBadRequest, "invalid message: %v", err)
 		}
 		list := new(inferencev2.RepositoryIndexResponse)
-		for _, m := range s.index(wish.GetReady()) {
+		for _, m := range s.index(request.GetReady()) {
 			list.Models = append(list.Models, &inferencev2.RepositoryIndexResponse_ModelIndex{Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason})
 		}
 		return MessageAnswer(list), nil
 	}
-	return nil, Refuse(codeUnknownMethod, "unknown method %s", r.Path)
+	return nil, Refuse(codeNotImplemented, "unknown method %s", r.Path)
 }
 
-// index lists the versions, or only those that answer.
+// index lists all versions, or only the ready ones.
 func (s *Server) index(ready bool) []ModelState {
 	list := []ModelState{}
 	for _, m := range s.Models() {
@@ -128,12 +128,12 @@ const (
 	methodPost = "POST"
 )
 
-// CheckMethod returns an answer to a request with another method of HTTP than its place takes, else nil.
+// CheckMethod returns a 405 response unless the request's HTTP method is want. HEAD counts as GET.
 func (r *Request) CheckMethod(want string) *Answer {
 	if r.Method == want || r.Method == methodHead && want == methodGet {
 		return nil
 	}
-	answer := Refuse(codeWrongMethod, "%s requires %s, got %s", r.Place(), want, r.Method).Answer()
-	answer.Allow = want
-	return answer
+	response := Refuse(codeMethodNotAllowed, "%s requires %s, got %s", r.Place(), want, r.Method).Answer()
+	response.Allow = want
+	return response
 }

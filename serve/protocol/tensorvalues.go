@@ -9,7 +9,7 @@ type TensorValues struct{ o output }
 func (t *Tensor) Values() *TensorValues {
 	v := &TensorValues{output{datatype: t.Datatype, shape: t.Shape}}
 	if t.Datatype == model.DatatypeText {
-		v.o.words = words(t.Data)
+		v.o.strings = decodeStrings(t.Data)
 	} else {
 		v.o.data = t.Data
 	}
@@ -22,7 +22,7 @@ func (v *TensorValues) Len() int { return v.o.length() }
 // Text returns value i, in row-major order. Integers keep all their digits.
 func (v *TensorValues) Text(i int) string {
 	if v.o.datatype == model.DatatypeText {
-		return v.o.words[i]
+		return v.o.strings[i]
 	}
 	d := datatypes[v.o.datatype]
 	value := d.read(v.o.data[i*d.size:])
@@ -31,6 +31,6 @@ func (v *TensorValues) Text(i int) string {
 
 // JSON returns the values of one record as nested lists.
 func (v *TensorValues) JSON(record int) string {
-	place := record * (v.Len() / int(v.o.shape[0]))
-	return string(v.o.appendNested(nil, v.o.shape[1:], &place))
+	next := record * (v.Len() / int(v.o.shape[0]))
+	return string(v.o.appendNested(nil, v.o.shape[1:], &next))
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the answers that requests get to testdata")
+var rewrite = flag.Bool("rewrite", false, "update the expected responses in testdata")
 
-// TestTranscripts answers the requests of testdata and compares the answers, byte by byte. A conversation is
+// TestTranscripts handles the requests in testdata and compares the responses byte for byte. Each exchange has the form
 //
-//	# what it shows
+//	# description
 //	HTTP|GRPC MODEL PATH [bytes of JSON before binary tensors]
-//	the body in one line, bytes beyond printable ASCII as \xNN
+//	the body on one line, with non-printable bytes as \xNN
 //	----
 //	CODE [bytes of JSON before binary tensors]
-//	the answer's body in the same form
+//	the response body in the same form
 //
-// clients.txt has what unmodified clients send.
+// clients.txt has requests from unmodified clients.
 func TestTranscripts(t *testing.T) {
 	models := map[string]*Model{
 		"price": newModel(t, model.Schema{
@@ -48,9 +48,9 @@ func TestTranscripts(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got strings.Builder
-		for conversation := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n\n") {
-			question, _, _ := strings.Cut(conversation, "\n----")
-			fmt.Fprintf(&got, "%s\n----\n%s\n\n", question, converse(t, models, question))
+		for exchange := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n\n") {
+			input, _, _ := strings.Cut(exchange, "\n----")
+			fmt.Fprintf(&got, "%s\n----\n%s\n\n", input, roundTrip(t, models, input))
 		}
 		text := strings.TrimSuffix(got.String(), "\n")
 		if *rewrite {
@@ -58,20 +58,20 @@ func TestTranscripts(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else if text != string(content) {
-			t.Errorf("the answers are not those of %s; -rewrite shows the difference in git\n%s", file, text)
+			t.Errorf("responses differ from %s; run with -rewrite and see git diff\n%s", file, text)
 		}
 	}
 }
 
-// echoed are the inputs of a model from elsewhere that answers with what it is asked.
+// echoed are the inputs and outputs of an imported model that echoes its request.
 var echoed = []model.Port{
 	{Name: "x", Datatype: "FP32", Shape: []int64{3}}, {Name: "t", Datatype: "BYTES"}, {Name: "i", Datatype: "INT64"}, {Name: "b", Datatype: "BOOL"},
 }
 
-// converse returns the answer to a question.
-func converse(t *testing.T, models map[string]*Model, question string) string {
+// roundTrip handles a request in transcript form and returns the response in that form.
+func roundTrip(t *testing.T, models map[string]*Model, input string) string {
 	t.Helper()
-	lines := strings.Split(question, "\n")
+	lines := strings.Split(input, "\n")
 	for strings.HasPrefix(lines[0], "#") {
 		lines = lines[1:]
 	}
@@ -94,7 +94,7 @@ func converse(t *testing.T, models map[string]*Model, question string) string {
 		}
 		r.Body = []byte(body)
 	}
-	a := answer(t, m, r)
+	a := respond(t, m, r)
 	code := strconv.Itoa(a.Code)
 	if a.Header.JSONBytes >= 0 {
 		code += " " + strconv.Itoa(a.Header.JSONBytes)
@@ -102,8 +102,8 @@ func converse(t *testing.T, models map[string]*Model, question string) string {
 	return code + "\n" + escape(a.Body)
 }
 
-// answer does what a serving process does with a request.
-func answer(t *testing.T, m *Model, r *Request) *Answer {
+// respond decodes, predicts and encodes, as a serving process does.
+func respond(t *testing.T, m *Model, r *Request) *Answer {
 	t.Helper()
 	if a := m.Describe(r, []string{"1"}); a != nil {
 		return a
@@ -119,9 +119,9 @@ func answer(t *testing.T, m *Model, r *Request) *Answer {
 	if err == nil {
 		a, err = m.Encode(r, q, result)
 	}
-	var refusal *Refusal
-	if errors.As(err, &refusal) {
-		return refusal.Answer()
+	var statusErr *Refusal
+	if errors.As(err, &statusErr) {
+		return statusErr.Answer()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func answer(t *testing.T, m *Model, r *Request) *Answer {
 	return a
 }
 
-// escape writes all but printable ASCII as \xNN.
+// escape encodes bytes other than printable ASCII as \xNN.
 func escape(content []byte) string {
 	var text strings.Builder
 	for _, b := range content {

@@ -2,28 +2,28 @@ package protocol
 
 import "slices"
 
-// Protocol V1 of KServe and TensorFlow Serving has no types and no shapes. Its records come as rows, {"instances": […]}, or as columns,
-// {"inputs": {…}}, and the answer has the same form. A row is an object, or a list with the values in the order of the model's inputs, or
-// the value itself if the model takes one.
+// The V1 protocol of KServe and TensorFlow Serving has no datatypes or shapes. Records are sent as rows, {"instances":
+// […]}, or as columns, {"inputs": {…}}, and the response uses the same format. A row is an object, a list in the order
+// of the model's inputs, or a bare value if the model has one input.
 
-// decodeV1 reads a request of protocol V1.
+// decodeV1 reads a V1 predict request.
 func (q *Question) decodeV1(body []byte) error {
 	r := &q.reader
 	r.text, r.at, r.depth = body, 0, 0
 	if r.peek() != '{' {
 		return r.mustBe("the body", "an object")
 	}
-	isThere := false
+	found := false
 	err := r.object(func(name []byte) error {
 		switch string(name) {
 		case "instances":
-			if isThere = true; r.peek() != '[' {
+			if found = true; r.peek() != '[' {
 				return r.mustBe("instances", "a list of records")
 			}
-			q.wishes.form = asRows
+			q.options.format = asRows
 			return q.readRows(-1)
 		case "inputs":
-			isThere, q.wishes.form = true, asColumns
+			found, q.options.format = true, asColumns
 			switch r.peek() {
 			case '[':
 				return q.readRows(-1)
@@ -37,36 +37,36 @@ func (q *Question) decodeV1(body []byte) error {
 	if err == nil {
 		err = r.end()
 	}
-	if err == nil && !isThere {
+	if err == nil && !found {
 		err = errPlainRecord
 	}
-	for _, t := range q.given {
-		if t.isForeign && len(t.shape) > 0 {
+	for _, t := range q.inputs {
+		if t.isImported && len(t.shape) > 0 {
 			t.shape[0] = int64(t.count)
 		}
 	}
 	return err
 }
 
-// readColumn reads the values of an input for all records.
+// readColumn reads one input's values for all records.
 func (q *Question) readColumn(name []byte) error {
 	r := &q.reader
-	g := q.model.find(string(name), r.widthWithin())
+	g := q.model.find(string(name), r.peekWidth())
 	if g == nil {
 		return r.skip()
 	}
 	if r.peek() != '[' {
 		return r.mustBe("input "+g.name, "a list with a value for each record")
 	}
-	t, err := q.take(g)
+	t, err := q.addInput(g)
 	if err != nil {
 		return err
 	}
 	return r.list(func() error { return q.readRecord(t) })
 }
 
-// widthWithin tells a list of lists, for which it returns 2, from one of single values.
-func (r *reader) widthWithin() int64 {
+// peekWidth returns 2 if a list of lists is next, and otherwise 1. It consumes nothing.
+func (r *reader) peekWidth() int64 {
 	before := r.at
 	defer func() { r.at = before }()
 	if r.peek() == '[' {
@@ -77,13 +77,13 @@ func (r *reader) widthWithin() int64 {
 	return 1
 }
 
-// decodeExamples reads a request to classify records, or to find a number for each: {"examples": […], "context": {…}}, where the context has
-// what all examples share.
+// decodeExamples reads a classify or regress request: {"examples": […], "context": {…}}, where the context has the
+// values that all examples share.
 func (q *Question) decodeExamples(body []byte) error {
 	r, examples, context := &q.reader, -1, -1
 	r.text, r.at, r.depth = body, 0, 0
-	if m := q.model; m.isForeign || (len(m.classes) > 0) != (q.wishes.form == asClasses) {
-		return Refuse(codeWrong, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
+	if m := q.model; m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses) {
+		return Refuse(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
 	}
 	err := r.object(func(name []byte) error {
 		next := r.peek()
@@ -102,17 +102,17 @@ func (q *Question) decodeExamples(body []byte) error {
 		return err
 	}
 	if examples < 0 {
-		return Refuse(codeWrong, `the request needs "examples", a list of objects`)
+		return Refuse(codeBadRequest, `the request needs "examples", a list of objects`)
 	}
 	r.at = examples
 	return q.readRows(context)
 }
 
-// readRows reads a list of records. context is the place of an object with members that each record has besides, or -1.
+// readRows reads a list of records. context is the offset of an object whose members are added to each record, or -1.
 func (q *Question) readRows(context int) error {
 	r, rows := &q.reader, 0
-	named := make(map[string]*given) // nil for what the model does not know
-	var inOrder []*given
+	named := make(map[string]*inputTensor) // nil for names that the model lacks
+	var inOrder []*inputTensor
 	return r.list(func() (err error) {
 		if rows++; r.peek() == '{' && !r.isBase64() {
 			member := func(name []byte) error { return q.readMember(named, name) }
@@ -124,7 +124,7 @@ func (q *Question) readRows(context int) error {
 			}
 		} else {
 			if inOrder == nil {
-				if inOrder, err = q.takeInOrder(); err != nil {
+				if inOrder, err = q.addPositionalInputs(); err != nil {
 					return err
 				}
 			}
@@ -133,15 +133,15 @@ func (q *Question) readRows(context int) error {
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(q.given, func(t *given) bool { return t.count != rows }); i >= 0 {
-			return Refuse(codeWrong, "invalid request: every record must have %q exactly once; use null for a missing value", q.given[i].name)
+		if i := slices.IndexFunc(q.inputs, func(t *inputTensor) bool { return t.count != rows }); i >= 0 {
+			return Refuse(codeBadRequest, "invalid request: every record must have %q exactly once; use null for a missing value", q.inputs[i].name)
 		}
 		return nil
 	})
 }
 
-// readMember reads what a record has for a name. named has the tensors that are known by now.
-func (q *Question) readMember(named map[string]*given, name []byte) (err error) {
+// readMember reads one member of a record. named caches the tensors by name.
+func (q *Question) readMember(named map[string]*inputTensor, name []byte) (err error) {
 	r := &q.reader
 	t, isKnown := named[string(name)]
 	if !isKnown {
@@ -150,7 +150,7 @@ func (q *Question) readMember(named map[string]*given, name []byte) (err error) 
 			width = 2
 		}
 		if g := q.model.find(string(name), width); g != nil {
-			if t, err = q.take(g); err != nil {
+			if t, err = q.addInput(g); err != nil {
 				return err
 			}
 		}
@@ -160,23 +160,24 @@ func (q *Question) readMember(named map[string]*given, name []byte) (err error) 
 	case t != nil:
 		return q.readRecord(t)
 	case string(name) == "datatype":
-		return Refuse(codeWrong, "this is a V2 protocol request, with datatypes and shapes; send it to /v2/models/NAME/infer")
+		return Refuse(codeBadRequest, "this is a V2 protocol request, with datatypes and shapes; send it to /v2/models/NAME/infer")
 	}
 	return r.skip()
 }
 
-// takeInOrder makes room for all inputs: the numbers together, and then each other one.
-func (q *Question) takeInOrder() (all []*given, err error) {
+// addPositionalInputs returns buffers for all inputs: one for the numeric features, followed by one for each other
+// input.
+func (q *Question) addPositionalInputs() (all []*inputTensor, err error) {
 	m := q.model
 	if m.packed != nil {
-		t, err := q.take(m.packed)
+		t, err := q.addInput(m.packed)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, t)
 	}
 	for _, p := range m.signature.Inputs[m.signature.Numbers:] {
-		t, err := q.take(m.groups[p.Name])
+		t, err := q.addInput(m.groups[p.Name])
 		if err != nil {
 			return nil, err
 		}
@@ -185,8 +186,8 @@ func (q *Question) takeInOrder() (all []*given, err error) {
 	return all, nil
 }
 
-// readRow reads a record without names.
-func (q *Question) readRow(inOrder []*given, row int) error {
+// readRow reads a record whose values are positional.
+func (q *Question) readRow(inOrder []*inputTensor, row int) error {
 	r, n, want := &q.reader, 0, len(q.model.signature.Inputs)
 	if want == 1 || len(inOrder) == 1 {
 		return q.readRecord(inOrder[0])
@@ -208,7 +209,7 @@ func (q *Question) readRow(inOrder []*given, row int) error {
 		return q.readValue(inOrder[0], (row-1)*numbers+n-1)
 	})
 	if err == nil && n != want {
-		err = Refuse(codeWrong, "invalid request: record %d has %d values, but the model expects %s", row, n, q.model.describeInputs())
+		err = Refuse(codeBadRequest, "invalid request: record %d has %d values, but the model expects %s", row, n, q.model.describeInputs())
 	}
 	return err
 }

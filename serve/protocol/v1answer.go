@@ -6,10 +6,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// encodeV1 writes the answer in the form of the request. One output has no name, and several make an object.
+// encodeV1 encodes the response in the row or column format of the request. A single output is unnamed, and several
+// form an object.
 func (q *Question) encodeV1(outputs []output) []byte {
 	b := []byte(`{"predictions":[`)
-	if q.wishes.form == asColumns {
+	if q.options.format == asColumns {
 		b = []byte(`{"outputs":`)
 		if len(outputs) > 1 {
 			b = append(b, '{')
@@ -19,7 +20,7 @@ func (q *Question) encodeV1(outputs []output) []byte {
 				b = append(b, ',')
 			}
 			if len(outputs) > 1 {
-				b = append(appendWord(b, outputs[i].name), ':')
+				b = append(appendString(b, outputs[i].name), ':')
 			}
 			n := 0
 			b = outputs[i].appendNested(b, outputs[i].shape, &n)
@@ -29,7 +30,7 @@ func (q *Question) encodeV1(outputs []output) []byte {
 		}
 		return append(b, '}')
 	}
-	places := make([]int, len(outputs))
+	next := make([]int, len(outputs))
 	for record := range int(outputs[0].shape[0]) {
 		if record > 0 {
 			b = append(b, ',')
@@ -42,9 +43,9 @@ func (q *Question) encodeV1(outputs []output) []byte {
 				b = append(b, ',')
 			}
 			if len(outputs) > 1 {
-				b = append(appendWord(b, outputs[i].name), ':')
+				b = append(appendString(b, outputs[i].name), ':')
 			}
-			b = outputs[i].appendNested(b, outputs[i].shape[1:], &places[i])
+			b = outputs[i].appendNested(b, outputs[i].shape[1:], &next[i])
 		}
 		if len(outputs) > 1 {
 			b = append(b, '}')
@@ -53,23 +54,23 @@ func (q *Question) encodeV1(outputs []output) []byte {
 	return append(b, ']', '}')
 }
 
-// appendNested appends the values from a place on in lists of this shape, and moves the place behind them.
-func (o *output) appendNested(b []byte, shape []int64, place *int) []byte {
+// appendNested appends values as nested lists of the given shape. It starts at index *next and advances it.
+func (o *output) appendNested(b []byte, shape []int64, next *int) []byte {
 	if len(shape) == 0 {
-		*place++
-		return o.appendValue(b, *place-1)
+		*next++
+		return o.appendValue(b, *next-1)
 	}
 	b = append(b, '[')
 	for i := range shape[0] {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = o.appendNested(b, shape[1:], place)
+		b = o.appendNested(b, shape[1:], next)
 	}
 	return append(b, ']')
 }
 
-// encodeResults writes all classes of each record with their probabilities, or the number.
+// encodeResults encodes a classify or regress response: each record's classes with their probabilities, or its number.
 func (q *Question) encodeResults(result *Result) []byte {
 	b, classes := []byte(`{"results":[`), q.model.classes
 	for i, x := range result.Values {
@@ -93,7 +94,7 @@ func (q *Question) encodeResults(result *Result) []byte {
 	return append(b, ']', '}')
 }
 
-// statusV1 says that a version answers, as both KServe and TensorFlow Serving do.
+// statusV1 returns the status of an available version, with the fields of both KServe and TensorFlow Serving.
 func statusV1(name, version string) any {
 	type status struct {
 		Code    string `json:"error_code"`

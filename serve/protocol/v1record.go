@@ -6,17 +6,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// readRecord reads what the next record has for an input.
-func (q *Question) readRecord(t *given) error {
+// readRecord reads the next record's value for one input.
+func (q *Question) readRecord(t *inputTensor) error {
 	r, before := &q.reader, t.count*t.width
 	t.count++
 	isList := r.peek() == '['
 	switch {
-	case t.isForeign:
-		return q.readForeign(t)
-	case r.peek() == '{' && t.isText:
+	case t.isImported:
+		return q.readImported(t)
+	case r.peek() == '{' && t.isString:
 		return q.readBase64(t)
-	case isList && t.isText && t.columns[0].Kind == model.KindList:
+	case isList && t.isString && t.columns[0].Kind == model.KindList:
 		return q.readJoined(t)
 	case !isList && t.width == 1:
 		return q.readValue(t, before)
@@ -25,33 +25,33 @@ func (q *Question) readRecord(t *given) error {
 	}
 	n, err := q.readValues(t, before)
 	if err == nil && n != t.width {
-		err = Refuse(codeWrong, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
+		err = Refuse(codeBadRequest, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
 	}
 	return err
 }
 
-// readJoined reads a list of texts as the text that it would be in a file.
-func (q *Question) readJoined(t *given) error {
+// readJoined reads a list of strings and joins them with "|", as in a data file.
+func (q *Question) readJoined(t *inputTensor) error {
 	const separator = '|'
-	r, begin := &q.reader, len(q.texts)
+	r, begin := &q.reader, len(q.stringData)
 	err := r.list(func() error {
 		v, err := r.value()
 		if err != nil {
 			return err
 		}
-		if len(q.texts) > begin {
-			q.texts = append(q.texts, separator)
+		if len(q.stringData) > begin {
+			q.stringData = append(q.stringData, separator)
 		}
-		if q.texts, err = v.appendText(q.texts, q.model.edition, false); err != nil {
-			return t.wrong(t.count-1, err)
+		if q.stringData, err = v.appendText(q.stringData, q.model.edition, false); err != nil {
+			return t.valueError(t.count-1, err)
 		}
 		return nil
 	})
-	t.texts = append(t.texts, span{begin, len(q.texts)})
+	t.spans = append(t.spans, span{begin, len(q.stringData)})
 	return err
 }
 
-// isBase64 reports whether an object is a binary value, {"b64": "…"}.
+// isBase64 reports whether the next object is a binary value, {"b64": "…"}. It consumes nothing.
 func (r *reader) isBase64() bool {
 	before := r.at
 	defer func() { r.at = before }()
@@ -63,36 +63,36 @@ func (r *reader) isBase64() bool {
 	return err == nil && string(name) == "b64"
 }
 
-// readBase64 reads {"b64": "…"}, which is how TensorFlow Serving writes what may be no text.
-func (q *Question) readBase64(t *given) error {
+// readBase64 reads {"b64": "…"}, which is TensorFlow Serving's encoding of binary strings.
+func (q *Question) readBase64(t *inputTensor) error {
 	r := &q.reader
 	if !r.isBase64() {
 		return r.mustBe("each "+t.name, "a single value")
 	}
 	return r.object(func([]byte) error {
-		word, err := r.word("b64")
+		word, err := r.stringField("b64")
 		if err != nil {
 			return err
 		}
 		content, err := base64.StdEncoding.DecodeString(word)
 		if err != nil {
-			return Refuse(codeWrong, "input %q, record %d: the value of b64 is not valid base64", t.name, t.count)
+			return Refuse(codeBadRequest, "input %q, record %d: the value of b64 is not valid base64", t.name, t.count)
 		}
-		if err := q.add(t, &value{kind: isText, text: content}); err != nil {
-			return t.wrong(t.count-1, err)
+		if err := q.add(t, &value{kind: kindString, text: content}); err != nil {
+			return t.valueError(t.count-1, err)
 		}
 		return nil
 	})
 }
 
-// readForeign reads what the next record has for an input of a model from elsewhere. The first record says how long its lists are.
-func (q *Question) readForeign(t *given) error {
+// readImported reads the next record's value for an input of an imported model. The first record determines the shape.
+func (q *Question) readImported(t *inputTensor) error {
 	r := &q.reader
 	if r.peek() == '{' {
 		return q.readBase64(t)
 	}
 	if t.count == 1 {
-		shape, err := r.measure(len(t.columns[0].Shape) + 1)
+		shape, err := r.peekShape(len(t.columns[0].Shape) + 1)
 		if err != nil {
 			return err
 		}
@@ -108,8 +108,9 @@ func (q *Question) readForeign(t *given) error {
 	return q.readNested(t, t.shape[1:], &n)
 }
 
-// measure returns the lengths of lists in lists, by the first ones, without taking them. It looks no deeper than some lists.
-func (r *reader) measure(depth int) (shape []int64, err error) {
+// peekShape returns the lengths of the next nested lists, following first elements to at most depth levels. It consumes
+// nothing.
+func (r *reader) peekShape(depth int) (shape []int64, err error) {
 	before := r.at
 	defer func() { r.at = before }()
 	for r.peek() == '[' && len(shape) < depth {

@@ -13,75 +13,75 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// value is one element of a tensor, as the request has it. What it becomes depends on the model alone, so that the same value is the same
-// in all forms of a request.
+// value is one tensor element as it appears in the request. Its conversion depends only on the model, so it decodes
+// identically in every encoding (Y2).
 type value struct {
-	kind  kind
-	flag  bool
-	text  []byte  // of isText and isDecimal
-	whole uint64  // of isWhole; of a negative one its two's complement
-	real  float64 // of isReal
-	bits  int     // of isReal
-	minus bool    // The whole number is negative.
+	kind     kind
+	flag     bool
+	text     []byte  // for kindString and kindDecimal
+	whole    uint64  // for kindInt; two's complement if negative
+	real     float64 // for kindFloat
+	bits     int     // for kindFloat
+	negative bool    // The integer is negative.
 }
 
 type kind uint8
 
 const (
-	isMissing kind = iota
-	isText
-	isDecimal // a number as somebody wrote it
-	isFlag
-	isWhole
-	isReal
-	isNested // a list or an object
+	kindMissing kind = iota
+	kindString
+	kindDecimal // an unparsed JSON number
+	kindBool
+	kindInt
+	kindFloat
+	kindNested // a list or an object
 )
 
-func wholeValue(n int64) value { return value{kind: isWhole, whole: uint64(n), minus: n < 0} }
+func intValue(n int64) value { return value{kind: kindInt, whole: uint64(n), negative: n < 0} }
 
-// String describes a value to whoever sent it.
+// String formats the value for an error message.
 func (v *value) String() string {
 	switch v.kind {
-	case isText:
+	case kindString:
 		return fmt.Sprintf("%.40q", v.text)
-	case isDecimal:
+	case kindDecimal:
 		return fmt.Sprintf("%.40s", v.text)
-	case isFlag:
+	case kindBool:
 		return strconv.FormatBool(v.flag)
-	case isWhole:
-		if v.minus {
+	case kindInt:
+		if v.negative {
 			return strconv.FormatInt(int64(v.whole), 10)
 		}
 		return strconv.FormatUint(v.whole, 10)
-	case isReal:
+	case kindFloat:
 		return strconv.FormatFloat(v.real, 'g', -1, v.bits)
-	case isNested:
+	case kindNested:
 		return "a list"
 	}
 	return "nothing"
 }
 
-// number returns what a model of ours sees of a value: the nearest float32, and NaN if it is missing.
+// number converts the value to a numeric feature: the nearest float32, or NaN if it is missing.
 func (v *value) number(markers *model.Markers) (float32, error) {
 	var wide float64
 	switch v.kind {
-	case isMissing:
+	case kindMissing:
 		return float32(math.NaN()), nil
-	case isFlag:
+	case kindBool:
 		if v.flag {
 			return 1, nil
 		}
 		return 0, nil
-	case isWhole:
-		if v.minus {
+	case kindInt:
+		if v.negative {
 			return float32(int64(v.whole)), nil
 		}
 		return float32(v.whole), nil
-	case isReal:
+	case kindFloat:
 		wide = v.real
-	case isText, isDecimal:
+	case kindString, kindDecimal:
 		text := strings.TrimSpace(string(v.text))
-		if v.kind == isText && markers.Missing(text, true) {
+		if v.kind == kindString && markers.Missing(text, true) {
 			return float32(math.NaN()), nil
 		}
 		var err error
@@ -97,7 +97,7 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 		if err != nil {
 			return 0, fmt.Errorf("%s is not a number", v)
 		}
-	case isNested:
+	case kindNested:
 		return 0, errNested
 	}
 	x := float32(wide)
@@ -111,13 +111,13 @@ var errNested = errors.New("expected a single value, got a list")
 
 func errRange(v *value) error { return fmt.Errorf("%s is out of range for a 32-bit number", v) }
 
-// appendText appends the text that stands for a value in a column of a category, as a file with it would. isName says that the category
-// takes the text for a name.
+// appendText appends the value as it would appear in a categorical column of a data file. isName is set if the category
+// uses the string as a name.
 func (v *value) appendText(b []byte, e edition.Edition, isName bool) ([]byte, error) {
 	switch v.kind {
-	case isText:
+	case kindString:
 		return append(b, v.text...), nil
-	case isDecimal:
+	case kindDecimal:
 		text := model.DecimalText(string(v.text), e.Has(edition.EqualValues))
 		if isName {
 			if err := model.CheckDecimalName(e, text); err != nil {
@@ -125,54 +125,54 @@ func (v *value) appendText(b []byte, e edition.Edition, isName bool) ([]byte, er
 			}
 		}
 		return append(b, text...), nil
-	case isFlag:
+	case kindBool:
 		return strconv.AppendBool(b, v.flag), nil
-	case isWhole:
-		if v.minus {
+	case kindInt:
+		if v.negative {
 			return strconv.AppendInt(b, int64(v.whole), 10), nil
 		}
 		return strconv.AppendUint(b, v.whole, 10), nil
-	case isReal:
+	case kindFloat:
 		if isName {
 			if err := model.CheckFloatName(e, v.real, v.bits); err != nil {
 				return b, err
 			}
 		}
 		return model.AppendFloat(b, v.real, v.bits), nil
-	case isNested:
+	case kindNested:
 		return b, errNested
 	}
 	return b, nil
 }
 
-// datatype is one of the protocol.
+// datatype describes a tensor datatype of the protocol.
 type datatype struct {
-	size int // of an element in bytes; 0 for texts, whose length comes first
+	size int // bytes per element; 0 for length-prefixed strings
 	read func(raw []byte) value
-	// Whole numbers lie between these, and others have so many bits.
+	// low and high are the range of an integer type. bits is the width of a floating-point type.
 	low  int64
 	high uint64
 	bits int
 }
 
-// datatypes by their names in the protocol.
+// datatypes maps the protocol's names to datatypes.
 var datatypes = map[string]*datatype{
-	"BOOL":   {size: 1, read: func(b []byte) value { return value{kind: isFlag, flag: b[0] != 0} }},
-	"UINT8":  {size: 1, high: math.MaxUint8, read: func(b []byte) value { return value{kind: isWhole, whole: uint64(b[0])} }},
-	"UINT16": {size: 2, high: math.MaxUint16, read: func(b []byte) value { return value{kind: isWhole, whole: uint64(binary.LittleEndian.Uint16(b))} }},
-	"UINT32": {size: 4, high: math.MaxUint32, read: func(b []byte) value { return value{kind: isWhole, whole: uint64(binary.LittleEndian.Uint32(b))} }},
-	"UINT64": {size: 8, high: math.MaxUint64, read: func(b []byte) value { return value{kind: isWhole, whole: binary.LittleEndian.Uint64(b)} }},
-	"INT8":   {size: 1, low: math.MinInt8, high: math.MaxInt8, read: func(b []byte) value { return wholeValue(int64(int8(b[0]))) }},
-	"INT16":  {size: 2, low: math.MinInt16, high: math.MaxInt16, read: func(b []byte) value { return wholeValue(int64(int16(binary.LittleEndian.Uint16(b)))) }},
-	"INT32":  {size: 4, low: math.MinInt32, high: math.MaxInt32, read: func(b []byte) value { return wholeValue(int64(int32(binary.LittleEndian.Uint32(b)))) }},
-	"INT64":  {size: 8, low: math.MinInt64, high: math.MaxInt64, read: func(b []byte) value { return wholeValue(int64(binary.LittleEndian.Uint64(b))) }},
+	"BOOL":   {size: 1, read: func(b []byte) value { return value{kind: kindBool, flag: b[0] != 0} }},
+	"UINT8":  {size: 1, high: math.MaxUint8, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(b[0])} }},
+	"UINT16": {size: 2, high: math.MaxUint16, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(binary.LittleEndian.Uint16(b))} }},
+	"UINT32": {size: 4, high: math.MaxUint32, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(binary.LittleEndian.Uint32(b))} }},
+	"UINT64": {size: 8, high: math.MaxUint64, read: func(b []byte) value { return value{kind: kindInt, whole: binary.LittleEndian.Uint64(b)} }},
+	"INT8":   {size: 1, low: math.MinInt8, high: math.MaxInt8, read: func(b []byte) value { return intValue(int64(int8(b[0]))) }},
+	"INT16":  {size: 2, low: math.MinInt16, high: math.MaxInt16, read: func(b []byte) value { return intValue(int64(int16(binary.LittleEndian.Uint16(b)))) }},
+	"INT32":  {size: 4, low: math.MinInt32, high: math.MaxInt32, read: func(b []byte) value { return intValue(int64(int32(binary.LittleEndian.Uint32(b)))) }},
+	"INT64":  {size: 8, low: math.MinInt64, high: math.MaxInt64, read: func(b []byte) value { return intValue(int64(binary.LittleEndian.Uint64(b))) }},
 	"FP16":   {size: 2, bits: 16, read: func(b []byte) value { return halfValue(b, kernel.FromFloat16) }},
 	"BF16":   {size: 2, bits: 16, read: func(b []byte) value { return halfValue(b, kernel.FromBFloat16) }},
 	"FP32": {size: 4, bits: 32, read: func(b []byte) value {
-		return value{kind: isReal, bits: 32, real: float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))}
+		return value{kind: kindFloat, bits: 32, real: float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))}
 	}},
 	"FP64": {size: 8, bits: 64, read: func(b []byte) value {
-		return value{kind: isReal, bits: 64, real: math.Float64frombits(binary.LittleEndian.Uint64(b))}
+		return value{kind: kindFloat, bits: 64, real: math.Float64frombits(binary.LittleEndian.Uint64(b))}
 	}},
 	"BYTES": {},
 }
@@ -180,21 +180,21 @@ var datatypes = map[string]*datatype{
 func halfValue(b []byte, widen func(dst []float32, src []uint16)) value {
 	var wide [1]float32
 	widen(wide[:], []uint16{binary.LittleEndian.Uint16(b)})
-	return value{kind: isReal, bits: 32, real: float64(wide[0])}
+	return value{kind: kindFloat, bits: 32, real: float64(wide[0])}
 }
 
-// appendRaw appends a value as a model from elsewhere wants it, in the binary form of a datatype. It refuses what would become another
-// value.
+// appendRaw appends the value in the binary encoding of a datatype, for an imported model. It fails if the datatype
+// cannot represent the value.
 func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
 	d := datatypes[name]
 	switch {
-	case v.kind == isNested:
+	case v.kind == kindNested:
 		return b, errNested
 	case d.size == 0:
 		text, err := v.appendText(nil, edition.Newest, false)
 		return append(binary.LittleEndian.AppendUint32(b, uint32(len(text))), text...), err
 	case d.bits > 0:
-		x, err := v.wide()
+		x, err := v.float64()
 		if err != nil {
 			return b, err
 		}
@@ -226,22 +226,22 @@ func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
 	return append(b, binary.LittleEndian.AppendUint64(nil, n)[:d.size]...), nil
 }
 
-// wide returns a value as a float64.
-func (v *value) wide() (float64, error) {
+// float64 converts the value to a float64.
+func (v *value) float64() (float64, error) {
 	switch v.kind {
-	case isReal:
+	case kindFloat:
 		return v.real, nil
-	case isWhole:
-		if v.minus {
+	case kindInt:
+		if v.negative {
 			return float64(int64(v.whole)), nil
 		}
 		return float64(v.whole), nil
-	case isFlag:
+	case kindBool:
 		if v.flag {
 			return 1, nil
 		}
 		return 0, nil
-	case isText, isDecimal:
+	case kindString, kindDecimal:
 		x, err := strconv.ParseFloat(strings.TrimSpace(string(v.text)), 64)
 		if err != nil {
 			return 0, fmt.Errorf("%s is not a number", v)
@@ -251,17 +251,17 @@ func (v *value) wide() (float64, error) {
 	return math.NaN(), nil
 }
 
-// integer returns a whole number; of a negative one its two's complement.
+// integer converts the value to an integer, in two's complement if it is negative.
 func (v *value) integer() (n uint64, isMinus, ok bool) {
 	switch v.kind {
-	case isWhole:
-		return v.whole, v.minus, true
-	case isFlag:
+	case kindInt:
+		return v.whole, v.negative, true
+	case kindBool:
 		if v.flag {
 			n = 1
 		}
 		return n, false, true
-	case isText, isDecimal:
+	case kindString, kindDecimal:
 		text := strings.TrimSpace(string(v.text))
 		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
 			return n, false, true
@@ -269,10 +269,10 @@ func (v *value) integer() (n uint64, isMinus, ok bool) {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 			return uint64(n), n < 0, true
 		}
-	case isMissing, isNested:
+	case kindMissing, kindNested:
 		return 0, false, false
 	}
-	x, err := v.wide()
+	x, err := v.float64()
 	if err != nil || x != math.Trunc(x) || math.Abs(x) > 1<<53 {
 		return 0, false, false
 	}

@@ -9,50 +9,50 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// wishes say how a caller wants the answer.
-type wishes struct {
+// responseOptions holds the client's choices for the response.
+type responseOptions struct {
 	id     string
-	form   form
-	binary bool // for all outputs that say nothing else
-	// outputs in the order in which they are wished; none means all.
-	outputs []wish
+	format responseFormat
+	binary bool // default for outputs that do not set binary_data
+	// outputs lists the requested outputs in order. Empty means all.
+	outputs []outputRequest
 }
 
-// form is that of an answer.
-type form uint8
+// responseFormat is the encoding of a response.
+type responseFormat uint8
 
 const (
-	asV2      form = iota // JSON, and binary tensors behind it
-	asRows                // {"predictions": […]} of protocol V1
-	asColumns             // {"outputs": {…}} of TensorFlow Serving
-	asClasses             // {"results": […]}, also of that, with a list of classes for each record
-	asNumbers             // the same with a number
-	asTyped               // gRPC with typed contents
-	asRaw                 // gRPC with raw contents
+	asV2      responseFormat = iota // JSON, optionally followed by binary tensors
+	asRows                          // V1 {"predictions": […]}
+	asColumns                       // TensorFlow Serving's {"outputs": {…}}
+	asClasses                       // TensorFlow Serving's {"results": […]}, with a list of classes per record
+	asNumbers                       // the same with a number per record
+	asTyped                         // gRPC with typed contents
+	asRaw                           // gRPC with raw contents
 )
 
-// wish is for one output.
-type wish struct {
-	output int // place in the signature
-	// isChosen says that binary is what the caller has said of this output, and not of all.
-	binary, isChosen bool
-	// classes is how many of the most probable ones are wished in the place of the values; 0 for the values.
+// outputRequest holds the options for one output.
+type outputRequest struct {
+	output int // index in the signature
+	// isBinarySet is true if the client set binary for this output, overriding the default.
+	binary, isBinarySet bool
+	// classes is the number of top classes to return instead of the values, or 0 for the values.
 	classes int
 }
 
-// readWish reads one of the outputs in the JSON of a request.
-func (q *Question) readWish() error {
-	r, name, w := &q.reader, "", wish{}
+// readOutputRequest reads one element of the request's "outputs" list.
+func (q *Question) readOutputRequest() error {
+	r, name, w := &q.reader, "", outputRequest{}
 	err := r.fields("each output", func(field string) (err error) {
 		switch field {
 		case "name":
-			name, err = r.word("the name of an output")
+			name, err = r.stringField("the name of an output")
 		case "parameters":
 			err = r.fields("the parameters of an output", func(field string) (err error) {
 				switch field {
 				case "binary_data":
-					w.binary, err = r.truth("parameter binary_data")
-					w.isChosen = true
+					w.binary, err = r.boolField("parameter binary_data")
+					w.isBinarySet = true
 				case "classification":
 					n, ok := r.natural()
 					if w.classes = int(min(n, math.MaxInt32)); !ok {
@@ -71,11 +71,11 @@ func (q *Question) readWish() error {
 	if err != nil {
 		return err
 	}
-	return q.wish(name, w)
+	return q.requestOutput(name, w)
 }
 
-// wish adds an output that the caller asks for by name.
-func (q *Question) wish(name string, w wish) error {
+// requestOutput validates and adds an output that the client requested by name.
+func (q *Question) requestOutput(name string, w outputRequest) error {
 	all := q.model.signature.Outputs
 	w.output = slices.IndexFunc(all, func(p model.Port) bool { return p.Name == name })
 	switch {
@@ -84,26 +84,26 @@ func (q *Question) wish(name string, w wish) error {
 		for i, p := range all {
 			names[i] = strconv.Quote(p.Name)
 		}
-		return Refuse(codeWrong, "unknown output %q in the request; the model has %s", name, strings.Join(names, " and "))
-	case slices.ContainsFunc(q.wishes.outputs, func(other wish) bool { return other.output == w.output }):
-		return Refuse(codeWrong, "the request lists output %q twice", name)
+		return Refuse(codeBadRequest, "unknown output %q in the request; the model has %s", name, strings.Join(names, " and "))
+	case slices.ContainsFunc(q.options.outputs, func(other outputRequest) bool { return other.output == w.output }):
+		return Refuse(codeBadRequest, "the request lists output %q twice", name)
 	case w.classes > 0 && all[w.output].Datatype != model.DatatypeFloat:
-		return Refuse(codeWrong, "output %q has no scores, so the 'classification' parameter cannot be used with it", name)
+		return Refuse(codeBadRequest, "output %q has no scores, so the 'classification' parameter cannot be used with it", name)
 	}
-	q.wishes.outputs = append(q.wishes.outputs, w)
+	q.options.outputs = append(q.options.outputs, w)
 	return nil
 }
 
-// settle makes a wish for each output of the answer.
-func (q *Question) settle() {
-	w := &q.wishes
+// applyDefaults requests all outputs if the client named none, and resolves the encoding of each.
+func (q *Question) applyDefaults() {
+	w := &q.options
 	if len(w.outputs) == 0 {
 		for i := range q.model.signature.Outputs {
-			w.outputs = append(w.outputs, wish{output: i})
+			w.outputs = append(w.outputs, outputRequest{output: i})
 		}
 	}
 	for i := range w.outputs {
-		if !w.outputs[i].isChosen {
+		if !w.outputs[i].isBinarySet {
 			w.outputs[i].binary = w.binary
 		}
 	}

@@ -1,8 +1,9 @@
-// Package queue implements fair queuing and load shedding for prediction requests. Work belongs to flows, such as the requests for
-// one model. While several flows wait, each gets the same share of the time that work takes, however much it wants: this is fair
-// queueing by start times (Goyal, Vin, Cheng, SIGCOMM 1996), with costs that are estimated first and corrected when they are known.
+// Package queue implements fair queuing and load shedding for prediction requests. Each item belongs to a flow, such as
+// the requests for one model. Backlogged flows get equal shares of the processing time, however much each submits. The
+// algorithm is start-time fair queuing (Goyal, Vin, Cheng, SIGCOMM 1996), with costs that are estimated first and
+// corrected on completion.
 //
-// It is a data structure without clock, goroutine or lock: the caller serialises. Start with New.
+// A Queue has no clock, goroutine or lock, and is not safe for concurrent use. Start with New.
 package queue
 
 import (
@@ -11,24 +12,24 @@ import (
 	"time"
 )
 
-// Queue has items that wait, each in the flow with its key.
+// Queue is a fair queue of values of type T, in flows with keys of type K.
 type Queue[K comparable, T any] struct {
 	limits  Limits
 	flows   map[K]*flow[K, T]
-	waiting []*flow[K, T] // those with items
-	time    time.Duration // of all items
+	waiting []*flow[K, T] // flows that have items
+	time    time.Duration // total cost of all items
 	bytes   int64
 	length  int
 	running int
-	// now is the virtual time: what the flow had spent that was chosen last.
+	// now is the virtual time: the spent value of the flow that was chosen last.
 	now time.Duration
 }
 
-// Item is what waits.
+// Item is a unit of queued work.
 type Item[K comparable, T any] struct {
 	Flow  K
 	Value T
-	// Cost is how long the work will take, as far as one knows, and Bytes the memory that it has while it waits.
+	// Cost is the estimated processing time. Bytes is the memory that the item holds while it is queued.
 	Cost  time.Duration
 	Bytes int64
 }
@@ -36,20 +37,20 @@ type Item[K comparable, T any] struct {
 type flow[K comparable, T any] struct {
 	key     K
 	items   []*Item[K, T]
-	time    time.Duration // of its items
-	spent   time.Duration // grows with what its work takes; never falls behind the virtual time while it works
+	time    time.Duration // total cost of its items
+	spent   time.Duration // virtual finish time of its work; raised to the queue's virtual time when the flow becomes active
 	running int
 }
 
-// maxKept is how many flows without work are kept, to spare making them again.
-const maxKept = 16
+// maxIdleFlows is the number of idle flows that are kept to avoid reallocating them.
+const maxIdleFlows = 16
 
-// Limits bound what waits.
+// Limits bounds the size of a Queue.
 type Limits struct {
-	// Time is how long the work of all items may take, and Bytes the memory that they may have.
+	// Time limits the total cost of the queued items, and Bytes their total memory.
 	Time  time.Duration
 	Bytes int64
-	// Items may wait however long they take. One may always wait, whatever it has.
+	// Items is the number of items that may be queued regardless of Time. An empty queue accepts any item.
 	Items int
 }
 
@@ -58,19 +59,19 @@ func New[K comparable, T any](limits Limits) *Queue[K, T] {
 	return &Queue[K, T]{limits: limits, flows: make(map[K]*flow[K, T])}
 }
 
-// isFullFor reports whether there is no room for an item.
+// isFullFor reports whether adding item would exceed the limits.
 func (q *Queue[K, T]) isFullFor(item *Item[K, T]) bool {
 	return q.length > 0 && (q.time+item.Cost > q.limits.Time && q.length >= q.limits.Items || q.bytes+item.Bytes > q.limits.Bytes)
 }
 
-// Len returns how many items wait.
+// Len returns the number of queued items.
 func (q *Queue[K, T]) Len() int { return q.length }
 
-// Time returns how long the work that waits will take.
+// Time returns the total cost of the queued items.
 func (q *Queue[K, T]) Time() time.Duration { return q.time }
 
-// Add lets an item wait. If there is no room, it makes some at the expense of flows with more work waiting, the newest first, and returns
-// what it has removed. If that is not enough, it refuses the item and removes nothing.
+// Add queues an item. If the queue is full, it sheds the newest items of flows with more queued work, and returns them.
+// If that does not free enough, it rejects the item and removes nothing.
 func (q *Queue[K, T]) Add(item *Item[K, T]) (removed []*Item[K, T], ok bool) {
 	f := q.flow(item.Flow)
 	for q.isFullFor(item) {
@@ -92,21 +93,22 @@ func (q *Queue[K, T]) Add(item *Item[K, T]) (removed []*Item[K, T], ok bool) {
 func (q *Queue[K, T]) put(f *flow[K, T], item *Item[K, T]) {
 	if len(f.items) == 0 {
 		q.waiting = append(q.waiting, f)
-		q.welcome(f)
+		q.activate(f)
 	}
 	f.items = append(f.items, item)
 	f.time += item.Cost
 	q.time, q.bytes, q.length = q.time+item.Cost, q.bytes+item.Bytes, q.length+1
 }
 
-// welcome lets a flow begin where the others are: it has no credit for the time when it wanted nothing.
-func (q *Queue[K, T]) welcome(f *flow[K, T]) {
+// activate advances an idle flow to the virtual time, so that it earns no credit for having been idle.
+func (q *Queue[K, T]) activate(f *flow[K, T]) {
 	if f.running == 0 {
 		f.spent = max(f.spent, q.now)
 	}
 }
 
-// flow returns the one with a key. Those that have nothing to do, and have spent no more than others, are forgotten.
+// flow returns the flow for key, creating it if necessary. It occasionally discards the idle flows that are not ahead
+// of the virtual time.
 func (q *Queue[K, T]) flow(key K) *flow[K, T] {
 	f := q.flows[key]
 	if f != nil {
@@ -124,7 +126,7 @@ func (q *Queue[K, T]) flow(key K) *flow[K, T] {
 	return f
 }
 
-// Remove takes an item out that nobody waits for any more. It reports whether it was still there.
+// Remove removes an item, and reports whether it was still queued.
 func (q *Queue[K, T]) Remove(item *Item[K, T]) bool {
 	f := q.flows[item.Flow]
 	if f == nil {
@@ -134,12 +136,12 @@ func (q *Queue[K, T]) Remove(item *Item[K, T]) bool {
 	if i < 0 {
 		return false
 	}
-	q.take(f, i, i+1)
+	q.removeRange(f, i, i+1)
 	return true
 }
 
-// take removes items of a flow.
-func (q *Queue[K, T]) take(f *flow[K, T], first, end int) {
+// removeRange removes f.items[first:end].
+func (q *Queue[K, T]) removeRange(f *flow[K, T], first, end int) {
 	for _, item := range f.items[first:end] {
 		f.time -= item.Cost
 		q.time -= item.Cost
@@ -152,8 +154,9 @@ func (q *Queue[K, T]) take(f *flow[K, T], first, end int) {
 	}
 }
 
-// Next begins with the oldest items of the flow that has spent least, among those that can be worked on now: at most as many as count
-// says of it. The caller says by Done when they are finished. It returns nil if there are none.
+// Next dequeues the oldest items of the eligible flow with the least spent time, and appends them to batch. count
+// returns how many items a flow may start, or 0 if it is not eligible. The caller must call Done when the batch
+// finishes. Next returns nil if no flow is eligible.
 func (q *Queue[K, T]) Next(batch []*Item[K, T], count func(first *Item[K, T], waiting int) int) []*Item[K, T] {
 	var next *flow[K, T]
 	n := 0
@@ -175,31 +178,31 @@ func (q *Queue[K, T]) Next(batch []*Item[K, T], count func(first *Item[K, T], wa
 	}
 	next.running++
 	q.running++
-	q.take(next, 0, n)
+	q.removeRange(next, 0, n)
 	return batch
 }
 
-// Begin notes work that need not wait. The caller says by Done when it is finished.
+// Begin accounts for work that bypasses the queue. The caller must call Done when it finishes.
 func (q *Queue[K, T]) Begin(key K, cost time.Duration) {
 	f := q.flow(key)
 	if len(f.items) == 0 {
-		q.welcome(f)
+		q.activate(f)
 	}
 	f.spent += cost
 	f.running++
 	q.running++
 }
 
-// Done says what the work of one Next or Begin has taken, and what was expected.
+// Done completes one Next or Begin, and corrects the flow's spent time from the expected to the actual cost.
 func (q *Queue[K, T]) Done(key K, expected, took time.Duration) {
 	f := q.flows[key]
 	f.spent += took - expected
 	f.running--
 	q.running--
 	if q.running == 0 && q.length == 0 {
-		// Nobody waits for anybody any more.
+		// The queue is idle, so reset the virtual time.
 		q.now = 0
-		if len(q.flows) > maxKept {
+		if len(q.flows) > maxIdleFlows {
 			clear(q.flows)
 		}
 		for _, f := range q.flows {

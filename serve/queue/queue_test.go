@@ -12,8 +12,8 @@ type item = queue.Item[string, int]
 
 func one(*item, int) int { return 1 }
 
-// work lets flows keep some items waiting each, and returns how much time each of them got.
-func work(q *queue.Queue[string, int], costs map[string]time.Duration, rounds int) map[string]time.Duration {
+// simulate keeps all flows backlogged for some rounds, and returns the time that each received.
+func simulate(q *queue.Queue[string, int], costs map[string]time.Duration, rounds int) map[string]time.Duration {
 	got := map[string]time.Duration{}
 	for range rounds {
 		for key := range costs {
@@ -29,10 +29,10 @@ func work(q *queue.Queue[string, int], costs map[string]time.Duration, rounds in
 	return got
 }
 
-// What a flow is expected to take is wrong here by far, and the one with long work has fewer turns.
-func TestFlowsThatWaitGetTheSameTime(t *testing.T) {
+// The estimates are far too low, but the corrections give expensive flows fewer turns.
+func TestBackloggedFlowsGetEqualTime(t *testing.T) {
 	q := queue.New[string, int](queue.Limits{Time: time.Second, Bytes: 1 << 20})
-	got := work(q, map[string]time.Duration{"short": time.Millisecond, "long": 50 * time.Millisecond, "longer": 100 * time.Millisecond}, 10000)
+	got := simulate(q, map[string]time.Duration{"short": time.Millisecond, "long": 50 * time.Millisecond, "longer": 100 * time.Millisecond}, 10000)
 	for key, time := range got {
 		if 10*time < 9*got["longer"] || 9*time > 10*got["longer"] {
 			t.Errorf("%s got %v, longer %v", key, time, got["longer"])
@@ -40,8 +40,8 @@ func TestFlowsThatWaitGetTheSameTime(t *testing.T) {
 	}
 }
 
-// Whoever has only one request at a time is served between two of a flood, and gets no credit for the time when it wanted nothing.
-func TestOneAtATimeBesideAFlood(t *testing.T) {
+// A flow with one request at a time alternates with a flood, and earns no credit for having been idle.
+func TestLightFlowAlternatesWithFlood(t *testing.T) {
 	q := queue.New[string, int](queue.Limits{Time: time.Hour, Bytes: 1 << 20})
 	flood := func() {
 		for q.LenOf("flood") < 100 {
@@ -68,7 +68,7 @@ func TestOneAtATimeBesideAFlood(t *testing.T) {
 	}
 }
 
-func TestAFullQueueRefusesWhoWantsMost(t *testing.T) {
+func TestFullQueueShedsHeaviestFlow(t *testing.T) {
 	q := queue.New[string, int](queue.Limits{Time: 10 * time.Millisecond, Bytes: 1 << 20})
 	for i := range 12 {
 		_, ok := q.Add(&item{Flow: "flood", Value: i, Cost: time.Millisecond})
@@ -84,11 +84,11 @@ func TestAFullQueueRefusesWhoWantsMost(t *testing.T) {
 		t.Errorf("%d items of %v wait", q.Len(), q.Time())
 	}
 	if _, ok := q.Add(&item{Flow: "huge", Cost: time.Second}); ok {
-		t.Error("work that would displace all else is let in")
+		t.Error("an item larger than all queued work was accepted")
 	}
 }
 
-func TestSomeItemsMayWaitHoweverLongTheyTake(t *testing.T) {
+func TestMinimumItemsIgnoreTimeLimit(t *testing.T) {
 	q := queue.New[string, int](queue.Limits{Time: time.Millisecond, Bytes: 10, Items: 2})
 	for i := range 3 {
 		if _, ok := q.Add(&item{Flow: "a", Cost: time.Hour}); ok != (i < 2) {
@@ -97,11 +97,11 @@ func TestSomeItemsMayWaitHoweverLongTheyTake(t *testing.T) {
 	}
 	q = queue.New[string, int](queue.Limits{})
 	if _, ok := q.Add(&item{Flow: "a", Cost: time.Hour, Bytes: 100}); !ok {
-		t.Error("a single item is refused")
+		t.Error("an empty queue rejected an item")
 	}
 }
 
-func TestWhatCannotBeDoneNowIsPassedOver(t *testing.T) {
+func TestNextSkipsIneligibleFlows(t *testing.T) {
 	q := queue.New[string, int](queue.Limits{Time: time.Second, Bytes: 1 << 20})
 	q.Add(&item{Flow: "large", Cost: 1})
 	q.Add(&item{Flow: "small", Value: 1, Cost: 1})
@@ -116,12 +116,12 @@ func TestWhatCannotBeDoneNowIsPassedOver(t *testing.T) {
 		t.Errorf("%v", batch)
 	}
 	if q.Next(nil, func(*item, int) int { return 0 }) != nil {
-		t.Error("work that cannot be done now")
+		t.Error("Next returned items of an ineligible flow")
 	}
 }
 
-// Whatever happens, sums are those of what waits, and items of a flow keep their order.
-func TestSumsStayRight(t *testing.T) {
+// Under random operations, the totals match the queued items and each flow stays in FIFO order.
+func TestInvariantsUnderRandomOperations(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -136,11 +136,11 @@ func TestSumsStayRight(t *testing.T) {
 			item := &entry{Flow: random.IntN(1000), Value: i, Cost: time.Duration(random.IntN(8)), Bytes: random.Int64N(30)}
 			removed, ok := q.Add(item)
 			if !ok && len(removed) > 0 {
-				t.Fatal("an item is refused, and others are removed for it")
+				t.Fatal("Add removed items although it rejected the new one")
 			}
 			for _, r := range removed {
 				if !waiting[r] {
-					t.Fatal("removed what does not wait")
+					t.Fatal("Add removed an item that was not queued")
 				}
 				delete(waiting, r)
 			}
@@ -150,7 +150,7 @@ func TestSumsStayRight(t *testing.T) {
 		case 2:
 			for item := range waiting {
 				if !q.Remove(item) || q.Remove(item) {
-					t.Fatal("an item is not removed once")
+					t.Fatal("Remove did not succeed exactly once")
 				}
 				delete(waiting, item)
 				break
@@ -178,7 +178,7 @@ func TestSumsStayRight(t *testing.T) {
 			bytes += item.Bytes
 		}
 		if q.Len() != len(waiting) || q.Time() != time || len(waiting) > 1 && (time > 20 || bytes > 100) {
-			t.Fatalf("%d items of %v wait, %d of %v are known; %d bytes", len(waiting), time, q.Len(), q.Time(), bytes)
+			t.Fatalf("want %d items costing %v, got %d costing %v; %d bytes", len(waiting), time, q.Len(), q.Time(), bytes)
 		}
 	}
 }

@@ -9,26 +9,26 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Holders returns the processes of a pool that have a model in memory, the best first: so many as the deployment has replicas, and one
-// for a deployment without any, which loads it when it is asked.
+// Holders returns the processes of a pool that keep a model loaded, in order of preference. There is one per replica. A
+// deployment with zero replicas gets one, which loads the model on demand.
 func Holders(name string, replicas int, processes []*weirv1.ServingProcess) []*weirv1.ServingProcess {
 	ranked := Ranked(name, processes)
 	return ranked[:min(max(replicas, 1), len(ranked))]
 }
 
-// Ranked returns all processes in the order in which they take a model: on as many nodes as possible, and otherwise by rendezvous
-// hashing, so that a process that comes or goes moves only the models that it gets or had. A process that takes the place of another
-// one takes its models as well.
+// Ranked orders all processes by their preference for a model (RT2): first to spread it over as many nodes as possible,
+// and then by rendezvous hashing. Adding or removing a process therefore moves only that process's models, and a
+// replacement process inherits its predecessor's.
 func Ranked(name string, processes []*weirv1.ServingProcess) []*weirv1.ServingProcess {
 	type candidate struct {
 		process *weirv1.ServingProcess
-		round   int // how many on its node come before it
+		round   int // number of higher-ranked processes on the same node
 		weight  uint64
 	}
 	candidates := make([]candidate, len(processes))
 	key := make([]byte, 0, 128)
 	for i, process := range processes {
-		key = append(append(append(key[:0], name...), 0), place(process.GetTaskId())...)
+		key = append(append(append(key[:0], name...), 0), taskSlot(process.GetTaskId())...)
 		candidates[i] = candidate{process: process, weight: xxhash.Sum64(key)}
 	}
 	best := func(a, b candidate) int {
@@ -50,8 +50,8 @@ func Ranked(name string, processes []*weirv1.ServingProcess) []*weirv1.ServingPr
 	return ranked
 }
 
-// place returns the id of a task without the number of its incarnation.
-func place(taskID string) string {
+// taskSlot returns a task id without its incarnation number.
+func taskSlot(taskID string) string {
 	if i := strings.LastIndexByte(taskID, '/'); i >= 0 {
 		return taskID[:i]
 	}

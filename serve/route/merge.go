@@ -8,11 +8,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// ErrGap marks changes of a table that the reader does not have. It has to ask for the whole one.
+// ErrGap is returned for a delta whose base table the receiver does not have. The receiver must request the full table.
 var ErrGap = errors.New("received an incremental update for an unknown version of the routing table")
 
-// Merge returns the table that follows from one and a part that has come since. The table stays as it is, and is nil before the first
-// part. Nobody may use the result while it has More set.
+// Merge applies an update, which is either a full table or a delta, and returns the new table. It does not modify
+// table, which is nil before the first update. The result is incomplete and must not be used while its More field is
+// set.
 func Merge(table, part *weirv1.Routes) (*weirv1.Routes, error) {
 	if part.GetSince() == 0 {
 		return part, nil
@@ -22,21 +23,22 @@ func Merge(table, part *weirv1.Routes) (*weirv1.Routes, error) {
 	}
 	return &weirv1.Routes{
 		Index: part.Index, More: part.More,
-		Routes: merged(table.Routes, part.Routes, part.Gone.GetRoutes()),
-		Pools:  merged(table.Pools, part.Pools, part.Gone.GetPools()),
-		Models: merged(table.Models, part.Models, part.Gone.GetModels()),
+		Routes: mergeEntries(table.Routes, part.Routes, part.Gone.GetRoutes()),
+		Pools:  mergeEntries(table.Pools, part.Pools, part.Gone.GetPools()),
+		Models: mergeEntries(table.Models, part.Models, part.Gone.GetModels()),
 		Doors:  cmp.Or(part.Doors, table.Doors),
 	}, nil
 }
 
-// merged returns the entries of two sorted lists without those that are gone. Of two with one name the fresh one stays.
-func merged[E entry](known, fresh []E, gone []string) []E {
+// mergeEntries merges two sorted lists and omits the names in gone. An entry of fresh replaces a known one of the same
+// name.
+func mergeEntries[E entry](known, fresh []E, gone []string) []E {
 	if len(fresh)+len(gone) == 0 {
 		return known
 	}
 	list := make([]E, 0, len(known)+len(fresh))
 	for len(known)+len(fresh) > 0 {
-		switch order := sooner(known, fresh); {
+		switch order := compareHeads(known, fresh); {
 		case order < 0:
 			if _, left := slices.BinarySearch(gone, known[0].GetName()); !left {
 				list = append(list, known[0])
@@ -52,8 +54,8 @@ func merged[E entry](known, fresh []E, gone []string) []E {
 	return list
 }
 
-// sooner compares the first entries of two lists; an empty list comes last.
-func sooner[E entry](a, b []E) int {
+// compareHeads compares the first entries of two lists. An empty list sorts last.
+func compareHeads[E entry](a, b []E) int {
 	switch {
 	case len(b) == 0:
 		return -1

@@ -1,8 +1,8 @@
 // Package route looks up the processes that serve a deployment in the routing table that every gateway has.
 //
-// It is pure: the leader makes the table from the replicated state, agents merge its changes and write it down, gateways read it. All
-// of them, and the leader when it says which processes shall load a model, get the same answer from Holders. A table is never changed
-// once it is made, so many goroutines may use one. Start with Find.
+// The package does no I/O. The leader derives the table from the replicated state, agents merge its deltas and write it
+// to a file, and gateways read it. Holders is deterministic, so the leader and the gateways agree on which processes
+// load a model. Tables are immutable and safe for concurrent use. Start with Find.
 package route
 
 import (
@@ -17,54 +17,58 @@ import (
 	models "github.com/weir-ml/weir/model"
 )
 
-// Shared is the pool of all deployments that have no processes of their own.
+// Shared is the pool of all deployments without dedicated processes.
 const Shared = "shared"
 
-// OwnPool returns the name of the pool whose processes answer for one deployment alone.
-func OwnPool(deployment string) string { return ownPool + deployment }
+// DedicatedPool returns the name of the pool that serves only the given deployment.
+func OwnPool(deployment string) string { return dedicatedPrefix + deployment }
 
-const ownPool = "deployment/"
+const dedicatedPrefix = "deployment/"
 
-// OwnerOf is the inverse of OwnPool. own is false for a pool that is shared.
-func OwnerOf(pool string) (deployment string, own bool) { return strings.CutPrefix(pool, ownPool) }
+// OwnerOf is the inverse of DedicatedPool. own is false for a shared pool.
+func OwnerOf(pool string) (deployment string, own bool) {
+	return strings.CutPrefix(pool, dedicatedPrefix)
+}
 
 // Latest is the alias of the newest version of a model.
 const Latest = "latest"
 
-// NotFound says what a caller has asked for and is not there.
+// NotFound is the error for an unknown deployment, model or version.
 type NotFound struct{ Message string }
 
 func (e *NotFound) Error() string { return e.Message }
 
-// nobody is no name of a team.
-const nobody = "?"
+// noTeam is not a valid team name, so it matches no client.
+const noTeam = "?"
 
-// Target is what a request asks.
+// Target is the result of resolving a request's name and version.
 type Target struct {
-	// Name is that of the deployment or, without one, of the model. It also decides who holds it: see Ranked.
+	// Name is the name of the deployment, or of the model if there is no deployment. It is also the hash key for
+	// Ranked.
 	Name string
-	// Route has the rules of the deployment; nil for a version that is asked without one.
+	// Route is the deployment's route, or nil for a version that is requested without a deployment.
 	Route *weirv1.Route
-	// Version is the one that the request names; nil if the rules choose.
+	// Version is the version that the request specifies, or nil if the route chooses it.
 	Version *weirv1.ServedVersion
-	// Unsure is set for a checkpoint that no route has. Only who loads it finds out whether it exists. If the version names no model, there is
-	// none with this name, and it must be that of the training's workflow.
+	// Unverified is set for a checkpoint that is in no route. Only the process that loads it finds out whether it
+	// exists. If Version.Model is empty, no model has this name, which must then be the name of the training job's
+	// workflow.
 	Unsure bool
-	// Teams are those that may ask: that of the deployment or, without one, those of the model. They are nobody's for a checkpoint of a model
-	// that is not registered.
+	// Teams have access: the deployment's team, or the model's teams if there is no deployment. No team is listed for a
+	// checkpoint of an unregistered model.
 	Teams []string
-	// Pool has the processes that answer. It may have none yet.
+	// Pool has the processes that serve the target. It may still be empty.
 	Pool *weirv1.Pool
 }
 
-// Find returns what a request for a name asks, which is that of a deployment or of a model. version is empty, a number, an alias, the
-// digest of the parameters after "sha256-", or a checkpoint as model.Point writes it. An error is a *NotFound.
+// Find resolves the name of a deployment or model. version is empty, a number, an alias, "sha256-" followed by the
+// parameter digest, or a checkpoint name in the format of model.Point. Any error is a *NotFound.
 func Find(table *weirv1.Routes, name, version string) (Target, error) {
 	return resolve(table, Target{Name: name, Route: Route(table, name)}, version)
 }
 
-// FindModel is Find for a caller who may not see the deployment with this name, to whom the name means the model. The
-// target is named "name@version", so that its requests do not count as load of the deployment.
+// FindModel is like Find but ignores any deployment of that name, for a client that has no access to it. The target is
+// named "name@version", so that its requests do not count as load of the deployment.
 func FindModel(table *weirv1.Routes, name, version string) (Target, error) {
 	target, err := resolve(table, Target{Name: name}, version)
 	target.Name += "@" + version
@@ -99,7 +103,7 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		}
 		return target, &NotFound{fmt.Sprintf("deployment %q not found", name)}
 	}
-	if target.Version = routed(target.Route, version); target.Version != nil {
+	if target.Version = findInRoute(target.Route, version); target.Version != nil {
 		return target, nil
 	}
 	if point, ok := models.ParsePoint(version); ok {
@@ -107,7 +111,7 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		if registered != nil || target.Route != nil {
 			target.Version.Model = model
 		} else {
-			target.Teams = []string{nobody}
+			target.Teams = []string{noTeam}
 		}
 		return target, nil
 	}
@@ -126,25 +130,26 @@ func mayUse(model *weirv1.ServedModel, team string) bool {
 	return slices.Contains(model.GetTeams(), team) || len(model.GetTeams()) == 0 && team == rbac.DefaultTeam
 }
 
-// routed returns the version that a route knows by number or by what it holds, so that an answer's own words always find it again.
-func routed(route *weirv1.Route, version string) *weirv1.ServedVersion {
+// findInRoute looks for a version among a route's current, candidate and previous versions. A version identifier from a
+// response thus resolves even if the registry does not list it.
+func findInRoute(route *weirv1.Route, version string) *weirv1.ServedVersion {
 	for _, known := range []*weirv1.ServedVersion{route.GetVersion(), route.GetTrial().GetVersion(), route.GetPrevious()} {
-		if known != nil && named(known, version) {
+		if known != nil && matches(known, version) {
 			return known
 		}
 	}
 	return nil
 }
 
-// named reports whether a version has this number, digest or point.
-func named(v *weirv1.ServedVersion, version string) bool {
+// matches reports whether version is v's number, digest or checkpoint name.
+func matches(v *weirv1.ServedVersion, version string) bool {
 	if hex, ok := strings.CutPrefix(version, "sha256-"); ok {
 		return hex != "" && hex == strings.TrimPrefix(strings.TrimPrefix(v.Digest, "sha256:"), "sha256-")
 	}
 	return v.Version != 0 && version == strconv.FormatUint(v.Version, 10) || v.Point != "" && version == v.Point
 }
 
-// Version returns the version of a model that a text names, or nil.
+// Version resolves a number, alias or digest among a model's versions. It returns nil if none matches.
 func Version(model *weirv1.ServedModel, version string) *weirv1.ServedVersion {
 	if version == Latest && len(model.GetVersions()) > 0 {
 		return model.Versions[len(model.Versions)-1]
@@ -153,7 +158,7 @@ func Version(model *weirv1.ServedModel, version string) *weirv1.ServedVersion {
 		version = strconv.FormatUint(number, 10)
 	}
 	for _, known := range slices.Backward(model.GetVersions()) {
-		if named(known, version) {
+		if matches(known, version) {
 			return known
 		}
 	}
@@ -171,7 +176,7 @@ func modelOf(table *weirv1.Routes, name string) *weirv1.ServedModel {
 	return find(table.GetModels(), name)
 }
 
-// entry is a message of one of the lists of a table, which are sorted by name.
+// entry is an element of one of a table's lists, which are sorted by name.
 type entry interface {
 	comparable
 	GetName() string
@@ -188,5 +193,5 @@ func find[E entry](list []E, name string) (found E) {
 	return found
 }
 
-// KeptRequests returns the folder of the blob store that has the requests which a deployment keeps.
+// RequestLogDir returns the blob store directory of a deployment's request log.
 func KeptRequests(deployment string) string { return "requests/" + deployment }

@@ -32,10 +32,10 @@ func table() *weirv1.Routes {
 	}
 }
 
-func TestNameAndVersionFindWhoAnswers(t *testing.T) {
+func TestFindResolvesNameAndVersion(t *testing.T) {
 	for _, c := range []struct {
 		name, version string
-		model         string // of the version that is found; "" if the rules choose
+		model         string // of the resolved version; "" if the route chooses
 		number        uint64
 		pool, problem string
 	}{
@@ -45,7 +45,7 @@ func TestNameAndVersionFindWhoAnswers(t *testing.T) {
 		{name: "digits", version: "latest", model: "digits", number: 3, pool: Shared},
 		{name: "digits", version: "champion", model: "digits", number: 1, pool: Shared},
 		{name: "digits", version: "sha256-digits1", model: "digits", number: 1, pool: Shared},
-		{name: "digits", version: "9", model: "other", number: 9, pool: Shared}, // on trial
+		{name: "digits", version: "9", model: "other", number: 9, pool: Shared}, // the candidate
 		{name: "alone", version: "2", model: "digits", number: 2, pool: OwnPool("alone")},
 		{name: "kept", version: "4", model: "kept", number: 4, pool: Shared},
 		{name: "alone", version: "17.1.400", model: "digits", number: 400, pool: OwnPool("alone")}, // a checkpoint
@@ -69,11 +69,11 @@ func TestNameAndVersionFindWhoAnswers(t *testing.T) {
 		}
 	}
 	if _, err := Find(nil, "digits", ""); err == nil {
-		t.Error("a gateway without a table finds something")
+		t.Error("Find succeeded without a table")
 	}
 }
 
-func TestPartsMakeTheWholeTable(t *testing.T) {
+func TestMergeAppliesDeltas(t *testing.T) {
 	names := rapid.SampledFrom([]string{"a", "b", "c", "d", "e", "f"})
 	rapid.Check(t, func(t *rapid.T) {
 		now := map[string]uint64{}
@@ -100,7 +100,7 @@ func TestPartsMakeTheWholeTable(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !proto.Equal(before, merged) {
-				t.Fatal("the table before has changed")
+				t.Fatal("Merge modified its input")
 			}
 			merged = next
 			if len(merged.Routes) != len(now) || !slices.IsSortedFunc(merged.Routes, byName) {
@@ -114,7 +114,7 @@ func TestPartsMakeTheWholeTable(t *testing.T) {
 		}
 	})
 	if _, err := Merge(&weirv1.Routes{Index: 3}, &weirv1.Routes{Index: 5, Since: 4}); !errors.Is(err, ErrGap) {
-		t.Errorf("changes of a table that is not here: %v", err)
+		t.Errorf("delta for an unknown table: got %v, want ErrGap", err)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestModelsSpreadOverProcessesAndNodes(t *testing.T) {
 	}
 }
 
-func TestFewModelsMoveWhenAProcessComes(t *testing.T) {
+func TestAddingAProcessMovesFewModels(t *testing.T) {
 	before, after := processes(5, 1), processes(6, 1)
 	moved := 0
 	const models = 6000
@@ -155,7 +155,7 @@ func TestFewModelsMoveWhenAProcessComes(t *testing.T) {
 		if was.TaskId != is.TaskId {
 			moved++
 			if is.TaskId != after[5].TaskId {
-				t.Fatalf("%s moved from %s to %s, which was there before", name, was.TaskId, is.TaskId)
+				t.Fatalf("%s moved from %s to the existing process %s", name, was.TaskId, is.TaskId)
 			}
 		}
 	}
@@ -166,7 +166,7 @@ func TestFewModelsMoveWhenAProcessComes(t *testing.T) {
 	successor[2].TaskId = "pool/shared/1/serve/2/7"
 	for i := range models {
 		name := fmt.Sprint("model", i)
-		if was, is := Holders(name, 1, before)[0], Holders(name, 1, successor)[0]; place(was.TaskId) != place(is.TaskId) {
+		if was, is := Holders(name, 1, before)[0], Holders(name, 1, successor)[0]; taskSlot(was.TaskId) != taskSlot(is.TaskId) {
 			t.Fatalf("%s moved from %s to %s when another process was replaced", name, was.TaskId, is.TaskId)
 		}
 	}

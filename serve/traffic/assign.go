@@ -9,47 +9,48 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Arm is one side of a trial.
+// Arm is one of the two groups of a rollout.
 type Arm uint8
 
 // The arms.
 const (
-	Control   Arm = iota // The version in place.
-	Treatment            // The version that is tried.
+	Control   Arm = iota // the current version
+	Treatment            // the candidate
 )
 
-// Whole is the number of parts into which keys fall. Trial.share counts them.
+// FullShare is the number of buckets into which keys are hashed. A rollout's share is a number of buckets.
 const Whole = 10_000
 
-// Share converts a share from 0 to 1 into parts of Whole.
+// Share converts a fraction from 0 to 1 to a number of buckets out of FullShare.
 func Share(share float64) uint32 { return uint32(math.Round(min(max(share, 0), 1) * Whole)) }
 
-// Key stands for the user, session or thing that a request is about. Equal keys get the same version.
+// Key is the hashed routing key of a request, such as a user or session. Equal keys get the same version.
 type Key struct {
 	Hash uint64
-	// Random keys belong to one request: its caller named none.
+	// Random is set for a key that was generated for a single request, because the client sent none.
 	Random bool
 }
 
-// NewKey returns the key of a request that names one. Different trials give it different hashes, which do not tell what it was.
+// NewKey hashes a routing key. The hash is salted with the rollout's id and secret, so it differs between rollouts and
+// does not reveal the key.
 func NewKey(trial *weirv1.Trial, name string) Key {
 	var d xxhash.Digest
 	d.Reset()
 	for _, part := range []string{trial.GetId(), string(trial.GetSecret())} {
 		var length [4]byte
 		binary.LittleEndian.PutUint32(length[:], uint32(len(part)))
-		_, _ = d.Write(length[:]) // A hash takes everything.
+		_, _ = d.Write(length[:]) // Writing to a hash cannot fail.
 		_, _ = d.WriteString(part)
 	}
 	_, _ = d.WriteString(name)
 	return Key{Hash: d.Sum64()}
 }
 
-// RandomKey returns the key of a request that names none.
+// RandomKey returns the Key for a request without a routing key.
 func RandomKey(random uint64) Key { return Key{Hash: random, Random: true} }
 
-// Assign says who answers. A greater share of the trial takes keys from the version in place, and moves no others; a smaller one
-// gives them back.
+// Assign returns the arm of a key (J1). Raising the rollout's share only moves keys to the candidate, and lowering it
+// moves the same keys back.
 func Assign(trial *weirv1.Trial, key Key) Arm {
 	if key.Hash%Whole < uint64(trial.GetShare()) {
 		return Treatment

@@ -18,20 +18,20 @@ func trial(id string, share uint32) *weirv1.Trial {
 	return &weirv1.Trial{Id: id, Share: share, Secret: []byte("a secret of " + id)}
 }
 
-// TestSharesMoveFewKeys changes the share of a trial: keys move to the arm that grows, and none the other way.
-func TestSharesMoveFewKeys(t *testing.T) {
+// Raising the share never moves a key from the candidate to the current version.
+func TestRaisingShareOnlyMovesKeysToCandidate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		small := rapid.Uint32Range(0, Whole).Draw(t, "small")
 		large := rapid.Uint32Range(small, Whole).Draw(t, "large")
 		key := NewKey(trial("a", 0), rapid.String().Draw(t, "key"))
 		before, after := Assign(trial("a", small), key), Assign(trial("a", large), key)
 		if before == Treatment && after == Control {
-			t.Fatalf("a greater share took the key %v away", key)
+			t.Fatalf("raising the share moved key %v to the current version", key)
 		}
 	})
 }
 
-func TestKeysFallEvenly(t *testing.T) {
+func TestKeysAreDistributedUniformly(t *testing.T) {
 	const users = 100_000
 	for _, share := range []uint32{0, 100, 5000, Whole} {
 		here, both := 0, 0
@@ -46,13 +46,13 @@ func TestKeysFallEvenly(t *testing.T) {
 			}
 		}
 		part := float64(share) / Whole
-		// Five deviations of a binomial distribution with a variance of at most users/4.
+		// Allow five standard deviations of the binomial distribution.
 		if d := float64(here) - part*users; d*d > 25*users*part*(1-part) {
 			t.Errorf("a share of %v got %d of %d users", part, here, users)
 		}
-		// Another trial deals them anew.
+		// Assignments in different rollouts are independent.
 		if d := float64(both) - part*part*users; d*d > 25*users*part*part*(1-part*part) {
-			t.Errorf("with shares of %v, two trials have %d of %d users in common", part, both, users)
+			t.Errorf("with shares of %v, two rollouts have %d of %d users in common", part, both, users)
 		}
 	}
 }
@@ -71,16 +71,16 @@ func TestTokens(t *testing.T) {
 			t.Fatalf("got %+v, %v, want %+v", got, err, p)
 		}
 		if hash, err := TokenTrial(token); err != nil || hash != TrialHash("a") {
-			t.Fatalf("trial %d, %v", hash, err)
+			t.Fatalf("rollout hash %d, %v", hash, err)
 		}
 		if _, err := Verify(other, token); !errors.Is(err, ErrToken) {
-			t.Fatalf("another trial took it: %v", err)
+			t.Fatalf("verifying with another rollout: got %v, want ErrToken", err)
 		}
 		changed := []byte(token)
 		i := rapid.IntRange(0, len(changed)-1).Draw(t, "place")
 		changed[i] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"[rapid.IntRange(0, 25).Draw(t, "letter")]
 		if _, err := Verify(mine, string(changed)); string(changed) != token && !errors.Is(err, ErrToken) {
-			t.Fatalf("a changed token was taken: %s for %s", changed, token)
+			t.Fatalf("modified token %s was accepted; the original is %s", changed, token)
 		}
 	})
 	for _, text := range []string{"", "x", strings.Repeat("A", TokenLength), strings.Repeat("é", TokenLength/2)} {
@@ -89,7 +89,7 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	if _, err := Verify(&weirv1.Trial{Id: "a"}, Sign(&weirv1.Trial{Id: "a"}, Prediction{})); err == nil {
-		t.Error("a trial without a secret takes tokens")
+		t.Error("a rollout without a secret accepted a token")
 	}
 }
 

@@ -9,71 +9,73 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Action is what becomes of a trial.
+// Action is the next step of a rollout.
 type Action uint8
 
 // The actions.
 const (
-	Continue Action = iota // It goes on as it is.
-	Advance                // It gets Decision.Share from now on.
-	Promote                // Its version takes the place of the one before.
-	Rollback               // It ends, and the version in place gets all requests.
+	Continue Action = iota // Leave the rollout unchanged.
+	Advance                // Raise the candidate's share to Decision.Share.
+	Promote                // Make the candidate the current version.
+	Rollback               // End the rollout and send all requests to the current version.
 )
 
-// Decision is what shall be done, and why, in a sentence for people.
+// Decision is an action with a human-readable reason.
 type Decision struct {
 	Action Action
-	Share  uint32 // in parts of Whole
+	Share  uint32 // out of FullShare
 	Why    string
 }
 
-// Observed is what gateways have seen of one version.
+// Observed holds the request counts and latencies that gateways have reported for one version.
 type Observed struct {
 	Answered, Failed uint64
 	Times            Times
 }
 
-// Add takes the load that one gateway reports.
+// Add adds one gateway's load report.
 func (o *Observed) Add(l *weirv1.VersionLoad) {
 	o.Answered += l.GetAnswered()
 	o.Failed += l.GetFailed()
 	o.Times.Add(l.GetTimes())
 }
 
-func (o *Observed) all() uint64 { return o.Answered + o.Failed }
+func (o *Observed) total() uint64 { return o.Answered + o.Failed }
 
-// CanaryState is where a canary stands.
+// CanaryState holds the observations of a canary's current stage.
 type CanaryState struct {
-	// Share is what it gets now, in parts of Whole, since Since. A new leader counts from when it began to watch.
+	// Share is the candidate's share out of FullShare, and Since is when the stage started. A new leader restarts the
+	// stage.
 	Share uint32
 	Since time.Time
-	// Control and Treatment are what gateways have seen since then.
+	// Control and Treatment are the observations since then.
 	Control, Treatment Observed
-	// Verdict judges by feedback; nil if the canary has no metric, or if its feedback could not be read yet.
+	// Verdict is the result from feedback. It is nil if the canary has no metric or the feedback has not been read yet.
 	Verdict *Verdict
 }
 
 const (
-	// A good canary that is as bad as its conditions just allow is ended with at most this probability, by each of them.
+	// canaryAlpha bounds the probability that one check rolls back a canary that is exactly at its limit.
 	canaryAlpha = 0.01
-	// The slowest part of the requests is what Slower and Latency look at. A canary ends when more than twice this part takes longer.
-	slowest = 0.01
-	// Differences in time below this are no reason to end a canary.
-	leastDelay = 5 * time.Millisecond
+	// tailFraction is the fraction of requests that may exceed a latency limit, which makes it a limit on p99. A
+	// rollback requires evidence of more than twice this fraction.
+	tailFraction = 0.01
+	// minLatencyIncrease is the smallest increase in latency that can cause a rollback.
+	minLatencyIncrease = 5 * time.Millisecond
 )
 
-// Test returns the settings by which a canary with a metric is judged.
+// Test returns the A/B test settings for evaluating the canary's metric.
 func (c Canary) Test() Test {
 	t := DefaultTest()
 	t.Metric, t.Goal, t.Window = c.Metric, c.Goal, c.Window
 	return t
 }
 
-// DecideCanary says whether a canary goes on to the next step, waits, or ends. It ends when a condition is surely broken: one failure
-// among few requests only makes it wait.
+// DecideCanary decides whether a canary advances, waits, is promoted or is rolled back. A rollback requires
+// statistically significant evidence, so one failure among few requests only delays the next stage.
 func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	waits := ""
-	for _, check := range []func(Canary, CanaryState) (broken, waiting string){checkErrors, checkTimes, checkHalf, checkQuality} {
+	for _, check := range []func(Canary, CanaryState) (broken, waiting string){checkErrors, checkTailLatency, checkMedianLatency, checkQuality} {
 		broken, waiting := check(c, s)
 		if broken != "" {
 			return Decision{Action: Rollback, Why: broken}
@@ -84,8 +86,8 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	}
 	lasted := now.Sub(s.Since)
 	switch {
-	case s.Treatment.all() < uint64(c.Requests):
-		waits = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.all()), humanize.Count(uint64(c.Requests)))
+	case s.Treatment.total() < uint64(c.Requests):
+		waits = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.total()), humanize.Count(uint64(c.Requests)))
 	case lasted < c.Pause.Duration():
 		waits = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - lasted).Round(time.Second))
 	}
@@ -98,22 +100,22 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	if i >= 0 {
 		next = c.Steps[i]
 	}
-	// Nobody gets the old version after this step, so nothing can be compared any more.
+	// The next stage leaves no control group, so this is the last chance to compare feedback.
 	if c.Metric != "" && Share(next) == Whole && s.Share < Whole && !s.Verdict.Interval {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate stays at %s of requests until there is enough feedback on %s.", share, c.Metric)}
 	}
-	good := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.all()), share)
+	good := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.total()), share)
 	if i >= 0 {
 		return Decision{Action: Advance, Share: Share(next), Why: fmt.Sprintf("The candidate advances to %s of requests: %s.", percent(next), good)}
 	}
 	return Decision{Action: Promote, Why: fmt.Sprintf("The candidate is promoted: %s.", good)}
 }
 
-// guardErrors is how much more often than the version in place any version on trial may fail.
+// guardErrors is how far any candidate's error rate may exceed the current version's.
 const guardErrors = 0.05
 
-// Guard ends a trial that has no canary, if its version surely fails much more often than the one in place: nobody learns anything from
-// callers who get no answer.
+// Guard rolls back a rollout that has no canary checks if the candidate's error rate is significantly above the current
+// version's by more than guardErrors. Failed requests harm clients and yield no feedback.
 func Guard(s CanaryState) Decision {
 	broken, _ := checkErrors(Canary{Errors: guardErrors}, s)
 	if broken == "" {
@@ -122,26 +124,28 @@ func Guard(s CanaryState) Decision {
 	return Decision{Action: Rollback, Why: broken}
 }
 
+// checkErrors compares error rates. Like the other checks, it returns a reason to roll back if the limit is
+// significantly exceeded, or a reason to wait if it is exceeded but not significantly.
 func checkErrors(c Canary, s CanaryState) (broken, waiting string) {
-	n, failed := s.Treatment.all(), s.Treatment.Failed
+	n, failed := s.Treatment.total(), s.Treatment.Failed
 	if failed == 0 {
 		return "", ""
 	}
-	before := rate(s.Control.Failed, s.Control.all())
-	words := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), percent(rate(failed, n)), percent(before))
-	if excessEvidence(failed, n, highRate(s.Control.Failed, s.Control.all())+c.Errors) > 1/canaryAlpha {
-		return fmt.Sprintf("Too many errors: %s.", words), ""
+	before := rate(s.Control.Failed, s.Control.total())
+	description := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), percent(rate(failed, n)), percent(before))
+	if excessEvidence(failed, n, highRate(s.Control.Failed, s.Control.total())+c.Errors) > 1/canaryAlpha {
+		return fmt.Sprintf("Too many errors: %s.", description), ""
 	}
 	if rate(failed, n) > before+c.Errors {
-		return "", words
+		return "", description
 	}
 	return "", ""
 }
 
-func checkTimes(c Canary, s CanaryState) (broken, waiting string) {
+func checkTailLatency(c Canary, s CanaryState) (broken, waiting string) {
 	limit, reason := c.Latency.Duration(), "the limit"
-	if before := s.Control.Times.Quantile(1 - slowest); c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
-		relative := max(time.Duration(float64(before)*c.Slower), before+leastDelay)
+	if before := s.Control.Times.Quantile(1 - tailFraction); c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
+		relative := max(time.Duration(float64(before)*c.Slower), before+minLatencyIncrease)
 		if limit == 0 || relative < limit {
 			limit, reason = relative, fmt.Sprintf("%.3g times the current version's p99", c.Slower)
 		}
@@ -150,31 +154,31 @@ func checkTimes(c Canary, s CanaryState) (broken, waiting string) {
 		return "", ""
 	}
 	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
-	if excessEvidence(late, n, 2*slowest) > 1/canaryAlpha {
-		return fmt.Sprintf("Too slow: %s.", words), ""
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
+	if excessEvidence(late, n, 2*tailFraction) > 1/canaryAlpha {
+		return fmt.Sprintf("Too slow: %s.", description), ""
 	}
-	if rate(late, n) > slowest {
-		return "", words
+	if rate(late, n) > tailFraction {
+		return "", description
 	}
 	return "", ""
 }
 
-// checkHalf compares what half of the requests take. A new version that keeps the processors busy makes the slowest requests of the one in
-// place slow, too, and would hide behind them.
-func checkHalf(c Canary, s CanaryState) (broken, waiting string) {
+// checkMedianLatency compares p50 latencies. A candidate that saturates the CPUs also raises the current version's p99,
+// and so would pass the p99 check.
+func checkMedianLatency(c Canary, s CanaryState) (broken, waiting string) {
 	if c.Slower == 0 || s.Control.Times.Count() < uint64(c.Requests) {
 		return "", ""
 	}
 	before := s.Control.Times.Quantile(0.5)
-	limit := max(time.Duration(float64(before)*c.Slower), before+leastDelay)
+	limit := max(time.Duration(float64(before)*c.Slower), before+minLatencyIncrease)
 	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	words := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), before.Round(10*time.Microsecond))
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), before.Round(10*time.Microsecond))
 	if excessEvidence(late, n, 0.5) > 1/canaryAlpha {
-		return fmt.Sprintf("Too slow: %s.", words), ""
+		return fmt.Sprintf("Too slow: %s.", description), ""
 	}
 	if rate(late, n) > 0.5 {
-		return "", words
+		return "", description
 	}
 	return "", ""
 }
@@ -187,7 +191,7 @@ func checkQuality(c Canary, s CanaryState) (broken, waiting string) {
 		return "", ""
 	}
 	v := s.Verdict
-	best, worse := v.High, -1.0 // how much better it may be at most, and the sign of a difference for the worse
+	best, worse := v.High, -1.0 // the upper bound of the improvement, and the sign of a regression
 	if c.Goal == GoalLower {
 		best, worse = -v.Low, 1
 	}

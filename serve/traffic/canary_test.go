@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// version is one that fails and takes its time at random.
+// version simulates a model version with random errors and latencies.
 type version struct {
 	errors float64
 	time   time.Duration
-	tail   float64 // share of requests that take ten times as long
+	tail   float64 // fraction of requests that take ten times as long
 }
 
-func (v version) answer(r *rand.Rand, o *Observed) {
+func (v version) serve(r *rand.Rand, o *Observed) {
 	if r.Float64() < v.errors {
 		o.Failed++
 		return
@@ -27,17 +27,17 @@ func (v version) answer(r *rand.Rand, o *Observed) {
 	o.Times[TimesIndex(d)]++
 }
 
-// drive lets a canary run to its end, with so many requests a second, and returns what was decided and how long that took.
-func drive(seed uint64, c Canary, old, new version, persecond int) (steps []Decision, took time.Duration) {
+// runCanary simulates a canary at the given request rate until it ends. It returns the decisions and the elapsed time.
+func runCanary(seed uint64, c Canary, old, new version, persecond int) (steps []Decision, took time.Duration) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	s := CanaryState{Share: Share(c.Steps[0]), Since: begin}
 	for now := begin; ; now = now.Add(time.Second) {
 		for range persecond {
 			if r.IntN(Whole) < int(s.Share) {
-				new.answer(r, &s.Treatment)
+				new.serve(r, &s.Treatment)
 			} else {
-				old.answer(r, &s.Control)
+				old.serve(r, &s.Control)
 			}
 		}
 		switch d := DecideCanary(c, s, now); d.Action {
@@ -63,16 +63,16 @@ func TestCanaries(t *testing.T) {
 		why    string
 	}{
 		{"an equal version is promoted", good, Promote, 32 * time.Minute, "The candidate is promoted: "},
-		{"one that always fails ends at once", version{errors: 1}, Rollback, 30 * time.Second, "Too many errors: "},
-		{"one that fails often ends in the first step", version{errors: 0.2, time: 3 * time.Millisecond}, Rollback, 3 * time.Minute, "Too many errors: "},
-		{"one that fails a little too often ends before it has all", version{errors: 0.03, time: 3 * time.Millisecond}, Rollback, 20 * time.Minute, "Too many errors: "},
-		{"a slow one ends", version{time: 60 * time.Millisecond}, Rollback, 3 * time.Minute, "Too slow: "},
-		{"one with a long tail ends", version{time: 3 * time.Millisecond, tail: 0.1}, Rollback, 12 * time.Minute, "Too slow: "},
+		{"constant errors roll back immediately", version{errors: 1}, Rollback, 30 * time.Second, "Too many errors: "},
+		{"frequent errors roll back in the first stage", version{errors: 0.2, time: 3 * time.Millisecond}, Rollback, 3 * time.Minute, "Too many errors: "},
+		{"slightly too many errors roll back before promotion", version{errors: 0.03, time: 3 * time.Millisecond}, Rollback, 20 * time.Minute, "Too many errors: "},
+		{"high latency rolls back", version{time: 60 * time.Millisecond}, Rollback, 3 * time.Minute, "Too slow: "},
+		{"high tail latency rolls back", version{time: 3 * time.Millisecond, tail: 0.1}, Rollback, 12 * time.Minute, "Too slow: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			runs, wrong := tests(20, 500), 0
+			runs, wrong := numRuns(20, 500), 0
 			for seed := range runs {
-				steps, took := drive(uint64(seed), DefaultCanary(), good, c.new, 200)
+				steps, took := runCanary(uint64(seed), DefaultCanary(), good, c.new, 200)
 				last := steps[len(steps)-1]
 				if last.Action != c.want || took > c.within || !strings.HasPrefix(last.Why, c.why) {
 					wrong++
@@ -80,14 +80,14 @@ func TestCanaries(t *testing.T) {
 				}
 			}
 			if wrong > runs/50 {
-				t.Errorf("%d of %d canaries went another way", wrong, runs)
+				t.Errorf("%d of %d canaries had an unexpected result", wrong, runs)
 			}
 		})
 	}
 }
 
 func TestCanarySteps(t *testing.T) {
-	steps, _ := drive(1, DefaultCanary(), version{time: time.Millisecond}, version{time: time.Millisecond}, 100)
+	steps, _ := runCanary(1, DefaultCanary(), version{time: time.Millisecond}, version{time: time.Millisecond}, 100)
 	var shares []uint32
 	for _, d := range steps {
 		shares = append(shares, d.Share)
@@ -97,7 +97,7 @@ func TestCanarySteps(t *testing.T) {
 	}
 }
 
-// TestCanaryWaits shows what holds up a canary that nothing speaks against.
+// A canary with no failed check still waits for enough requests, time and evidence.
 func TestCanaryWaits(t *testing.T) {
 	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
@@ -117,7 +117,7 @@ func TestCanaryWaits(t *testing.T) {
 	}
 }
 
-func TestCanaryJudgesByFeedback(t *testing.T) {
+func TestCanaryEvaluatesFeedback(t *testing.T) {
 	c := DefaultCanary()
 	c.Metric, c.Worse = "clicked", 0.005
 	if err := c.Validate(); err != nil {
@@ -137,7 +137,7 @@ func TestCanaryJudgesByFeedback(t *testing.T) {
 	}
 }
 
-// TestCanaryWaitsForFeedback lets no version take the place of the one before while nothing is known of what it was to be judged by.
+// A canary with a metric does not get all traffic until there is enough feedback.
 func TestCanaryWaitsForFeedback(t *testing.T) {
 	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, q := range []struct {
@@ -163,7 +163,7 @@ func TestCanaryWaitsForFeedback(t *testing.T) {
 	}
 }
 
-// A canary that is judged by feedback goes on to no step without it, and still ends when its version fails.
+// A canary with a metric does not advance until its feedback is read, but errors still roll it back.
 func TestCanariesWithoutFeedback(t *testing.T) {
 	c := DefaultCanary()
 	c.Metric = "sold"
@@ -177,8 +177,8 @@ func TestCanariesWithoutFeedback(t *testing.T) {
 	}
 }
 
-// TestCanaryDoesNotHideBehindItsLoad is about a slow version that makes some requests of the one in place as slow as its own.
-func TestCanaryDoesNotHideBehindItsLoad(t *testing.T) {
+// A slow candidate is detected even if its load raises the current version's p99 to its own.
+func TestMedianCheckCatchesCandidateThatSlowsBothArms(t *testing.T) {
 	var s CanaryState
 	s.Control.Times[TimesIndex(2*time.Millisecond)] = 900
 	s.Control.Times[TimesIndex(200*time.Millisecond)] = 100
@@ -198,12 +198,12 @@ func TestTimes(t *testing.T) {
 			t.Errorf("%s counts as %s", d, q)
 		}
 		if times.over(d) != 0 || d > time.Millisecond && d < time.Minute && times.over(d*3/4) != 1 {
-			t.Errorf("%s: %d are over it, and %d over three quarters", d, times.over(d), times.over(d*3/4))
+			t.Errorf("%s: %d requests above it, and %d above three quarters of it", d, times.over(d), times.over(d*3/4))
 		}
 	}
 }
 
-func TestGuardEndsWhatFails(t *testing.T) {
+func TestGuardRollsBackFailingCandidate(t *testing.T) {
 	for _, c := range []struct {
 		old, tried Observed
 		want       Action
@@ -215,7 +215,7 @@ func TestGuardEndsWhatFails(t *testing.T) {
 		{Observed{}, Observed{Failed: 1}, Continue},
 	} {
 		if d := Guard(CanaryState{Control: c.old, Treatment: c.tried}); d.Action != c.want {
-			t.Errorf("%d of %d failed, and %d of %d before: %+v", c.tried.Failed, c.tried.all(), c.old.Failed, c.old.all(), d)
+			t.Errorf("%d of %d failed, and %d of %d before: %+v", c.tried.Failed, c.tried.total(), c.old.Failed, c.old.total(), d)
 		}
 	}
 }

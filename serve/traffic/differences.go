@@ -9,13 +9,13 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Differences says how two versions have answered the same requests.
+// Differences summarizes how two versions' responses to the same requests differ.
 type Differences struct {
 	Sums *weirv1.AnswersCompared `json:"sums"`
 	Text string                  `json:"text"`
 }
 
-// AddCompared adds sums to others.
+// AddCompared adds more to sums.
 func AddCompared(sums, more *weirv1.AnswersCompared) {
 	sums.Requests += more.GetRequests()
 	sums.Records += more.GetRecords()
@@ -41,7 +41,7 @@ func addTimes(a, b []uint64) []uint64 {
 	return a
 }
 
-// Describe says what the sums mean.
+// Describe returns the sums with a human-readable summary.
 func Describe(sums *weirv1.AnswersCompared) Differences {
 	d := Differences{Sums: sums}
 	if sums.GetRequests() == 0 {
@@ -63,11 +63,11 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 	if sums.Failed > 0 {
 		d.Text += fmt.Sprintf(" The candidate failed on %s requests that the current version served.", humanize.Count(sums.Failed))
 	}
-	var old, tried Times
+	var old, candidate Times
 	old.Add(sums.ControlTimes)
-	tried.Add(sums.TreatmentTimes)
-	if old.Count() > 0 && tried.Count() > 0 {
-		d.Text += fmt.Sprintf(" The p99 latency is %s for the candidate and %s for the current version.", brief(tried.Quantile(0.99)), brief(old.Quantile(0.99)))
+	candidate.Add(sums.TreatmentTimes)
+	if old.Count() > 0 && candidate.Count() > 0 {
+		d.Text += fmt.Sprintf(" The p99 latency is %s for the candidate and %s for the current version.", roundLatency(candidate.Quantile(0.99)), roundLatency(old.Quantile(0.99)))
 	}
 	return d
 }
@@ -79,7 +79,7 @@ func direction(shift float64) string {
 	return "higher"
 }
 
-func brief(d time.Duration) time.Duration {
+func roundLatency(d time.Duration) time.Duration {
 	if d > time.Second {
 		return d.Round(10 * time.Millisecond)
 	}

@@ -2,26 +2,28 @@ package traffic
 
 import "math"
 
-// tightest is the number of observations an arm at which an interval is as narrow as it can be. Before and after, it costs some
-// more observations to see the same difference.
-const tightest = 10_000
+// optimalSampleSize is the number of observations per arm for which the confidence sequence is tuned. At other sizes,
+// detecting the same difference takes somewhat more observations.
+const optimalSampleSize = 10_000
 
-// halfWidth returns how far the true difference of two means may lie from the measured one, so that with probability 1-alpha no look
-// at the growing sums ever misses it. It is the asymptotic confidence sequence with a Gaussian mixture as its boundary.
-// Source: Waudby-Smith, Arbour, Sinha, Kennedy and Ramdas 2024, Time-uniform central limit theory and asymptotic confidence sequences,
-// Theorem 2.2. n counts the observations of the smaller arm, and variance is that of the difference for one of them.
+// halfWidth returns the half-width of a confidence interval for the difference of two means. With probability 1-alpha
+// the intervals contain the true difference at all sample sizes simultaneously, so they may be checked repeatedly. This
+// is the asymptotic confidence sequence with a Gaussian mixture boundary. Source: Waudby-Smith, Arbour, Sinha, Kennedy
+// and Ramdas 2024, Time-uniform central limit theory and asymptotic confidence sequences, Theorem 2.2.
+//
+// n is the size of the smaller arm, and variance is the variance of the difference scaled to one observation.
 func halfWidth(n, variance, alpha float64) float64 {
-	wish := -2 * math.Log(alpha)
-	rho := (wish + math.Log(wish) + 1) / tightest // squared
+	logTerm := -2 * math.Log(alpha)
+	rho := (logTerm + math.Log(logTerm) + 1) / optimalSampleSize // ρ² in the paper
 	grown := n*rho + 1
 	return math.Sqrt(variance * 2 * grown / (n * n * rho) * math.Log(math.Sqrt(grown)/alpha))
 }
 
-// splitEvidence says how much the counts of two arms speak against the share that the second one should have: with a right split it ever
-// exceeds 1/alpha with a probability of at most alpha.
-// Source: Lindon and Malek 2022, Anytime-valid inference for multinomial count data, with two categories.
+// splitEvidence returns an e-value for a sample ratio mismatch, where share is the treatment's expected fraction. If
+// the split is correct, the probability that it ever exceeds 1/alpha is at most alpha. Source: Lindon and Malek 2022,
+// Anytime-valid inference for multinomial count data, with two categories.
 func splitEvidence(control, treatment uint64, share float64) float64 {
-	// The mixture lies around the right share, some 1.5 points wide at a half.
+	// The prior is centered on share, with a standard deviation of about 1.5 percentage points at 50%.
 	const concentration = 1000
 	a, b := concentration*share, concentration*(1-share)
 	x, y := float64(treatment), float64(control)
@@ -35,9 +37,9 @@ func logBeta(a, b float64) float64 {
 	return x + y - z
 }
 
-// excessEvidence says how much it speaks against a probability of at most bound that hits of n trials came true: if the bound holds, it
-// ever exceeds 1/alpha with a probability of at most alpha, however often one looks. It is exact, also for few trials: a mean of
-// likelihood ratios against some greater probabilities.
+// excessEvidence returns an e-value against the hypothesis that the probability of a hit is at most bound, given hits
+// in n trials. Under that hypothesis, the probability that it ever exceeds 1/alpha is at most alpha. It is the mean of
+// the likelihood ratios for several higher probabilities, so it is valid for small n too.
 func excessEvidence(hits, n uint64, bound float64) float64 {
 	if hits == 0 || bound >= 1 {
 		return 0
@@ -52,7 +54,8 @@ func excessEvidence(hits, n uint64, bound float64) float64 {
 	return sum / float64(alternatives)
 }
 
-// highRate returns how high the probability of hits may well be after n trials: the upper end of Wilson's interval, three deviations wide.
+// highRate returns an upper confidence bound for the probability of a hit: the upper end of the Wilson interval with z
+// = 3.
 func highRate(hits, n uint64) float64 {
 	if n == 0 {
 		return 0.5

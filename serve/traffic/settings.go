@@ -8,37 +8,41 @@ import (
 	"time"
 )
 
-// Plan is what decides about a trial by itself. With neither, the trial goes on until somebody ends it.
+// Plan holds the rules that decide a rollout automatically. If neither field is set, the rollout runs until a user ends
+// it.
 type Plan struct {
 	Canary *Canary `json:"canary,omitempty"`
 	Test   *Test   `json:"test,omitempty"`
 }
 
-// Canary gives a new version more and more requests, and takes all back when a condition breaks. Absent fields of its JSON have
-// the values of DefaultCanary.
+// Canary raises a candidate's share of traffic in stages, and rolls back if a check fails. Fields that are absent from
+// its JSON default to those of DefaultCanary.
 type Canary struct {
-	// Steps are the shares of the requests that it gets one after the other, ascending, above 0 and at most 1. After the last one it
-	// takes the place of the version before.
+	// Steps are the candidate's traffic fractions per stage: ascending, above 0 and at most 1. The candidate is
+	// promoted after the last one.
 	Steps []float64 `json:"steps"`
-	// Pause is how long each step lasts at least, and Requests how many it must have answered in each.
+	// Pause is the minimum duration of a stage, and Requests the minimum number of requests that the candidate must get
+	// in it.
 	Pause    Milliseconds `json:"pause"`
 	Requests int          `json:"requests"`
-	// Errors is the share of its requests that may fail beyond that of the version in place.
+	// Errors is how far the candidate's error rate may exceed the current version's, as a fraction of requests.
 	Errors float64 `json:"errors"`
-	// Slower is how many times as long as the version in place it may take, for half of the requests and for the slowest hundredth. 0 for any.
+	// Slower is the maximum ratio of the candidate's p50 and p99 latencies to the current version's. 0 means no limit.
 	Slower float64 `json:"slower"`
-	// Latency is the longest time for 99 of 100 requests; 0 for none.
+	// Latency is an absolute limit on the p99 latency. 0 means no limit.
 	Latency Milliseconds `json:"latency,omitempty"`
-	// Metric names a value of the feedback whose mean may be at most Worse below that of the version in place. Empty for none.
+	// Metric optionally names a feedback value, whose mean may regress by at most Worse compared with the current
+	// version.
 	Metric string  `json:"metric,omitempty"`
 	Worse  float64 `json:"worse,omitempty"`
-	// Goal says which values of the metric are good: GoalHigher (or empty) or GoalLower.
+	// Goal is the desired direction of the metric: GoalHigher (the default) or GoalLower.
 	Goal string `json:"goal,omitempty"`
-	// Window is how long after the first prediction for a key feedback counts. It is shorter than Pause, since each step counts anew.
+	// Window is how long feedback counts after a key's first prediction. It must be shorter than Pause, because each
+	// stage restarts the counts.
 	Window Milliseconds `json:"window,omitempty"`
 }
 
-// DefaultCanary has the settings of a canary that says nothing.
+// DefaultCanary returns the default canary settings.
 func DefaultCanary() Canary {
 	return Canary{
 		Steps: []float64{0.01, 0.1, 0.5}, Pause: milliseconds(10 * time.Minute), Requests: 100,
@@ -46,58 +50,58 @@ func DefaultCanary() Canary {
 	}
 }
 
-// Test compares a new version with the one in place by what becomes of their predictions. Absent fields of its JSON have the values
-// of DefaultTest.
+// Test is an A/B test, which compares the candidate with the current version by feedback. Fields that are absent from
+// its JSON default to those of DefaultTest.
 type Test struct {
-	// Metric names the value of the feedback that is compared.
+	// Metric names the feedback value to compare.
 	Metric string `json:"metric"`
-	// Goal says which values are good: GoalHigher (or empty) or GoalLower.
+	// Goal is the desired direction of the metric: GoalHigher (the default) or GoalLower.
 	Goal string `json:"goal,omitempty"`
-	// Share is the share of the keys that gets the new version, above 0 and below 1.
+	// Share is the candidate's fraction of the keys, above 0 and below 1.
 	Share float64 `json:"share"`
-	// Window is how long after the first prediction for a key feedback counts.
+	// Window is how long feedback counts after a key's first prediction.
 	Window Milliseconds `json:"window"`
-	// Otherwise is the value of a key without feedback.
+	// Otherwise is the value imputed for a key without feedback.
 	Otherwise float64 `json:"otherwise"`
-	// Margin is the greatest difference that counts as none. With 0 no versions are ever equal.
+	// Margin is the equivalence margin. If it is 0, the outcome is never Equal.
 	Margin float64 `json:"margin,omitempty"`
-	// Confidence is how sure a verdict has to be.
+	// Confidence is the confidence level of a verdict.
 	Confidence float64 `json:"confidence"`
-	// Promote says when the new version takes the place of the old one by itself: PromoteNever (or empty), PromoteBetter or
-	// PromoteEqual. With the latter two the trial also ends when the new version is worse.
+	// Promote specifies when the candidate is promoted automatically: PromoteNever (the default), PromoteBetter or
+	// PromoteEqual. The latter two also roll back a candidate that is worse.
 	Promote string `json:"promote,omitempty"`
 }
 
-// DefaultTest has the settings of a test that says nothing.
+// DefaultTest returns the default A/B test settings.
 func DefaultTest() Test {
 	return Test{Metric: DefaultMetric, Share: 0.5, Window: milliseconds(24 * time.Hour), Confidence: 0.95}
 }
 
-// DefaultMetric is the name of a value that feedback gives without one.
+// DefaultMetric is the name of an unnamed feedback value.
 const DefaultMetric = "value"
 
-// Which values of a metric are good.
+// Values of Goal.
 const (
 	GoalHigher = "higher"
 	GoalLower  = "lower"
 )
 
-// When a test ends by itself.
+// Values of Test.Promote.
 const (
-	PromoteNever  = "never"  // It only tells.
-	PromoteBetter = "better" // When the new version is better.
-	PromoteEqual  = "equal"  // Also when it is equal within the margin.
+	PromoteNever  = "never"  // Only report the verdict.
+	PromoteBetter = "better" // Promote if the candidate is better.
+	PromoteEqual  = "equal"  // Also promote if it is equivalent within the margin.
 )
 
-// Milliseconds is a time in settings. Its JSON is a number, or text such as "30m".
+// Milliseconds is a duration in settings. In JSON it is a number of milliseconds or a string such as "30m".
 type Milliseconds int64
 
 func milliseconds(d time.Duration) Milliseconds { return Milliseconds(d.Milliseconds()) }
 
-// Duration converts it.
+// Duration converts m to a time.Duration.
 func (m Milliseconds) Duration() time.Duration { return time.Duration(m) * time.Millisecond }
 
-// UnmarshalJSON takes numbers and texts.
+// UnmarshalJSON accepts a number or a duration string.
 func (m *Milliseconds) UnmarshalJSON(content []byte) error {
 	var text string
 	if json.Unmarshal(content, &text) != nil {
@@ -133,7 +137,7 @@ func (t *Test) UnmarshalJSON(content []byte) error {
 	return nil
 }
 
-// Metric names the value of the feedback that decides; empty if none does.
+// Metric returns the name of the feedback value that decides the rollout, or "" if there is none.
 func (p Plan) Metric() string {
 	switch {
 	case p.Test != nil:
@@ -144,7 +148,7 @@ func (p Plan) Metric() string {
 	return ""
 }
 
-// ParsePlan reads the plan of a trial. An empty text is an empty plan.
+// ParsePlan parses and validates a rollout's plan. An empty string is an empty plan.
 func ParsePlan(content string) (Plan, error) {
 	var p Plan
 	if content == "" {
@@ -156,7 +160,7 @@ func ParsePlan(content string) (Plan, error) {
 	return p, p.Validate()
 }
 
-// Validate reports the first setting that is wrong, with its name.
+// Validate returns an error that names the first invalid setting.
 //
 // Its errors can enter the replicated state as the failure of a deploy step, so their text must not change. Package
 // internal/wording rewords them for display.
@@ -172,7 +176,7 @@ func (p Plan) Validate() error {
 	return nil
 }
 
-// Validate reports the first setting that is wrong, with its name.
+// Validate returns an error that names the first invalid setting.
 func (c Canary) Validate() error {
 	if len(c.Steps) == 0 {
 		return errors.New("canary.steps must have at least one share, such as 0.1")
@@ -210,7 +214,7 @@ func (c Canary) Validate() error {
 	return checkGoal("canary.goal", c.Goal)
 }
 
-// Validate reports the first setting that is wrong, with its name.
+// Validate returns an error that names the first invalid setting.
 func (t Test) Validate() error {
 	switch {
 	case t.Metric == "":

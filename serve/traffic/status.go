@@ -12,12 +12,12 @@ import (
 
 // States of a condition.
 const (
-	holds  = "holds"
-	waits  = "waits"
-	broken = "broken"
+	conditionMet     = "holds"
+	conditionPending = "waits"
+	conditionFailed  = "broken"
 )
 
-// Status says how a trial stands, for those who draw it.
+// Status returns the state of a rollout for display.
 func Status(p Plan, s CanaryState, shadow bool, now time.Time) *weirv1.TrialStatus {
 	status := &weirv1.TrialStatus{Kind: "share", MayPromote: true}
 	switch {
@@ -38,7 +38,7 @@ func Status(p Plan, s CanaryState, shadow bool, now time.Time) *weirv1.TrialStat
 	return status
 }
 
-// Step returns which step of a canary a share belongs to, from 0.
+// Step returns the zero-based index of the canary stage with the given share.
 func (c Canary) Step(share uint32) int {
 	if i := slices.IndexFunc(c.Steps, func(step float64) bool { return Share(step) >= share }); i >= 0 {
 		return i
@@ -46,44 +46,44 @@ func (c Canary) Step(share uint32) int {
 	return len(c.Steps) - 1
 }
 
-// Conditions are what a canary has to fulfil before its next step, and how it does. DecideCanary goes by the same checks.
+// Conditions lists the requirements for a canary's next stage and the state of each. DecideCanary uses the same checks.
 func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCondition) {
 	add := func(text, state string) { list = append(list, &weirv1.TrialCondition{Text: text, State: state}) }
 	until := func(done bool) string {
 		if done {
-			return holds
+			return conditionMet
 		}
-		return waits
+		return conditionPending
 	}
 	check := func(text string, checks ...func(Canary, CanaryState) (broken, waiting string)) {
-		state := holds
+		state := conditionMet
 		for _, one := range checks {
 			if ends, waiting := one(c, s); ends != "" {
-				state = broken
-			} else if waiting != "" && state == holds {
-				state = waits
+				state = conditionFailed
+			} else if waiting != "" && state == conditionMet {
+				state = conditionPending
 			}
 		}
 		add(text, state)
 	}
-	answered := s.Treatment.all()
+	answered := s.Treatment.total()
 	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(answered, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), until(answered >= uint64(c.Requests)))
 	if left := c.Pause.Duration() - now.Sub(s.Since); left > 0 {
-		add(fmt.Sprintf("%s of %s left", written(left.Round(time.Second)), written(c.Pause.Duration())), waits)
+		add(fmt.Sprintf("%s of %s left", formatDuration(left.Round(time.Second)), formatDuration(c.Pause.Duration())), conditionPending)
 	} else {
-		add(written(c.Pause.Duration())+" elapsed", holds)
+		add(formatDuration(c.Pause.Duration())+" elapsed", conditionMet)
 	}
 	check(fmt.Sprintf("error rate at most %s above the current version's", percentagePoints(c.Errors)), checkErrors)
 	if c.Slower > 0 {
 		check(fmt.Sprintf("latency at most %.3g times the current version's", c.Slower), func(c Canary, s CanaryState) (string, string) {
 			c.Latency = 0
-			return checkTimes(c, s)
-		}, checkHalf)
+			return checkTailLatency(c, s)
+		}, checkMedianLatency)
 	}
 	if c.Latency > 0 {
 		check(fmt.Sprintf("p99 latency at most %s", c.Latency.Duration()), func(c Canary, s CanaryState) (string, string) {
 			c.Slower = 0
-			return checkTimes(c, s)
+			return checkTailLatency(c, s)
 		})
 	}
 	if c.Metric != "" {
@@ -92,8 +92,8 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 	return list
 }
 
-// written writes a time as in settings: 3m and not 3m0s.
-func written(d time.Duration) string {
+// formatDuration formats a duration as in settings: 3m rather than 3m0s.
+func formatDuration(d time.Duration) string {
 	text := d.String()
 	if short, ok := strings.CutSuffix(text, "m0s"); ok {
 		text = short + "m"
@@ -145,6 +145,6 @@ func estimate(c *weirv1.TrialComparison) string {
 	case isRate(c.MeanBefore) && isRate(c.MeanNew):
 		scale, unit = 100, " points"
 	}
-	format := func(x float64) string { return signed(scale*x, scale*(c.High-c.Low)/2) }
+	format := func(x float64) string { return formatSigned(scale*x, scale*(c.High-c.Low)/2) }
 	return fmt.Sprintf("%s%s (%s CI %s to %s)", format(c.Difference), unit, percent(c.Confidence), format(c.Low), format(c.High))
 }

@@ -16,12 +16,12 @@ func TestConditionsOfACanaryAgreeWithItsDecision(t *testing.T) {
 		name   string
 		state  traffic.CanaryState
 		action traffic.Action
-		// want is the state of each condition: requests, time, failures, speed.
+		// want lists the states of the conditions on requests, duration, errors and latency.
 		want string
 	}{
-		{"it has just begun", traffic.CanaryState{Share: 100, Since: now}, traffic.Continue, "waits waits holds holds"},
-		{"all is well", traffic.CanaryState{Share: 100, Since: now.Add(-time.Hour), Treatment: traffic.Observed{Answered: 200}}, traffic.Advance, "holds holds holds holds"},
-		{"many fail", traffic.CanaryState{Share: 100, Since: now.Add(-time.Hour), Control: traffic.Observed{Answered: 1000}, Treatment: traffic.Observed{Answered: 100, Failed: 100}}, traffic.Rollback, "holds holds broken holds"},
+		{"just started", traffic.CanaryState{Share: 100, Since: now}, traffic.Continue, "waits waits holds holds"},
+		{"healthy", traffic.CanaryState{Share: 100, Since: now.Add(-time.Hour), Treatment: traffic.Observed{Answered: 200}}, traffic.Advance, "holds holds holds holds"},
+		{"many errors", traffic.CanaryState{Share: 100, Since: now.Add(-time.Hour), Control: traffic.Observed{Answered: 1000}, Treatment: traffic.Observed{Answered: 100, Failed: 100}}, traffic.Rollback, "holds holds broken holds"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if d := traffic.DecideCanary(canary, test.state, now); d.Action != test.action {

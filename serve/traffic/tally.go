@@ -11,113 +11,114 @@ import (
 )
 
 const (
-	// News of a key reach the tally this long after they happened; only then its window is closed.
+	// grace is the time allowed for events to reach the tally. A key is counted this long after its window closes.
 	grace = 30 * time.Second
-	// A node that has told nothing for so long, and did not say that it has nothing to tell, is silent.
-	silence = 3 * time.Minute
-	// So many keys are remembered. If there are more, only every second one counts from then on, and so on.
+	// A node is reported as silent if it has sent nothing for silenceTimeout without marking the rollout done.
+	silenceTimeout = 3 * time.Minute
+	// maxKeys bounds the tracked keys. Each time it is exceeded, the sampling rate is halved.
 	maxKeys = 1 << 21
 )
 
-// Sampled reports whether a key is among those that count if only one in every does. every is a power of two, or 0 for all.
+// Sampled reports whether a key is in the sample when one in every keys is kept. every is a power of two, or 0 to keep
+// all.
 func Sampled(key uint64, every uint32) bool { return every < 2 || uint32(key>>32)&(every-1) == 0 }
 
-// Tally makes the sums of a test from what gateways tell. One observation is one key: the mean of the feedback for its predictions
-// that came within the window after the first one. It counts when the window has closed, with Otherwise if there was none: so a version
-// whose feedback comes sooner, or not at all, has no advantage.
+// Tally aggregates gateway events into the Sums of a test (J5). Each key is one observation: the mean of the feedback
+// that arrives within the window after its first prediction, or Test.Otherwise if there is none. A key is counted only
+// when its window has closed, so earlier or missing feedback gives a version no advantage.
 //
-// News may come in any order, and more than once. What a key does after it was counted changes nothing.
+// Events may be duplicated or reordered. Events for a key that has been counted do not change its observation.
 type Tally struct {
 	test  Test
 	share uint32
-	since int64 // µs; keys that were answered before are left out
+	since int64 // Unix µs; predictions before this time are ignored
 	every uint32
 	sums  Sums
-	keys  map[uint64]mark
-	// replies are those of keys that are not counted, or not known yet: their first answer may be told later.
-	replies map[uint64][]reply
-	nodes   map[string]int64
-	named   []string // what feedback was called, ascending; the metric has a place in any case
+	keys  map[uint64]keyState
+	// feedback is pending for keys that are not counted yet. It may arrive before the key's first prediction does.
+	feedback    map[uint64][]feedbackValue
+	nodes       map[string]int64
+	metricNames []string // sorted names seen in feedback; the test's metric is never left out
 }
 
-// maxNamed is how many names of feedback are remembered, to find misspelled ones.
-const maxNamed = 8
+// maxMetricNames bounds the feedback names that are remembered to diagnose a misspelled metric.
+const maxMetricNames = 8
 
-// mark is what is known of a key: the time of its first answer in µs, times 8, plus the flags.
-type mark uint64
+// keyState packs the time of a key's first prediction, in Unix µs and shifted left by 3 bits, with three flags.
+type keyState uint64
 
 const (
-	markTreatment mark = 1
-	markCounted   mark = 2
-	markRandom    mark = 4
-	markFlags          = markTreatment | markCounted | markRandom
+	flagTreatment keyState = 1
+	flagCounted   keyState = 2
+	flagRandom    keyState = 4
+	flagMask               = flagTreatment | flagCounted | flagRandom
 )
 
-func (m mark) time() int64 { return int64(m >> 3) }
+func (m keyState) time() int64 { return int64(m >> 3) }
 
-// reply is the newest feedback for one prediction.
-type reply struct {
+// feedbackValue is the latest feedback for one prediction.
+type feedbackValue struct {
 	predicted, at int64
 	value         float64
 }
 
-// NewTally returns a tally that begins at a time, for a trial with that share.
+// NewTally returns an empty Tally for a rollout with the given share. It ignores predictions before since.
 func NewTally(t Test, share uint32, since time.Time) *Tally {
 	return &Tally{
 		test: t, share: share, since: max(since.UnixMicro(), 0),
-		keys: make(map[uint64]mark), replies: make(map[uint64][]reply), nodes: make(map[string]int64),
+		keys: make(map[uint64]keyState), feedback: make(map[uint64][]feedbackValue), nodes: make(map[string]int64),
 	}
 }
 
-// Purpose names what a tally is for: its sums serve no other.
+// Fingerprint identifies the tally's settings. Stored sums can be restored only into a tally with the same fingerprint.
 func (t *Tally) Purpose() string {
 	return fmt.Sprintf("1 %q %d %v %d %d", t.test.Metric, t.test.Window, t.test.Otherwise, t.share, t.since)
 }
 
-// Add takes news of the trial.
-func (t *Tally) Add(news *weirv1.TrialNews) {
-	for _, a := range news.Answered {
+// Add aggregates a batch of events.
+func (t *Tally) Add(events *weirv1.TrialNews) {
+	for _, a := range events.Answered {
 		if a.Share == t.share {
-			t.answered(a)
+			t.addServed(a)
 		}
 	}
-	for _, f := range news.Feedback {
+	for _, f := range events.Feedback {
 		for name := range f.Values {
-			t.name(name)
+			t.addMetricName(name)
 		}
 		if value, ok := f.Values[t.test.Metric]; ok && Sampled(f.Key, t.every) && int64(f.Predicted) >= t.since {
-			t.reply(f.Key, reply{int64(f.Predicted), int64(f.Time), value})
+			t.addFeedback(f.Key, feedbackValue{int64(f.Predicted), int64(f.Time), value})
 		}
 	}
-	for _, node := range news.Nodes {
+	for _, node := range events.Nodes {
 		switch {
-		case int64(news.Time) < t.nodes[node]:
-		case news.Done:
+		case int64(events.Time) < t.nodes[node]:
+		case events.Done:
 			delete(t.nodes, node)
 		default:
-			t.nodes[node] = int64(news.Time)
+			t.nodes[node] = int64(events.Time)
 		}
 	}
 }
 
-func (t *Tally) name(name string) {
-	if i, known := slices.BinarySearch(t.named, name); !known && (len(t.named) < maxNamed || name == t.test.Metric) {
-		t.named = slices.Insert(t.named, i, name)
+func (t *Tally) addMetricName(name string) {
+	if i, known := slices.BinarySearch(t.metricNames, name); !known && (len(t.metricNames) < maxMetricNames || name == t.test.Metric) {
+		t.metricNames = slices.Insert(t.metricNames, i, name)
 	}
 }
 
-// Lose notes that some news could not be read.
+// AddDamaged counts a segment that could not be read.
 func (t *Tally) Lose() { t.sums.Damaged++ }
 
-func (t *Tally) answered(a *weirv1.KeysAnswered) {
+func (t *Tally) addServed(a *weirv1.KeysAnswered) {
 	t.sample(a.Every)
-	flag := mark(0)
+	flag := keyState(0)
 	side := &t.sums.Control
 	if a.Treatment {
-		flag, side = markTreatment, &t.sums.Treatment
+		flag, side = flagTreatment, &t.sums.Treatment
 	}
 	if a.Random {
-		flag |= markRandom
+		flag |= flagRandom
 	}
 	at := int64(0)
 	for i, key := range a.Keys {
@@ -134,96 +135,99 @@ func (t *Tally) answered(a *weirv1.KeysAnswered) {
 			if a.Random {
 				t.sums.Random++
 			}
-			t.keys[key] = mark(at)<<3 | flag
+			t.keys[key] = keyState(at)<<3 | flag
 			if len(t.keys) > maxKeys {
 				t.sample(max(2*t.every, 2))
 			}
-		case m&markCounted == 0 && at < m.time():
-			t.keys[key] = mark(at)<<3 | m&markFlags
+		case m&flagCounted == 0 && at < m.time():
+			t.keys[key] = keyState(at)<<3 | m&flagMask
 		}
 	}
 }
 
-// sample leaves out all keys but one in every. What is counted stays, since it was chosen without looking at its value.
+// sample reduces the sample to one in every keys. Keys that were already counted stay in the sums. That causes no bias,
+// because sampling does not depend on their values.
 func (t *Tally) sample(every uint32) {
 	if every <= max(t.every, 1) {
 		return
 	}
 	t.every = every
-	maps.DeleteFunc(t.keys, func(key uint64, _ mark) bool { return !Sampled(key, every) })
-	maps.DeleteFunc(t.replies, func(key uint64, _ []reply) bool { return !Sampled(key, every) })
+	maps.DeleteFunc(t.keys, func(key uint64, _ keyState) bool { return !Sampled(key, every) })
+	maps.DeleteFunc(t.feedback, func(key uint64, _ []feedbackValue) bool { return !Sampled(key, every) })
 }
 
-func (t *Tally) reply(key uint64, r reply) {
-	if m, known := t.keys[key]; known && m&markCounted != 0 {
-		if r.at <= t.closes(m) {
+func (t *Tally) addFeedback(key uint64, r feedbackValue) {
+	if m, known := t.keys[key]; known && m&flagCounted != 0 {
+		if r.at <= t.windowEnd(m) {
 			t.sums.Late++
 		}
 		return
 	}
-	all := t.replies[key]
-	i := slices.IndexFunc(all, func(b reply) bool { return b.predicted == r.predicted })
+	all := t.feedback[key]
+	i := slices.IndexFunc(all, func(b feedbackValue) bool { return b.predicted == r.predicted })
 	switch {
 	case i < 0:
-		t.replies[key] = append(all, r)
+		t.feedback[key] = append(all, r)
 	case all[i].at <= r.at:
 		all[i] = r
 	}
 }
 
-// closes returns when the window of a key closes, in µs.
-func (t *Tally) closes(m mark) int64 { return m.time() + t.test.Window.Duration().Microseconds() }
+// windowEnd returns the end of a key's feedback window in Unix µs.
+func (t *Tally) windowEnd(m keyState) int64 {
+	return m.time() + t.test.Window.Duration().Microseconds()
+}
 
 // Sums counts the keys whose window has closed by now, and returns the sums.
 func (t *Tally) Sums(now time.Time) Sums {
 	end, next := now.Add(-grace).UnixMicro(), int64(0)
 	var due []uint64
 	for key, m := range t.keys {
-		switch closes := t.closes(m); {
-		case m&markCounted != 0:
+		switch closes := t.windowEnd(m); {
+		case m&flagCounted != 0:
 		case closes <= end:
 			due = append(due, key)
 		case next == 0 || closes < next:
 			next = closes
 		}
 	}
-	slices.Sort(due) // Sums of floating-point numbers depend on their order.
+	slices.Sort(due) // Floating-point sums depend on the order.
 	for _, key := range due {
 		t.count(key)
 	}
-	// Feedback whose key was never told belongs to a gateway that died in that moment.
-	maps.DeleteFunc(t.replies, func(key uint64, all []reply) bool {
+	// Drop expired feedback for unknown keys, whose gateway crashed before it recorded the prediction.
+	maps.DeleteFunc(t.feedback, func(key uint64, all []feedbackValue) bool {
 		_, known := t.keys[key]
 		return !known && all[0].predicted+t.test.Window.Duration().Microseconds() < end
 	})
 	sums := t.sums
 	sums.Control.Histogram, sums.Treatment.Histogram = slices.Clone(sums.Control.Histogram), slices.Clone(sums.Treatment.Histogram)
-	if !slices.Contains(t.named, t.test.Metric) {
-		sums.Misnamed = slices.Clone(t.named)
+	if !slices.Contains(t.metricNames, t.test.Metric) {
+		sums.Misnamed = slices.Clone(t.metricNames)
 	}
 	if next > 0 {
 		sums.Next = time.UnixMicro(next).Add(grace)
 	}
 	for _, node := range slices.Sorted(maps.Keys(t.nodes)) {
-		if now.Sub(time.UnixMicro(t.nodes[node])) > silence {
+		if now.Sub(time.UnixMicro(t.nodes[node])) > silenceTimeout {
 			sums.Silent = append(sums.Silent, node)
 		}
 	}
 	return sums
 }
 
-// count makes an observation of a key.
+// count adds a key's observation to its arm.
 func (t *Tally) count(key uint64) {
 	m := t.keys[key]
 	side := &t.sums.Control
-	if m&markTreatment != 0 {
+	if m&flagTreatment != 0 {
 		side = &t.sums.Treatment
 	}
 	sum, n := 0.0, 0
-	all := t.replies[key]
-	slices.SortFunc(all, func(a, b reply) int { return cmp.Compare(a.predicted, b.predicted) })
+	all := t.feedback[key]
+	slices.SortFunc(all, func(a, b feedbackValue) int { return cmp.Compare(a.predicted, b.predicted) })
 	for _, r := range all {
-		if r.at <= t.closes(m) {
+		if r.at <= t.windowEnd(m) {
 			sum += r.value
 			n++
 		}
@@ -234,15 +238,15 @@ func (t *Tally) count(key uint64) {
 	} else {
 		side.add(t.test.Otherwise)
 	}
-	delete(t.replies, key)
-	if m&markRandom != 0 {
-		delete(t.keys, key) // It never comes back.
+	delete(t.feedback, key)
+	if m&flagRandom != 0 {
+		delete(t.keys, key) // A random key never recurs.
 		return
 	}
-	t.keys[key] = m | markCounted
+	t.keys[key] = m | flagCounted
 }
 
-// Empty returns a tally for the same purpose that has seen nothing.
+// Empty returns an empty Tally with the same settings.
 func (t *Tally) Empty() *Tally {
 	return NewTally(t.test, t.share, time.UnixMicro(t.since))
 }

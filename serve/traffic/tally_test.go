@@ -16,15 +16,15 @@ import (
 
 var noon = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// told makes news of keys that one version has answered at a time.
-func told(arm Arm, at time.Duration, keys ...uint64) *weirv1.TrialNews {
+// servedEvent returns an event for keys that one arm served at the given time.
+func servedEvent(arm Arm, at time.Duration, keys ...uint64) *weirv1.TrialNews {
 	a := &weirv1.KeysAnswered{Treatment: arm == Treatment, Share: 5000, Keys: keys, Times: make([]int64, len(keys))}
 	a.Times[0] = noon.Add(at).UnixMicro()
 	return &weirv1.TrialNews{Answered: []*weirv1.KeysAnswered{a}}
 }
 
-// said makes news of feedback for a prediction.
-func said(key uint64, predicted, at time.Duration, value float64) *weirv1.TrialNews {
+// feedbackEvent returns an event with feedback for a prediction.
+func feedbackEvent(key uint64, predicted, at time.Duration, value float64) *weirv1.TrialNews {
 	return &weirv1.TrialNews{Feedback: []*weirv1.KeyFeedback{{
 		Key: key, Predicted: uint64(noon.Add(predicted).UnixMicro()), Time: uint64(noon.Add(at).UnixMicro()), Values: map[string]float64{"value": value},
 	}}}
@@ -40,28 +40,28 @@ func TestOneKeyIsOneObservation(t *testing.T) {
 		at   time.Duration
 		want Sums
 	}{
-		{"its window is open", []*weirv1.TrialNews{told(Control, 0, 1), said(1, 0, m, 1)}, h, Sums{Control: Side{Seen: 1}, Next: noon.Add(h + grace)}},
-		{"its window has closed", []*weirv1.TrialNews{told(Control, 0, 1), said(1, 0, m, 1)}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1, Replied: 1, Mean: 1, Least: 1, Greatest: 1}}},
-		{"the mean of what came in time", []*weirv1.TrialNews{
-			told(Treatment, 0, 1), told(Treatment, m, 1), said(1, 0, m, 1), said(1, m, 2*m, 0), said(1, 2*m, 61*m, 1),
+		{"its window is open", []*weirv1.TrialNews{servedEvent(Control, 0, 1), feedbackEvent(1, 0, m, 1)}, h, Sums{Control: Side{Seen: 1}, Next: noon.Add(h + grace)}},
+		{"its window has closed", []*weirv1.TrialNews{servedEvent(Control, 0, 1), feedbackEvent(1, 0, m, 1)}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1, Replied: 1, Mean: 1, Least: 1, Greatest: 1}}},
+		{"only feedback within the window is averaged", []*weirv1.TrialNews{
+			servedEvent(Treatment, 0, 1), servedEvent(Treatment, m, 1), feedbackEvent(1, 0, m, 1), feedbackEvent(1, m, 2*m, 0), feedbackEvent(1, 2*m, 61*m, 1),
 		}, 2 * h, Sums{Treatment: Side{Seen: 1, Keys: 1, Replied: 1, Mean: 0.5, Least: 0.5, Greatest: 0.5}}},
 		{"feedback that is repeated or corrected counts once", []*weirv1.TrialNews{
-			said(1, 0, m, 0), said(1, 0, 2*m, 4), said(1, 0, 2*m, 4), said(1, 0, m, 0), told(Control, 0, 1),
+			feedbackEvent(1, 0, m, 0), feedbackEvent(1, 0, 2*m, 4), feedbackEvent(1, 0, 2*m, 4), feedbackEvent(1, 0, m, 0), servedEvent(Control, 0, 1),
 		}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1, Replied: 1, Mean: 4, Least: 4, Greatest: 4}}},
-		{"silence is a value", []*weirv1.TrialNews{told(Control, 0, 1)}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1}}},
-		{"who comes back counts no second time", []*weirv1.TrialNews{told(Control, 0, 1), nil, told(Control, 3*h, 1), said(1, 3*h, 3*h, 1)}, 6 * h, Sums{Control: Side{Seen: 1, Keys: 1}}},
-		{"news that come too late are told", []*weirv1.TrialNews{told(Control, 0, 1), nil, said(1, 0, m, 1)}, 6 * h, Sums{Control: Side{Seen: 1, Keys: 1}, Late: 1}},
-		{"what was before does not count", []*weirv1.TrialNews{told(Control, -m, 1), said(1, -m, m, 1)}, 2 * h, Sums{}},
-		{"feedback for keys that nobody told of", []*weirv1.TrialNews{said(1, 0, m, 1)}, 2 * h, Sums{}},
+		{"a key without feedback gets the default value", []*weirv1.TrialNews{servedEvent(Control, 0, 1)}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1}}},
+		{"a returning key counts once", []*weirv1.TrialNews{servedEvent(Control, 0, 1), nil, servedEvent(Control, 3*h, 1), feedbackEvent(1, 3*h, 3*h, 1)}, 6 * h, Sums{Control: Side{Seen: 1, Keys: 1}}},
+		{"late feedback is reported", []*weirv1.TrialNews{servedEvent(Control, 0, 1), nil, feedbackEvent(1, 0, m, 1)}, 6 * h, Sums{Control: Side{Seen: 1, Keys: 1}, Late: 1}},
+		{"events before the start are ignored", []*weirv1.TrialNews{servedEvent(Control, -m, 1), feedbackEvent(1, -m, m, 1)}, 2 * h, Sums{}},
+		{"feedback for unknown keys is ignored", []*weirv1.TrialNews{feedbackEvent(1, 0, m, 1)}, 2 * h, Sums{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tally := NewTally(test, 5000, noon)
-			for _, news := range c.news {
-				if news == nil {
+			for _, events := range c.news {
+				if events == nil {
 					tally.Sums(noon.Add(2 * h))
 					continue
 				}
-				tally.Add(news)
+				tally.Add(events)
 			}
 			got := tally.Sums(noon.Add(c.at))
 			got.Next = got.Next.UTC()
@@ -76,27 +76,27 @@ func TestOneKeyIsOneObservation(t *testing.T) {
 	}
 }
 
-// TestSumsDoNotDependOnTheOrderOfNews gives the same news in another order, some twice, and through a state on the way.
-func TestSumsDoNotDependOnTheOrderOfNews(t *testing.T) {
+// The sums must be the same if events are shuffled and duplicated, and the tally is restored from a snapshot midway.
+func TestSumsAreIndependentOfEventOrder(t *testing.T) {
 	test := DefaultTest()
 	test.Window = milliseconds(time.Hour)
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 5))
-		var news []*weirv1.TrialNews
+		var events []*weirv1.TrialNews
 		for range 300 {
 			key, at := r.Uint64N(100), time.Duration(r.Int64N(int64(30*time.Minute)))
-			news = append(news, told(Arm(key%2), at, key), said(key, at, at+time.Duration(r.Int64N(int64(time.Hour))), float64(r.IntN(10))))
+			events = append(events, servedEvent(Arm(key%2), at, key), feedbackEvent(key, at, at+time.Duration(r.Int64N(int64(time.Hour))), float64(r.IntN(10))))
 		}
 		first := NewTally(test, 5000, noon)
-		for _, n := range news {
+		for _, n := range events {
 			first.Add(n)
 		}
-		r.Shuffle(len(news), func(i, j int) { news[i], news[j] = news[j], news[i] })
+		r.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
 		second := NewTally(test, 5000, noon)
-		for i, n := range news {
+		for i, n := range events {
 			second.Add(n)
 			if r.IntN(10) == 0 {
-				second.Add(news[r.IntN(i+1)])
+				second.Add(events[r.IntN(i+1)])
 			}
 			if i == 150 {
 				content, err := proto.Marshal(second.State())
@@ -126,10 +126,10 @@ func TestTooManyKeysAreSampled(t *testing.T) {
 	tally.sample(4)
 	r := rand.New(rand.NewPCG(1, 6))
 	for range 10_000 {
-		tally.Add(told(Control, 0, r.Uint64()))
+		tally.Add(servedEvent(Control, 0, r.Uint64()))
 	}
 	if seen := float64(tally.Sums(noon).Control.Seen); math.Abs(seen-2500) > 250 {
-		t.Errorf("%v of 10,000 keys are among every fourth", seen)
+		t.Errorf("sampled %v of 10,000 keys, want about a quarter", seen)
 	}
 }
 
@@ -147,24 +147,24 @@ func TestSilentNodesAreNamed(t *testing.T) {
 	}
 }
 
-func TestSumsOfAnotherTestAreRefused(t *testing.T) {
+func TestRestoreRejectsOtherSettings(t *testing.T) {
 	tally := NewTally(DefaultTest(), 5000, noon)
 	if err := NewTally(DefaultTest(), 1000, noon).Restore(tally.State()); err != ErrPurpose {
 		t.Error(err)
 	}
 }
 
-// Whoever has misspelled the metric would wait for a verdict for ever.
+// Without the note, a user who misspelled the metric would wait forever for a verdict.
 func TestMisspelledMetricsAreNamed(t *testing.T) {
 	test := DefaultTest()
 	test.Metric = "sold"
 	tally := NewTally(test, 5000, time.Time{})
 	notes := func() string { return strings.Join(Judge(test, 5000, tally.Sums(time.Now())).Notes, "\n") }
-	say := func(name string) {
+	sendFeedback := func(name string) {
 		tally.Add(&weirv1.TrialNews{Feedback: []*weirv1.KeyFeedback{{Key: 1, Predicted: 1, Values: map[string]float64{name: 1}}}})
 	}
-	for i := range 2 * maxNamed {
-		say(fmt.Sprintf("sould%02d", i))
+	for i := range 2 * maxMetricNames {
+		sendFeedback(fmt.Sprintf("sould%02d", i))
 	}
 	next := NewTally(test, 5000, time.Time{})
 	if err := next.Restore(tally.State()); err != nil {
@@ -174,7 +174,7 @@ func TestMisspelledMetricsAreNamed(t *testing.T) {
 	if got := notes(); got != "Feedback was received, but none for the metric sold. It contains these metrics: sould00, sould01, sould02, sould03, sould04, sould05, sould06, sould07." {
 		t.Error(got)
 	}
-	if say("sold"); notes() != "" {
+	if sendFeedback("sold"); notes() != "" {
 		t.Error(notes())
 	}
 }

@@ -8,11 +8,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// State returns all that the tally knows, for Restore.
+// State returns a snapshot of the tally for Restore.
 func (t *Tally) State() *weirv1.TrialSums {
 	s := &weirv1.TrialSums{
-		Purpose: t.Purpose(), Control: stored(t.sums.Control), Treatment: stored(t.sums.Treatment),
-		Random: t.sums.Random, Late: t.sums.Late, Every: t.every, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.named,
+		Purpose: t.Purpose(), Control: sideToProto(t.sums.Control), Treatment: sideToProto(t.sums.Treatment),
+		Random: t.sums.Random, Late: t.sums.Late, Every: t.every, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.metricNames,
 	}
 	for key := range t.keys {
 		s.Keys = append(s.Keys, key)
@@ -21,7 +21,7 @@ func (t *Tally) State() *weirv1.TrialSums {
 	for _, key := range s.Keys {
 		s.Marks = append(s.Marks, uint64(t.keys[key]))
 	}
-	for key, all := range t.replies {
+	for key, all := range t.feedback {
 		for _, r := range all {
 			s.Feedback = append(s.Feedback, &weirv1.KeyFeedback{
 				Key: key, Predicted: uint64(r.predicted), Time: uint64(r.at), Values: map[string]float64{t.test.Metric: r.value},
@@ -37,10 +37,10 @@ func (t *Tally) State() *weirv1.TrialSums {
 	return s
 }
 
-// ErrPurpose is returned for sums that were made for another test.
+// ErrFingerprint is returned by Restore for a snapshot with different test settings.
 var ErrPurpose = errors.New("the saved statistics belong to a different test")
 
-// Restore makes a new tally go on from a state.
+// Restore loads a snapshot into an empty tally.
 func (t *Tally) Restore(s *weirv1.TrialSums) error {
 	if s.Purpose != t.Purpose() {
 		return ErrPurpose
@@ -48,13 +48,13 @@ func (t *Tally) Restore(s *weirv1.TrialSums) error {
 	if len(s.Keys) != len(s.Marks) {
 		return errors.New("the saved test statistics are damaged")
 	}
-	t.every, t.named = s.Every, slices.Clone(s.Named)
-	t.sums = Sums{Control: restored(s.Control), Treatment: restored(s.Treatment), Random: s.Random, Late: s.Late, Damaged: s.Damaged}
+	t.every, t.metricNames = s.Every, slices.Clone(s.Named)
+	t.sums = Sums{Control: sideFromProto(s.Control), Treatment: sideFromProto(s.Treatment), Random: s.Random, Late: s.Late, Damaged: s.Damaged}
 	for i, key := range s.Keys {
-		t.keys[key] = mark(s.Marks[i])
+		t.keys[key] = keyState(s.Marks[i])
 	}
 	for _, f := range s.Feedback {
-		t.replies[f.Key] = append(t.replies[f.Key], reply{int64(f.Predicted), int64(f.Time), f.Values[t.test.Metric]})
+		t.feedback[f.Key] = append(t.feedback[f.Key], feedbackValue{int64(f.Predicted), int64(f.Time), f.Values[t.test.Metric]})
 	}
 	for node, at := range s.Nodes {
 		t.nodes[node] = int64(at)
@@ -62,7 +62,7 @@ func (t *Tally) Restore(s *weirv1.TrialSums) error {
 	return nil
 }
 
-func stored(s Side) *weirv1.TrialSide {
+func sideToProto(s Side) *weirv1.TrialSide {
 	side := &weirv1.TrialSide{Seen: s.Seen, Keys: s.Keys, Replied: s.Replied, Mean: s.Mean, Spread: s.Spread, Least: s.Least, Greatest: s.Greatest}
 	for _, b := range s.Histogram {
 		side.Buckets = append(side.Buckets, &weirv1.TrialBucket{Keys: b.Keys, Mean: b.Mean, Spread: b.Spread, Least: b.Least, Greatest: b.Greatest})
@@ -70,7 +70,7 @@ func stored(s Side) *weirv1.TrialSide {
 	return side
 }
 
-func restored(s *weirv1.TrialSide) Side {
+func sideFromProto(s *weirv1.TrialSide) Side {
 	side := Side{
 		Seen: s.GetSeen(), Keys: s.GetKeys(), Replied: s.GetReplied(), Mean: s.GetMean(), Spread: s.GetSpread(),
 		Least: s.GetLeast(), Greatest: s.GetGreatest(),

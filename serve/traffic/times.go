@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Times counts requests by how long they took. The first has those below 128 µs; then four of equal width follow for each doubling;
-// the last has all from 67 s on.
+// Times is a latency histogram. The first bucket is for latencies below 128 µs, each doubling after that has four
+// buckets of equal width, and the last is for 67 s and above.
 type Times [timesLength]uint64
 
 const (
@@ -15,7 +15,7 @@ const (
 	timesLength  = 1 + 4*timesOctaves + 1
 )
 
-// TimesIndex returns where a duration counts.
+// TimesIndex returns the bucket for a latency.
 func TimesIndex(d time.Duration) int {
 	micros := uint64(max(d.Microseconds(), 0))
 	octave := bits.Len64(micros) - 1 - timesFirst
@@ -28,13 +28,13 @@ func TimesIndex(d time.Duration) int {
 	return 1 + 4*octave + int(micros>>(octave+timesFirst-2)&3)
 }
 
-// timesBound returns the upper bound of an index.
+// timesBound returns the upper bound of a bucket.
 func timesBound(i int) time.Duration {
 	octave, quarter := i/4, i%4
 	return time.Duration(4+quarter) << (octave + timesFirst - 2) * time.Microsecond
 }
 
-// Add takes what a gateway reports: trailing zeros may be missing.
+// Add adds the bucket counts from a gateway's report, which may omit trailing zeros.
 func (t *Times) Add(counts []uint64) {
 	for i, n := range counts {
 		t[min(i, timesLength-1)] += n
@@ -49,7 +49,7 @@ func (t *Times) Count() (n uint64) {
 	return n
 }
 
-// Quantile returns the time within which the share q of the requests was answered, at most a quarter too long; 0 without requests.
+// Quantile returns an upper bound for the q-quantile that is at most 25% too high, or 0 if there are no requests.
 func (t *Times) Quantile(q float64) time.Duration {
 	total := t.Count()
 	if total == 0 {
@@ -65,7 +65,7 @@ func (t *Times) Quantile(q float64) time.Duration {
 	return timesBound(timesLength - 1)
 }
 
-// over returns how many requests surely took longer than the limit.
+// over returns the number of requests in the buckets entirely above limit.
 func (t *Times) over(limit time.Duration) (n uint64) {
 	for _, c := range t[TimesIndex(limit)+1:] {
 		n += c

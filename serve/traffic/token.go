@@ -13,26 +13,27 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Prediction is what an answer of a trial says of itself, in the header Weir-Prediction. Feedback gives it back.
+// Prediction identifies one prediction of a rollout. It is sent as a signed token in the Weir-Prediction header, and
+// clients return the token with their feedback (J2).
 type Prediction struct {
 	Arm     Arm
 	Version uint64
 	Key     Key
-	// Time is when it was answered, in whole microseconds. With the key it names the prediction.
+	// Time is when the request was served, in whole microseconds. It distinguishes the predictions for one key.
 	Time time.Time
 }
 
-// A token is the base64 of these bytes, big-endian:
+// A token is the base64 encoding of these big-endian fields:
 //
 //	offset  bytes  meaning
-//	     0      1  form: 1, and 0x10 for the arm Treatment, and 0x20 for a random key
-//	     1      8  hash of the trial's id
+//	     0      1  format 1, plus 0x10 for the Treatment arm and 0x20 for a random key
+//	     1      8  hash of the rollout's id
 //	     9      8  hash of the key
-//	    17      7  time in microseconds since 1970
-//	    24      4  version
-//	    28      8  beginning of the HMAC-SHA256 of the bytes before, by the trial's secret
+//	    17      7  Unix time in microseconds
+//	    24      4  model version
+//	    28      8  truncated HMAC-SHA256 of the preceding bytes, keyed by the rollout's secret
 const (
-	tokenForm      = 1
+	tokenFormat    = 1
 	tokenTreatment = 0x10
 	tokenRandom    = 0x20
 	tokenSigned    = 28
@@ -41,13 +42,13 @@ const (
 	TokenLength = tokenBytes / 3 * 4
 )
 
-// ErrToken is returned for a text that no trial has signed.
+// ErrToken is returned for a token that is malformed or has an invalid signature.
 var ErrToken = errors.New("not a valid Weir-Prediction response header")
 
 // Sign returns the token of a prediction.
 func Sign(trial *weirv1.Trial, p Prediction) string {
 	var b [tokenBytes]byte
-	b[0] = tokenForm
+	b[0] = tokenFormat
 	if p.Arm == Treatment {
 		b[0] |= tokenTreatment
 	}
@@ -67,14 +68,15 @@ func Sign(trial *weirv1.Trial, p Prediction) string {
 
 func signature(trial *weirv1.Trial, content []byte) []byte {
 	h := hmac.New(sha256.New, trial.GetSecret())
-	_, _ = h.Write(content) // A hash takes everything.
+	_, _ = h.Write(content) // Writing to a hash cannot fail.
 	return h.Sum(nil)[:tokenBytes-tokenSigned]
 }
 
-// TrialHash stands for the id of a trial in tokens.
+// TrialHash returns the hash that identifies a rollout in tokens.
 func TrialHash(id string) uint64 { return xxhash.Sum64String(id) }
 
-// TokenTrial returns the hash of the trial that a token belongs to, so that its secret can be found.
+// TokenTrial returns the hash of the rollout that issued a token, so that the caller can look up its secret. It does
+// not verify the token.
 func TokenTrial(token string) (uint64, error) {
 	b, err := decodeToken(token)
 	if err != nil {
@@ -87,13 +89,13 @@ func decodeToken(token string) (b [tokenBytes]byte, err error) {
 	if len(token) != TokenLength {
 		return b, ErrToken
 	}
-	if n, err := base64.RawURLEncoding.Decode(b[:], []byte(token)); err != nil || n != tokenBytes || b[0]&0xf != tokenForm {
+	if n, err := base64.RawURLEncoding.Decode(b[:], []byte(token)); err != nil || n != tokenBytes || b[0]&0xf != tokenFormat {
 		return b, ErrToken
 	}
 	return b, nil
 }
 
-// Verify reads a token of the trial.
+// Verify checks a token's signature with the rollout's secret and decodes it.
 func Verify(trial *weirv1.Trial, token string) (Prediction, error) {
 	b, err := decodeToken(token)
 	if err != nil {

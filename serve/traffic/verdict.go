@@ -9,26 +9,27 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Outcome is what a test says.
+// Outcome is the result of an A/B test.
 type Outcome string
 
 // The outcomes.
 const (
 	NotYet     Outcome = "not yet"
-	Better     Outcome = "better"      // The new version is better than the one in place.
-	Worse      Outcome = "worse"       // It is worse.
-	Equal      Outcome = "equal"       // They differ by less than the margin.
-	WrongSplit Outcome = "wrong split" // The arms do not have the shares that they should, so nothing can be said.
+	Better     Outcome = "better"      // The candidate is better than the current version.
+	Worse      Outcome = "worse"       // The candidate is worse.
+	Equal      Outcome = "equal"       // The versions differ by less than the margin.
+	WrongSplit Outcome = "wrong split" // A sample ratio mismatch invalidates the test.
 )
 
-// Side has the sums of one arm. One observation is one key.
+// Side holds the statistics of one arm. Each key is one observation.
 type Side struct {
-	// Seen is the number of keys that it has answered, and Keys how many of them are counted: their window has closed.
+	// Seen is the number of keys that the arm has served. Keys is the number that are counted, because their window has
+	// closed.
 	Seen uint64 `json:"seen"`
 	Keys uint64 `json:"keys"`
-	// Replied is how many of the counted keys had feedback.
+	// Replied is the number of counted keys that had feedback.
 	Replied uint64 `json:"replied"`
-	// Mean of the counted keys, the sum of the squared distances from it, and the least and the greatest.
+	// The mean, sum of squared deviations, minimum and maximum of the counted keys' values.
 	Mean     float64 `json:"mean"`
 	Spread   float64 `json:"spread"`
 	Least    float64 `json:"least"`
@@ -37,7 +38,7 @@ type Side struct {
 	Histogram Histogram `json:"-"`
 }
 
-// add counts a key.
+// add adds an observation, using Welford's algorithm.
 func (s *Side) add(x float64) {
 	s.Keys++
 	if s.Keys == 1 {
@@ -52,29 +53,29 @@ func (s *Side) add(x float64) {
 
 func (s *Side) moments() Moments { return Moments{s.Keys, s.Mean, s.Spread, s.Least, s.Greatest} }
 
-// Sums are all that a verdict rests on.
+// Sums holds the aggregates on which a verdict is based.
 type Sums struct {
 	Control   Side `json:"control"`
 	Treatment Side `json:"treatment"`
-	// Random is the number of seen keys that stand for one request each, since its caller named none.
+	// Random is the number of seen keys that represent a single request without a routing key.
 	Random uint64 `json:"random,omitempty"`
-	// Late is the number of keys whose news came after they were counted.
+	// Late counts the feedback that arrived after its key was counted.
 	Late uint64 `json:"late,omitempty"`
-	// Damaged is the number of segments, of some seconds of one gateway, that could not be read.
+	// Damaged is the number of unreadable segments. Each covers a few seconds of one gateway.
 	Damaged uint64 `json:"damaged,omitempty"`
-	// Silent names nodes whose last news may be missing.
+	// Silent lists the nodes whose latest events may be missing.
 	Silent []string `json:"silent,omitempty"`
-	// Misnamed are names that feedback had, if none had that of the metric.
+	// Misnamed lists the names seen in feedback, if the test's metric was not among them.
 	Misnamed []string `json:"misnamed,omitempty"`
-	// Next is when the next key is counted; zero if none waits.
+	// Next is when the next key will be counted, or zero if none is pending.
 	Next time.Time `json:"next,omitzero"`
 }
 
-// Verdict is what a test says now.
+// Verdict is the current result of an A/B test.
 type Verdict struct {
 	Outcome Outcome `json:"outcome"`
-	// Difference of the means, new version minus old one, and the interval in which it lies with the wanted confidence, however often
-	// one looks. Interval is false while there are too few keys for one.
+	// Difference is the candidate's mean minus the current version's. Low and High are its anytime-valid confidence
+	// interval. Interval is false while there is too little data for one.
 	Difference float64 `json:"difference"`
 	Interval   bool    `json:"interval"`
 	Low        float64 `json:"low"`
@@ -83,21 +84,22 @@ type Verdict struct {
 	// Winsorized is set if extreme values were capped. The outcome, the difference and the interval then refer to it.
 	// If the extreme values contradict the capped means, it is set but there is no interval.
 	Winsorized *Winsorized `json:"-"`
-	// Text says all this in a sentence or two, and Notes what a reader should know besides.
+	// Text summarizes the verdict in a sentence or two. Notes has additional warnings.
 	Text  string   `json:"text"`
 	Notes []string `json:"notes,omitempty"`
 }
 
 const (
-	// An interval needs so many keys an arm. It also needs so much weight: the sum of the squared distances from the mean, as multiples of
-	// the greatest one. For a rate these are the rarer events; for amounts it asks that no single one decides.
-	leastKeys   = 500
-	leastWeight = 25
-	// A right split is taken for a wrong one with this probability.
+	// An interval requires minKeys keys per arm. It also requires minWeight per arm, where the weight is the sum of
+	// squared deviations divided by the largest one. For a rate, that is about the count of the rarer outcome. For
+	// amounts, it ensures that no single value dominates.
+	minKeys   = 500
+	minWeight = 25
+	// splitAlpha is the false positive rate of the sample ratio check.
 	splitAlpha = 0.001
 )
 
-// Judge says what the sums of a test mean. share is that of the trial, in parts of Whole.
+// Evaluate computes the verdict of a test from its sums. share is the rollout's share out of FullShare.
 func Judge(t Test, share uint32, s Sums) Verdict {
 	v := Verdict{Outcome: NotYet, Sums: s, Difference: s.Treatment.Mean - s.Control.Mean}
 	v.Notes = s.notes(t)
@@ -110,7 +112,7 @@ func Judge(t Test, share uint32, s Sums) Verdict {
 			humanize.Count(s.Treatment.Seen), humanize.Count(seen), percent(part))
 		return v
 	}
-	if missing := s.missing(t.Metric); missing != "" {
+	if missing := s.insufficientData(t.Metric); missing != "" {
 		v.Text = missing + s.meansSoFar(t.Metric)
 		return v
 	}
@@ -141,17 +143,17 @@ func Judge(t Test, share uint32, s Sums) Verdict {
 	case worse:
 		v.Outcome = Worse
 	}
-	v.Text = v.words(t, half)
+	v.Text = v.summary(t, half)
 	if v.isContradicted(t) {
-		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.figures(t, half))
+		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, half))
 		v.Outcome, v.Interval, v.Low, v.High = NotYet, false, 0, 0
 	}
 	v.Notes = append(v.Notes, v.cappingNotes(t)...)
 	return v
 }
 
-// missing says why there is no interval yet, if there is none.
-func (s *Sums) missing(metric string) string {
+// insufficientData explains why there is too little data for an interval, or returns "" if there is enough.
+func (s *Sums) insufficientData(metric string) string {
 	a, b := &s.Control, &s.Treatment
 	switch {
 	case a.Seen+b.Seen == 0:
@@ -161,8 +163,8 @@ func (s *Sums) missing(metric string) string {
 			humanize.Count(a.Seen+b.Seen), s.Next.UTC().Format("2 January 15:04:05 MST"))
 	case a.Keys+b.Keys > 0 && a.Replied+b.Replied == 0:
 		return fmt.Sprintf("No verdict yet: none of the %s keys has feedback for %s.", humanize.Count(a.Keys+b.Keys), metric)
-	case min(a.Keys, b.Keys) < leastKeys:
-		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.", humanize.Count(a.Keys), humanize.Count(b.Keys), leastKeys)
+	case min(a.Keys, b.Keys) < minKeys:
+		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.", humanize.Count(a.Keys), humanize.Count(b.Keys), minKeys)
 	}
 	return ""
 }
@@ -171,7 +173,7 @@ func (s *Sums) missing(metric string) string {
 func nearlyNormal(a, b Moments) bool {
 	all := a.merge(b)
 	longest, spread := max(all.Greatest-all.Mean, all.Mean-all.Least), a.Spread+b.Spread
-	return min(a.Keys, b.Keys) >= leastKeys && spread >= 2*leastWeight*longest*longest && !math.IsInf(spread, 0)
+	return min(a.Keys, b.Keys) >= minKeys && spread >= 2*minWeight*longest*longest && !math.IsInf(spread, 0)
 }
 
 // meansSoFar returns a sentence with both means for a verdict without an interval, or "" if there are no means yet.
@@ -182,9 +184,9 @@ func (s *Sums) meansSoFar(metric string) string {
 	return " So far, " + s.means(metric, min(math.Abs(s.Control.Mean), math.Abs(s.Treatment.Mean))/10) + "."
 }
 
-func (s *Sums) means(metric string, uncertain float64) string {
+func (s *Sums) means(metric string, uncertainty float64) string {
 	return fmt.Sprintf("the mean of %s is %s for the candidate and %s for the current version",
-		metric, number(s.Treatment.Mean, uncertain), number(s.Control.Mean, uncertain))
+		metric, formatNumber(s.Treatment.Mean, uncertainty), formatNumber(s.Control.Mean, uncertainty))
 }
 
 // isContradicted reports whether the values beyond the caps are credible evidence against the outcome.
@@ -226,24 +228,24 @@ func (w *Winsorized) describe() string {
 	return fmt.Sprintf("limited to the range %.6g to %.6g", *w.Lower, *w.Upper)
 }
 
-// figures describes the means, their difference and its interval.
-func (v *Verdict) figures(t Test, half float64) string {
+// describeMeans describes the means, their difference and its interval.
+func (v *Verdict) describeMeans(t Test, half float64) string {
 	means := v.Sums.means(t.Metric, half)
 	if w := v.Winsorized; w != nil {
 		means += fmt.Sprintf(". Winsorized (%s of %s values %s), the means are %s and %s", humanize.Count(w.Capped),
-			humanize.Count(w.Control.Keys+w.Treatment.Keys), w.describe(), number(w.Treatment.Mean, half), number(w.Control.Mean, half))
+			humanize.Count(w.Control.Keys+w.Treatment.Keys), w.describe(), formatNumber(w.Treatment.Mean, half), formatNumber(w.Control.Mean, half))
 	}
-	return means + fmt.Sprintf(", a difference of %s (from %s to %s)", signed(v.Difference, half), signed(v.Low, half), signed(v.High, half))
+	return means + fmt.Sprintf(", a difference of %s (from %s to %s)", formatSigned(v.Difference, half), formatSigned(v.Low, half), formatSigned(v.High, half))
 }
 
-// words says what an interval means.
-func (v *Verdict) words(t Test, half float64) string {
-	means, sure := v.figures(t, half), percent(t.Confidence)
+// summary returns the text of a verdict that has an interval.
+func (v *Verdict) summary(t Test, half float64) string {
+	means, confidence := v.describeMeans(t, half), percent(t.Confidence)
 	switch v.Outcome {
 	case Better, Worse:
-		return fmt.Sprintf("The candidate is %s with %s confidence: %s.", v.Outcome, sure, means)
+		return fmt.Sprintf("The candidate is %s with %s confidence: %s.", v.Outcome, confidence, means)
 	case Equal:
-		return fmt.Sprintf("The versions are equivalent within a margin of %s, with %s confidence: %s.", number(t.Margin, half), sure, means)
+		return fmt.Sprintf("The versions are equivalent within a margin of %s, with %s confidence: %s.", formatNumber(t.Margin, half), confidence, means)
 	}
 	return fmt.Sprintf("No verdict yet: %s.", means)
 }
@@ -268,7 +270,7 @@ func (s *Sums) notes(t Test) (notes []string) {
 	return notes
 }
 
-// DecideTest says whether a test ends by itself.
+// DecideTest decides whether a verdict promotes or rolls back the candidate automatically.
 func DecideTest(t Test, v Verdict) Decision {
 	d := Decision{Action: Continue, Why: v.Text}
 	if t.Promote == "" || t.Promote == PromoteNever {
@@ -283,20 +285,20 @@ func DecideTest(t Test, v Verdict) Decision {
 	return d
 }
 
-// number writes a value as exactly as its uncertainty allows.
-func number(x, uncertain float64) string {
+// formatNumber formats x with as many decimals as its uncertainty justifies.
+func formatNumber(x, uncertainty float64) string {
 	if math.Abs(x) >= 1e15 {
 		return fmt.Sprintf("%.3g", x)
 	}
 	digits := 3
-	if uncertain > 0 {
-		digits = min(max(1-int(math.Floor(math.Log10(uncertain))), 0), 12)
+	if uncertainty > 0 {
+		digits = min(max(1-int(math.Floor(math.Log10(uncertainty))), 0), 12)
 	}
 	return fmt.Sprintf("%.*f", digits, x)
 }
 
-func signed(x, uncertain float64) string {
-	text := number(x, uncertain)
+func formatSigned(x, uncertainty float64) string {
+	text := formatNumber(x, uncertainty)
 	if x > 0 {
 		return "+" + text
 	}

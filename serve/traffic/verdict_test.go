@@ -9,23 +9,24 @@ import (
 	"time"
 )
 
-// people come back: each has a rate of their own, and asks some times. The mean of the answers to one is one observation.
-type people struct {
-	rate  float64 // mean of all
+// population simulates users. value draws one user's observation.
+type population struct {
+	rate  float64 // mean over all users
 	value func(r *rand.Rand, rate float64) float64
 }
 
+// returning draws the mean outcome of a user with an individual rate who makes several requests.
 func returning(r *rand.Rand, rate float64) float64 {
-	// A beta distribution with mean rate and much spread: some always click, most never do.
+	// A widely spread beta distribution with mean rate: some users always click, and most never do.
 	own := beta(r, 2*rate, 2*(1-rate))
-	asked := min(1+int(r.ExpFloat64()*9), 200)
+	requests := min(1+int(r.ExpFloat64()*9), 200)
 	hits := 0
-	for range asked {
+	for range requests {
 		if r.Float64() < own {
 			hits++
 		}
 	}
-	return float64(hits) / float64(asked)
+	return float64(hits) / float64(requests)
 }
 
 func once(r *rand.Rand, rate float64) float64 {
@@ -35,7 +36,7 @@ func once(r *rand.Rand, rate float64) float64 {
 	return 0
 }
 
-// beta draws by Jöhnk's method, which is quick for parameters below 1.
+// beta samples a beta distribution by Jöhnk's method, which is fast for parameters below 1.
 func beta(r *rand.Rand, a, b float64) float64 {
 	for {
 		x, y := math.Pow(r.Float64(), 1/a), math.Pow(r.Float64(), 1/b)
@@ -45,18 +46,19 @@ func beta(r *rand.Rand, a, b float64) float64 {
 	}
 }
 
-// simulate runs a test and looks after each hundred keys. It returns the first verdict and the number of keys an arm until then.
-func simulate(seed uint64, t Test, a, b people, most int) (Outcome, int) {
+// simulate runs a test and evaluates it after every 100 keys. It returns the first verdict and the number of keys per
+// arm at that point.
+func simulate(seed uint64, t Test, a, b population, most int) (Outcome, int) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	var s Sums
 	for i := 1; i <= most; i++ {
-		side, who := &s.Control, a
+		side, users := &s.Control, a
 		if r.Float64() < t.Share {
-			side, who = &s.Treatment, b
+			side, users = &s.Treatment, b
 		}
 		side.Seen++
 		side.Replied++
-		side.add(who.value(r, who.rate))
+		side.add(users.value(r, users.rate))
 		if i%100 == 0 {
 			if v := Judge(t, Share(t.Share), s); v.Outcome != NotYet {
 				return v.Outcome, i / 2
@@ -66,18 +68,19 @@ func simulate(seed uint64, t Test, a, b people, most int) (Outcome, int) {
 	return NotYet, most / 2
 }
 
-// tests is how many are simulated: many in the long suite.
-func tests(few, many int) int {
+// numRuns returns the number of simulations: many if WEIR_SOAK is set, and few otherwise.
+func numRuns(few, many int) int {
 	if os.Getenv("WEIR_SOAK") != "" {
 		return many
 	}
 	return few
 }
 
-// TestEqualVersionsAreRarelyToldApart looks all the time, which makes one test in two wrong if an interval is only good for one look.
-func TestEqualVersionsAreRarelyToldApart(t *testing.T) {
-	for name, who := range map[string]people{
-		"people who come back":   {rate: 0.1, value: returning},
+// The test is evaluated continuously. With fixed-sample intervals, about half of these A/A tests would find a
+// difference.
+func TestFalsePositiveRateIsBounded(t *testing.T) {
+	for name, users := range map[string]population{
+		"returning users":        {rate: 0.1, value: returning},
 		"one in ten":             {rate: 0.1, value: once},
 		"one in two":             {rate: 0.5, value: once},
 		"one in two hundred":     {rate: 0.005, value: once},
@@ -86,26 +89,26 @@ func TestEqualVersionsAreRarelyToldApart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test := DefaultTest()
-			runs, wrong := tests(60, 10_000), 0
+			runs, wrong := numRuns(60, 10_000), 0
 			for seed := range runs {
-				if verdict, _ := simulate(uint64(seed), test, who, who, 20_000); verdict != NotYet {
+				if verdict, _ := simulate(uint64(seed), test, users, users, 20_000); verdict != NotYet {
 					wrong++
 				}
 			}
 			t.Logf("%d of %d tests of equal versions had a verdict", wrong, runs)
-			// 5 % are allowed; the rest is what chance adds to so few tests.
+			// Allow a false positive rate of 5%, plus sampling error.
 			if limit := 0.05*float64(runs) + 3*math.Sqrt(0.05*0.95*float64(runs)); float64(wrong) > limit {
-				t.Errorf("%d of %d tests of equal versions had a verdict, at most %.0f may", wrong, runs, limit)
+				t.Errorf("%d of %d tests of equal versions had a verdict, want at most %.0f", wrong, runs, limit)
 			}
 		})
 	}
 }
 
-func TestOnePointIsFound(t *testing.T) {
+func TestOnePointImprovementIsDetected(t *testing.T) {
 	test := DefaultTest()
-	runs, found, soon := tests(60, 2000), 0, 0
+	runs, found, soon := numRuns(60, 2000), 0, 0
 	for seed := range runs {
-		verdict, keys := simulate(uint64(seed), test, people{rate: 0.10, value: once}, people{rate: 0.11, value: once}, 200_000)
+		verdict, keys := simulate(uint64(seed), test, population{rate: 0.10, value: once}, population{rate: 0.11, value: once}, 200_000)
 		if verdict == Better {
 			found++
 			if keys <= 35_000 {
@@ -113,13 +116,13 @@ func TestOnePointIsFound(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("of %d tests, %d found that 11 %% is better than 10 %%, and %d within 35,000 keys an arm", runs, found, soon)
+	t.Logf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, soon)
 	if soon < runs*85/100 || found < runs*97/100 {
-		t.Errorf("of %d tests, %d found that 11 %% is better than 10 %%, and %d within 35,000 keys an arm", runs, found, soon)
+		t.Errorf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, soon)
 	}
 }
 
-func TestWrongSplitIsSaid(t *testing.T) {
+func TestSampleRatioMismatchIsDetected(t *testing.T) {
 	test := DefaultTest()
 	for name, c := range map[string]struct {
 		share, real float64
@@ -131,7 +134,7 @@ func TestWrongSplitIsSaid(t *testing.T) {
 		"tenth, some are lost": {0.1, 0.08, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			wrong, runs := 0, tests(100, 2000)
+			wrong, runs := 0, numRuns(100, 2000)
 			for seed := range runs {
 				r := rand.New(rand.NewPCG(uint64(seed), 2))
 				var s Sums
@@ -148,19 +151,19 @@ func TestWrongSplitIsSaid(t *testing.T) {
 				}
 			}
 			if c.wrong && wrong < runs*95/100 || !c.wrong && wrong > 1+runs/200 {
-				t.Errorf("said of %d in %d tests", wrong, runs)
+				t.Errorf("mismatch reported in %d of %d tests", wrong, runs)
 			}
 		})
 	}
 }
 
-// side returns the sums of keys of which some had the value 1 and the others 0.
+// side returns the statistics of an arm in which ones keys have the value 1 and the rest 0.
 func side(keys, ones uint64) Side {
 	p := float64(ones) / float64(keys)
 	return Side{Seen: keys, Keys: keys, Replied: ones, Mean: p, Spread: float64(keys) * p * (1 - p), Greatest: 1}
 }
 
-func TestVerdictsInWords(t *testing.T) {
+func TestVerdictText(t *testing.T) {
 	first := time.Date(2027, 1, 2, 14, 5, 0, 0, time.UTC)
 	lower := func(t *Test) { t.Goal = GoalLower }
 	for _, c := range []struct {

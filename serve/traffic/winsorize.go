@@ -9,7 +9,7 @@ import (
 // Moments summarize a set of values.
 type Moments struct {
 	Keys uint64
-	// Spread is the sum of the squared distances from the mean.
+	// Spread is the sum of squared deviations from the mean.
 	Mean, Spread    float64
 	Least, Greatest float64
 }
@@ -61,7 +61,8 @@ func (h *Histogram) add(m Moments) {
 	}
 }
 
-// clamped returns the moments of all values after limiting them to a range. A bucket that an end splits is unchanged.
+// clamped returns the moments of all values after clamping them to a range. A bucket that contains a bound is left
+// unchanged.
 func (h Histogram) clamped(lower, upper float64) (all Moments) {
 	for _, b := range h {
 		switch {
@@ -91,7 +92,7 @@ const (
 	varyingPerCapped = 10
 )
 
-// Winsorized are the two arms of a test after extreme values were capped.
+// Winsorized holds the two arms of a test after extreme values were capped.
 type Winsorized struct {
 	// Lower and Upper are the caps; nil for an end that has none.
 	Lower, Upper *float64

@@ -62,11 +62,11 @@ func TestRevenueOfEqualVersionsGetsNoWinner(t *testing.T) {
 		value       draw
 		users, runs int
 	}{
-		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, tests(40, 4000)},
-		{"all buy", 0.5, revenue(1, 1.5), 40_000, tests(0, 2000)},
-		{"1 % buy", 0.5, revenue(0.01, 1.5), 200_000, tests(0, 1000)},
-		{"a tenth gets the new version", 0.1, revenue(0.1, 1.5), 100_000, tests(0, 1000)},
-		{"long enough for capping to end", 0.5, revenue(0.5, 0.7), 200_000, tests(0, 1000)},
+		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, numRuns(40, 4000)},
+		{"all buy", 0.5, revenue(1, 1.5), 40_000, numRuns(0, 2000)},
+		{"1 % buy", 0.5, revenue(0.01, 1.5), 200_000, numRuns(0, 1000)},
+		{"a tenth gets the new version", 0.1, revenue(0.1, 1.5), 100_000, numRuns(0, 1000)},
+		{"long enough for capping to end", 0.5, revenue(0.5, 0.7), 200_000, numRuns(0, 1000)},
 	} {
 		if c.runs == 0 {
 			continue
@@ -88,7 +88,7 @@ func TestRevenueOfEqualVersionsGetsNoWinner(t *testing.T) {
 }
 
 func TestHalvedConversionIsRolledBack(t *testing.T) {
-	runs, found, slowest := tests(100, 4000), 0, 0
+	runs, found, slowest := numRuns(100, 4000), 0, 0
 	for seed := range runs {
 		if action, users := firstDecision(seed, 0.5, revenue(0.1, 1.5), revenue(0.05, 1.5), 40_000); action == Rollback {
 			found, slowest = found+1, max(slowest, users/2)
@@ -119,7 +119,7 @@ func TestExtremeValuesDoNotBlockAVerdict(t *testing.T) {
 	for _, c := range []struct {
 		name               string
 		control, treatment draw
-		outlier            float64 // one more value of the new version
+		outlier            float64 // an additional value for the candidate
 		want               Outcome
 		caps               string
 		warned             bool
@@ -156,7 +156,7 @@ func withLargeOrders(ordinary, large float64) draw {
 // The richer version has fewer buyers, so the capped means favor the other one, but it earns almost three times as much.
 func TestVersionWithLargeOrdersDoesNotLose(t *testing.T) {
 	poorer, richer := withLargeOrders(0.2, 0.0005), withLargeOrders(0.14, 0.009)
-	runs, wrong := tests(100, 1000), 0
+	runs, wrong := numRuns(100, 1000), 0
 	for seed := range runs {
 		if action, _ := firstDecision(seed, 0.5, poorer, richer, 10_000); action == Rollback {
 			wrong++
@@ -221,8 +221,8 @@ func TestRevenueVerdictFromStoredSums(t *testing.T) {
 		for range users {
 			for _, arm := range []Arm{Control, Treatment} {
 				key++
-				tally.Add(told(arm, 0, key))
-				tally.Add(said(key, 0, 0, revenue(map[Arm]float64{Control: 0.1, Treatment: 0.04}[arm], 1)(r)))
+				tally.Add(servedEvent(arm, 0, key))
+				tally.Add(feedbackEvent(key, 0, 0, revenue(map[Arm]float64{Control: 0.1, Treatment: 0.04}[arm], 1)(r)))
 			}
 		}
 		return Judge(test, 5000, tally.Sums(noon.Add(time.Hour)))

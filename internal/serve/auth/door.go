@@ -1,8 +1,8 @@
 // Package auth authenticates and authorizes prediction requests.
 //
-// Callers from other machines encrypt, and have a token of somebody who may see the team of the model. Gateways and coordinators show by a
-// secret that they belong to the cluster. Callers on the same machine need neither while there is one team alone. A cluster of an earlier
-// release is open to everybody until an admin closes it. Start with New.
+// Clients on other machines must use TLS and present a token with access to the model's team. Gateways and coordinators
+// authenticate with a shared secret. Local clients need neither TLS nor, while the cluster has only one team, a token.
+// A cluster from an earlier release stays open to all clients until an admin closes it. Start with New.
 package auth
 
 import (
@@ -17,15 +17,15 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// Caller is who asks, as far as the connection and the request tell.
+// Caller describes a client that is not yet authenticated.
 type Caller struct {
-	// Here is set for callers on this machine, Encrypted for those by TLS.
+	// Local is set for a client on this machine, and Encrypted for a TLS connection.
 	Here, Encrypted bool
-	// Token is the one that the request has; empty for none.
+	// Token is the request's bearer token, if any.
 	Token string
 }
 
-// Bearer returns the token in a header Authorization.
+// Bearer returns the bearer token in an Authorization header, or "" if there is none.
 func Bearer(header string) string {
 	const scheme = "bearer "
 	if len(header) > len(scheme) && strings.EqualFold(header[:len(scheme)], scheme) {
@@ -34,10 +34,10 @@ func Bearer(header string) string {
 	return ""
 }
 
-// Visitor is a caller who was let in, and sees what some teams have. A nil pointer sees everything.
+// Visitor is an authenticated client with access to certain teams. A nil *Visitor has access to all teams.
 type Visitor struct{ teams []string }
 
-// Sees reports whether the visitor may know what one of these teams has. Without any it is access.DefaultTeam.
+// Sees reports whether the visitor has access to any of the given teams. An empty list or name means rbac.DefaultTeam.
 func (v *Visitor) Sees(teams ...string) bool {
 	if v == nil {
 		return true
@@ -48,7 +48,7 @@ func (v *Visitor) Sees(teams ...string) bool {
 	return slices.ContainsFunc(teams, func(team string) bool { return slices.Contains(v.teams, cmp.Or(team, rbac.DefaultTeam)) })
 }
 
-// Teams returns the teams that the visitor sees; nil for all. The caller must not change them.
+// Teams returns the teams to which the visitor has access, or nil for all. The caller must not modify the result.
 func (v *Visitor) Teams() []string {
 	if v == nil {
 		return nil
@@ -56,20 +56,20 @@ func (v *Visitor) Teams() []string {
 	return v.teams
 }
 
-// Rules say who may come in. A nil pointer lets everybody in.
+// Rules is an authentication policy. A nil *Rules admits every client.
 type Rules struct {
-	doors    *weirv1.Doors
+	policy   *weirv1.Doors
 	visitors map[[sha256.Size]byte]*weirv1.Visitor
 }
 
-// Pending stands in for rules that have not arrived yet. It admits every caller as Unauthenticated, a visitor that sees no
-// team and should retry.
+// Pending is the policy until the real one arrives. It admits every client as Unauthenticated, a visitor that has
+// access to no team and should retry.
 var (
 	Pending         = new(Rules)
 	Unauthenticated = &Visitor{teams: []string{}}
 )
 
-// New returns the rules of a cluster; doors may be nil, as those of earlier releases are.
+// New returns the Rules for a cluster's policy. doors is nil for a cluster from an earlier release.
 func New(doors *weirv1.Doors) *Rules {
 	if !doors.GetClosed() {
 		return nil
@@ -83,20 +83,20 @@ func New(doors *weirv1.Doors) *Rules {
 	return r
 }
 
-// Refusal says why somebody may not come in.
+// Denial is the reason why a client was not admitted.
 type Refusal struct {
-	// Unknown is set if a valid token would help.
+	// NeedsToken is set if a valid token would grant access.
 	Unknown bool
 	Message string
 }
 
 var (
-	errPlain = &Refusal{Message: "this cluster requires TLS for requests from other machines; use https:// instead of http://"}
-	errNone  = &Refusal{true, "a token is required; send it as 'Authorization: Bearer TOKEN' (create one with 'weir token create')"}
-	errWrong = &Refusal{true, "invalid token: it was revoked, has expired or belongs to another cluster"}
+	errTLSRequired   = &Refusal{Message: "this cluster requires TLS for requests from other machines; use https:// instead of http://"}
+	errTokenRequired = &Refusal{true, "a token is required; send it as 'Authorization: Bearer TOKEN' (create one with 'weir token create')"}
+	errInvalidToken  = &Refusal{true, "invalid token: it was revoked, has expired or belongs to another cluster"}
 )
 
-// Admit returns who asks, or why they may not.
+// Admit authenticates a client. It returns the client's access, or the reason for denying it.
 func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Refusal) {
 	switch {
 	case r == nil:
@@ -104,18 +104,18 @@ func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Refusal) {
 	case r == Pending:
 		return Unauthenticated, nil
 	case !c.Here && !c.Encrypted:
-		return nil, errPlain
-	case c.Token == "" && c.Here && r.doors.OneTeam:
+		return nil, errTLSRequired
+	case c.Token == "" && c.Here && r.policy.OneTeam:
 		return nil, nil
 	case c.Token == "":
-		return nil, errNone
+		return nil, errTokenRequired
 	case r.Belongs(c.Token):
 		return nil, nil
 	}
 	secret := c.Token[strings.LastIndexByte(c.Token, '.')+1:]
 	known := r.visitors[sha256.Sum256([]byte(secret))]
 	if known == nil || !strings.Contains(c.Token, "."+known.Id+".") || known.ExpiresAt != nil && now.After(known.ExpiresAt.AsTime()) {
-		return nil, errWrong
+		return nil, errInvalidToken
 	}
 	if known.Everywhere {
 		return nil, nil
@@ -123,13 +123,14 @@ func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Refusal) {
 	return &Visitor{known.Teams}, nil
 }
 
-// Belongs reports whether a token is the secret by which gateways and coordinators know each other.
+// IsClusterSecret reports whether token is a secret that gateways and coordinators authenticate with. It is always true
+// for a nil policy.
 func (r *Rules) Belongs(token string) bool {
 	if r == nil {
 		return true
 	}
 	found := 0
-	for _, secret := range r.doors.GetSecrets() {
+	for _, secret := range r.policy.GetSecrets() {
 		found |= subtle.ConstantTimeCompare([]byte(secret), []byte(token))
 	}
 	return found == 1

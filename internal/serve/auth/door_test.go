@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
-func TestWhoMayAsk(t *testing.T) {
+func TestAdmit(t *testing.T) {
 	now := time.Now()
 	hash := func(secret string) []byte { sum := sha256.Sum256([]byte(secret)); return sum[:] }
 	doors := &weirv1.Doors{Closed: true, OneTeam: true, Secrets: []string{"gate"}, Visitors: []*weirv1.Visitor{
@@ -27,20 +27,20 @@ func TestWhoMayAsk(t *testing.T) {
 		sees   []string
 		denied bool
 	}{
-		{"a cluster of an earlier release answers everybody", nil, auth.Caller{}, []string{"vision", "speech"}, false},
-		{"in clear from another machine", doors, auth.Caller{Token: "x.b.bert"}, nil, true},
+		{"a cluster of an earlier release admits all clients", nil, auth.Caller{}, []string{"vision", "speech"}, false},
+		{"from another machine without TLS", doors, auth.Caller{Token: "x.b.bert"}, nil, true},
 		{"without a token", doors, auth.Caller{Encrypted: true}, nil, true},
 		{"on the machine, with one team", doors, auth.Caller{Here: true}, []string{"vision", "speech"}, false},
 		{"on the machine, with several teams", several, auth.Caller{Here: true}, nil, true},
-		{"somebody of a team", doors, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
-		{"the secret of one with the name of another", doors, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
+		{"a team member", doors, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
+		{"one token's secret with another's id", doors, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
 		{"an admin", doors, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
-		{"a token that is over", doors, auth.Caller{Encrypted: true, Token: "x.c.late"}, nil, true},
+		{"an expired token", doors, auth.Caller{Encrypted: true, Token: "x.c.late"}, nil, true},
 		{"a coordinator", doors, auth.Caller{Encrypted: true, Token: "gate"}, []string{"vision", "speech"}, false},
 	} {
-		visitor, refusal := auth.New(test.doors).Admit(test.caller, now)
-		if (refusal != nil) != test.denied {
-			t.Errorf("%s: %v", test.name, refusal)
+		visitor, denial := auth.New(test.doors).Admit(test.caller, now)
+		if (denial != nil) != test.denied {
+			t.Errorf("%s: %v", test.name, denial)
 			continue
 		}
 		for _, team := range []string{"vision", "speech"} {
@@ -48,12 +48,12 @@ func TestWhoMayAsk(t *testing.T) {
 			for _, seen := range test.sees {
 				want = want || seen == team
 			}
-			if refusal == nil && visitor.Sees(team) != want {
-				t.Errorf("%s: sees what team %s has: %v", test.name, team, !want)
+			if denial == nil && visitor.Sees(team) != want {
+				t.Errorf("%s: access to team %s is %v", test.name, team, !want)
 			}
 		}
 	}
 	if auth.New(several).Belongs("") || !auth.New(doors).Belongs("gate") || !auth.New(nil).Belongs("") {
-		t.Error("only who knows the secret belongs to a closed cluster")
+		t.Error("IsClusterSecret must accept only the secret in a closed cluster, and anything in an open one")
 	}
 }

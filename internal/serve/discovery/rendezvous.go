@@ -1,5 +1,5 @@
 // Package discovery connects a node's gateway and agent through files in a shared directory, so that each keeps working
-// while the other is down. It has the names of these files, and reads and writes the small ones. Start with Find.
+// while the other is down. It defines the file names, and reads and writes the small files. Start with Find.
 package discovery
 
 import (
@@ -10,85 +10,87 @@ import (
 	"runtime"
 )
 
-// Files of the folder.
+// Files in the shared directory.
 const (
-	// RoutesFile is the table of routes, a weirv1.Routes. The agent replaces it whole.
+	// RoutesFile is the routing table, a weirv1.Routes. The agent replaces it atomically.
 	RoutesFile = "routes"
-	// SocketFile is a Unix socket of the gateway. It takes GET /load, and answers with a weirv1.ServingLoad since the last question; GET
-	// /socket gives another gateway the listening socket. GET /routes reloads RoutesFile and returns a weirv1.RoutesApplied.
+	// SocketFile is the gateway's Unix socket. GET /load returns the weirv1.ServingLoad since the previous call. GET
+	// /socket passes the listening socket to another gateway. GET /routes reloads RoutesFile and returns a
+	// weirv1.RoutesApplied.
 	SocketFile = "gateway.sock"
-	// PlaceFile is a Place, written when the gateway answers.
+	// InfoFile holds a GatewayInfo. The gateway writes it once it is ready.
 	PlaceFile = "gateway.json"
-	// MetricsFile has the series of the gateway.
+	// MetricsFile holds the gateway's Prometheus metrics.
 	MetricsFile = "gateway.prom"
-	// CertificateFile has the certificate of the node and its key as PEM, for callers from other machines. The agent replaces it whole; there is
-	// none while the node has no certificate.
+	// CertificateFile holds the node's certificate and key in PEM format, for clients on other machines. The agent
+	// replaces it atomically. It is absent until the node has a certificate.
 	CertificateFile = "certificate.pem"
-	// ProgramFile has the path of the program that the gateway shall be from the next SIGHUP on. Without it, that is the one at its own path.
+	// ProgramFile holds the path of the binary that the gateway runs after the next SIGHUP. If it is absent, the
+	// gateway uses its own path.
 	ProgramFile = "gateway.program"
 )
 
-// Place says where a gateway answers, and who it is.
+// GatewayInfo describes a running gateway.
 type Place struct {
 	Address string `json:"address"`
-	PID     int    `json:"pid"` // of the process that keeps the address
+	PID     int    `json:"pid"` // of the supervisor, which holds the listening socket
 	Version string `json:"version"`
 }
 
-// Tell writes where the gateway of a folder answers.
-func Tell(folder string, place Place) error {
-	content, err := json.Marshal(place)
+// Publish writes the InfoFile in dir.
+func Tell(dir string, info Place) error {
+	content, err := json.Marshal(info)
 	if err != nil {
 		return err
 	}
-	return replace(filepath.Join(folder, PlaceFile), content)
+	return replaceFile(filepath.Join(dir, PlaceFile), content)
 }
 
-// Find returns what the gateway of a folder has told last.
-func Find(folder string) (place Place, err error) {
-	content, err := os.ReadFile(filepath.Join(folder, PlaceFile))
+// Find returns the information that the gateway of dir published last.
+func Find(dir string) (info Place, err error) {
+	content, err := os.ReadFile(filepath.Join(dir, PlaceFile))
 	if err == nil {
-		err = json.Unmarshal(content, &place)
+		err = json.Unmarshal(content, &info)
 	}
-	return place, err
+	return info, err
 }
 
-// SetProgram names the program for the gateway of a folder.
-func SetProgram(folder, path string) error {
-	return replace(filepath.Join(folder, ProgramFile), []byte(path))
+// SetProgram sets the binary that the gateway of dir should run.
+func SetProgram(dir, path string) error {
+	return replaceFile(filepath.Join(dir, ProgramFile), []byte(path))
 }
 
-// Program returns the program that the gateway of a folder shall be, or otherwise if none is named that can run.
-func Program(folder, otherwise string) string {
-	content, err := os.ReadFile(filepath.Join(folder, ProgramFile))
+// Program returns the binary that the gateway of dir should run, or fallback if none is set or it is not executable.
+func Program(dir, fallback string) string {
+	content, err := os.ReadFile(filepath.Join(dir, ProgramFile))
 	path := string(content)
 	if err != nil || !filepath.IsAbs(path) {
-		return otherwise
+		return fallback
 	}
 	if info, err := os.Stat(path); err != nil || info.IsDir() || info.Mode()&0o111 == 0 {
-		return otherwise
+		return fallback
 	}
 	return path
 }
 
-// Socket returns an address for a Unix socket in a folder, whose path may be longer than the system allows for an address. It is good until
-// release.
-func Socket(folder, name string) (address string, release func(), err error) {
+// Socket returns an address for the Unix socket name in dir. On Linux it works even if the full path exceeds the length
+// limit for socket addresses. The address is valid until release is called.
+func Socket(dir, name string) (address string, release func(), err error) {
 	if runtime.GOOS != "linux" {
-		return filepath.Join(folder, name), func() {}, nil
+		return filepath.Join(dir, name), func() {}, nil
 	}
-	directory, err := os.Open(folder)
+	directory, err := os.Open(dir)
 	if err != nil {
 		return "", nil, err
 	}
-	return fmt.Sprintf("/proc/self/fd/%d/%s", directory.Fd(), name), func() { _ = directory.Close() }, nil // It was only named.
+	return fmt.Sprintf("/proc/self/fd/%d/%s", directory.Fd(), name), func() { _ = directory.Close() }, nil // Nothing was written.
 }
 
-// replace writes a file whole: who reads it meanwhile finds the one before.
-func replace(path string, content []byte) error {
-	fresh := fmt.Sprintf("%s.%d", path, os.Getpid())
-	if err := os.WriteFile(fresh, content, 0o600); err != nil {
+// replaceFile writes a file atomically: concurrent readers see either the old or the new content.
+func replaceFile(path string, content []byte) error {
+	temp := fmt.Sprintf("%s.%d", path, os.Getpid())
+	if err := os.WriteFile(temp, content, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(fresh, path)
+	return os.Rename(temp, path)
 }

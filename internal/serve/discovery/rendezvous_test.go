@@ -9,34 +9,34 @@ import (
 )
 
 func TestAgentsFindTheirGateway(t *testing.T) {
-	folder := t.TempDir()
-	if place, err := Find(folder); err == nil {
-		t.Errorf("found %+v where nobody is", place)
+	dir := t.TempDir()
+	if info, err := Find(dir); err == nil {
+		t.Errorf("found %+v in an empty directory", info)
 	}
 	want := Place{Address: "127.0.0.1:8000", PID: 7, Version: "v1"}
-	if err := Tell(folder, want); err != nil {
+	if err := Tell(dir, want); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Find(folder); err != nil || got != want {
+	if got, err := Find(dir); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
-// A gateway goes on with the program that its agent names, if that can run.
+// The gateway uses the binary that the agent sets, but only if it is executable.
 func TestProgramOfAGateway(t *testing.T) {
-	folder := t.TempDir()
-	program := filepath.Join(folder, "weir")
+	dir := t.TempDir()
+	program := filepath.Join(dir, "weir")
 	check := func(want string) {
 		t.Helper()
-		if got := Program(folder, "own"); got != want {
+		if got := Program(dir, "own"); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 	check("own")
-	if err := SetProgram(folder, program); err != nil {
+	if err := SetProgram(dir, program); err != nil {
 		t.Fatal(err)
 	}
-	check("own") // It is not there any more.
+	check("own") // The file does not exist.
 	if err := os.WriteFile(program, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -45,28 +45,28 @@ func TestProgramOfAGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(program)
-	if err := SetProgram(folder, "weir"); err != nil {
+	if err := SetProgram(dir, "weir"); err != nil {
 		t.Fatal(err)
 	}
 	check("own")
 }
 
-func TestSocketsInDeepFolders(t *testing.T) {
-	folder := filepath.Join(t.TempDir(), strings.Repeat("deep/", 30))
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+func TestSocketInLongPath(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 30))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	address, release, err := Socket(folder, SocketFile)
+	address, release, err := Socket(dir, SocketFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer release()
 	listener, err := net.Listen("unix", address)
 	if err != nil {
-		t.Skip(err) // Not every system has a way around the limit.
+		t.Skip(err) // Not every system has a workaround for the length limit.
 	}
 	defer listener.Close()
-	if _, err := os.Stat(filepath.Join(folder, SocketFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(dir, SocketFile)); err != nil {
 		t.Error(err)
 	}
 }

@@ -6,31 +6,33 @@ import (
 	"unsafe"
 )
 
-// Bodies lie in buffers that are used again: making new ones, clearing them and collecting them takes longer than reading what comes.
+// Body buffers are pooled by size class, because allocating, zeroing and collecting them costs more than reading the
+// data.
 const (
-	leastBuffer = 10 // powers of two
-	mostBuffer  = 25
+	minSizeClass = 10 // log2 of the size
+	maxSizeClass = 25
 )
 
-var buffers [mostBuffer - leastBuffer + 1]sync.Pool // of *byte: the first one of 2^(leastBuffer+i)
+var buffers [maxSizeClass - minSizeClass + 1]sync.Pool // class i holds *byte pointers to buffers of 2^(minSizeClass+i) bytes
 
-// Borrow returns a buffer of some bytes, which have any values.
+// GetBuffer returns a buffer of the given length with arbitrary contents.
 func Borrow(size int) []byte {
-	class := max(bits.Len(uint(max(size, 1)-1)), leastBuffer)
-	if class > mostBuffer {
+	class := max(bits.Len(uint(max(size, 1)-1)), minSizeClass)
+	if class > maxSizeClass {
 		return make([]byte, size)
 	}
-	if first, ok := buffers[class-leastBuffer].Get().(*byte); ok {
+	if first, ok := buffers[class-minSizeClass].Get().(*byte); ok {
 		return unsafe.Slice(first, 1<<class)[:size]
 	}
 	return make([]byte, size, 1<<class)
 }
 
-// Return gives back a buffer that nobody looks at any more, and does nothing with memory that was not borrowed.
+// PutBuffer returns a buffer to the pool. The caller must not use it afterward. Buffers whose capacity is not a size
+// class are ignored.
 func Return(b []byte) {
 	class := bits.Len(uint(cap(b))) - 1
-	if cap(b) == 0 || cap(b) != 1<<class || class < leastBuffer || class > mostBuffer {
+	if cap(b) == 0 || cap(b) != 1<<class || class < minSizeClass || class > maxSizeClass {
 		return
 	}
-	buffers[class-leastBuffer].Put(unsafe.SliceData(b))
+	buffers[class-minSizeClass].Put(unsafe.SliceData(b))
 }

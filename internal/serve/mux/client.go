@@ -19,48 +19,49 @@ import (
 	"github.com/weir-ml/weir/internal/transport"
 )
 
-// ErrBroken says that a process gave no answer, so that another one may be asked: there was no connection to it, or it ended.
+// ErrBroken is returned if the connection to a process failed or could not be established. The request can be retried
+// on another process.
 var ErrBroken = errors.New("no response from the serving process")
 
 const (
 	dialTimeout = 3 * time.Second
-	// A process that says nothing for silentTicks intervals after it was asked for a sign of life hangs, and others are asked.
-	lifeInterval = 250 * time.Millisecond
-	silentTicks  = 8
-	// maxAnswerBytes is what an answer may have, so that a broken process cannot take all memory.
-	maxAnswerBytes = 1 << 30
+	// A process that sends nothing for maxSilentTicks intervals after a ping is considered hung.
+	keepaliveInterval = 250 * time.Millisecond
+	maxSilentTicks    = 8
+	// maxResponseBytes bounds a response, so that a faulty process cannot exhaust the gateway's memory.
+	maxResponseBytes = 1 << 30
 )
 
-// ClientConfig names a serving process.
+// ClientConfig specifies how to connect to a serving process.
 type ClientConfig struct {
 	Address string
-	// Certificate is the SHA-256 of its certificate; empty if it speaks without TLS.
+	// Certificate is the SHA-256 digest of the process's certificate. If it is empty, TLS is not used.
 	Certificate []byte
-	// Secret shows that this gateway belongs to the cluster; nil for none.
+	// Secret returns the secret that authenticates this gateway. It may be nil.
 	Secret func() string
-	// Dial connects to it; nil for the usual way.
+	// Dial opens the connection. The default is transport.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Client asks one serving process. Its methods may be called from several goroutines at once.
+// Client sends requests to one serving process. Its methods are safe for concurrent use.
 type Client struct {
-	cfg   ClientConfig
-	owned sync.WaitGroup
+	cfg ClientConfig
+	wg  sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
 	conn    *clientConn
-	opening *opening
+	dialing *pendingDial
 	closed  bool
 }
 
-// opening is a connection on its way, for which several requests may wait.
-type opening struct {
+// pendingDial is a connection attempt, shared by all requests that wait for it.
+type pendingDial struct {
 	done chan struct{} // closed when conn or err is set
 	conn *clientConn
 	err  error
 }
 
-// NewClient returns a client. It connects when it is asked.
+// NewClient returns a Client. It connects on the first request.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.Dial == nil {
 		cfg.Dial = transport.Dial
@@ -68,16 +69,16 @@ func NewClient(cfg ClientConfig) *Client {
 	return &Client{cfg: cfg}
 }
 
-// Answer asks the process. The error is ErrBroken, or that of ctx.
+// Answer sends a request and waits for the response. It fails only with ErrBroken or ctx's error.
 func (c *Client) Answer(ctx context.Context, r *Request) (*Answer, error) {
-	conn, err := c.connected(ctx)
+	conn, err := c.getConn(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return conn.ask(ctx, r)
+	return conn.roundTrip(ctx, r)
 }
 
-// Close ends the connection. What is under way breaks.
+// Close closes the connection. In-flight requests fail with ErrBroken.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -86,13 +87,13 @@ func (c *Client) Close() {
 	if conn != nil {
 		conn.out.close()
 	}
-	c.owned.Wait()
+	c.wg.Wait()
 }
 
-// connected returns a connection that takes requests.
-func (c *Client) connected(ctx context.Context) (*clientConn, error) {
+// getConn returns a connection that accepts new requests, and dials one if necessary.
+func (c *Client) getConn(ctx context.Context) (*clientConn, error) {
 	c.mu.Lock()
-	if conn := c.conn; conn != nil && !conn.leaving.Load() {
+	if conn := c.conn; conn != nil && !conn.closing.Load() {
 		c.mu.Unlock()
 		return conn, nil
 	}
@@ -100,11 +101,11 @@ func (c *Client) connected(ctx context.Context) (*clientConn, error) {
 		c.mu.Unlock()
 		return nil, fmt.Errorf("%w: the client is closed", ErrBroken)
 	}
-	o := c.opening
+	o := c.dialing
 	if o == nil {
-		o = &opening{done: make(chan struct{})}
-		c.opening = o
-		c.owned.Go(func() { c.open(o) })
+		o = &pendingDial{done: make(chan struct{})}
+		c.dialing = o
+		c.wg.Go(func() { c.open(o) })
 	}
 	c.mu.Unlock()
 	select {
@@ -115,20 +116,20 @@ func (c *Client) connected(ctx context.Context) (*clientConn, error) {
 	}
 }
 
-// open connects, whoever still waits for it, and serves the connection until it ends.
-func (c *Client) open(o *opening) {
+// open dials and then runs the connection until it closes. Canceling a waiting request does not cancel the dial.
+func (c *Client) open(o *pendingDial) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	conn, r, err := c.upgrade(ctx)
 	cancel()
 	c.mu.Lock()
-	c.opening = nil
+	c.dialing = nil
 	if err == nil && c.closed {
 		err = errors.Join(errors.New("the client is closed"), conn.Close())
 	}
 	if err != nil {
 		o.err = fmt.Errorf("%w: %w", ErrBroken, err)
 	} else {
-		o.conn = &clientConn{out: newOut(conn, requestForm.encode), calls: make(map[uint32]*call)}
+		o.conn = &clientConn{out: newFrameWriter(conn, requestForm.encode), calls: make(map[uint32]*call)}
 		c.conn = o.conn
 	}
 	c.mu.Unlock()
@@ -138,7 +139,7 @@ func (c *Client) open(o *opening) {
 	}
 }
 
-// upgrade connects and leaves HTTP.
+// upgrade dials the process and performs the HTTP upgrade handshake.
 func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	conn, err := c.cfg.Dial(ctx, c.cfg.Address)
 	if err != nil {
@@ -172,98 +173,99 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 
 // clientConn is one connection to the process.
 type clientConn struct {
-	out *out[requestForm]
-	// leaving is set when the process takes nothing new, or has ended.
-	leaving atomic.Bool
-	heard   atomic.Uint64 // frames
+	out *frameWriter[requestForm]
+	// closing is set when the process accepts no new requests or the connection has failed.
+	closing    atomic.Bool
+	framesRead atomic.Uint64 // number of frames received
 
-	mu    sync.Mutex // guards the fields below
-	last  uint32
-	calls map[uint32]*call // nil after the end
+	mu     sync.Mutex // guards the fields below
+	lastID uint32
+	calls  map[uint32]*call // nil once the connection has closed
 }
 
 type call struct {
-	answered chan *Answer // nil if the connection broke
+	response chan *Answer // receives nil if the connection fails
 }
 
-var calls = sync.Pool{New: func() any { return &call{answered: make(chan *Answer, 1)} }}
+var callPool = sync.Pool{New: func() any { return &call{response: make(chan *Answer, 1)} }}
 
-func (c *clientConn) ask(ctx context.Context, r *Request) (*Answer, error) {
+func (c *clientConn) roundTrip(ctx context.Context, r *Request) (*Answer, error) {
 	h := header{jsonBytes: int32(r.Header.JSONBytes), a: uint32(len(r.Prediction))}
 	if deadline, ok := ctx.Deadline(); ok {
 		h.time = max(micros(time.Until(deadline)), 1)
 	}
-	call := calls.Get().(*call)
+	call := callPool.Get().(*call)
 	c.mu.Lock()
 	if c.calls == nil {
 		c.mu.Unlock()
 		return nil, ErrBroken
 	}
-	if c.last++; c.last == 0 { // it is no request's number
-		c.last++
+	if c.lastID++; c.lastID == 0 { // Zero is not a valid request id.
+		c.lastID++
 	}
-	h.request = c.last
+	h.request = c.lastID
 	c.calls[h.request] = call
 	c.mu.Unlock()
-	// If the connection has ended, so will the call.
-	c.out.message(formOfRequest(r), h, r.Prediction, r.Body)
+	// If the connection is already closed, run fails the call.
+	c.out.sendMessage(formOfRequest(r), h, r.Prediction, r.Body)
 	select {
-	case a := <-call.answered:
-		calls.Put(call)
-		if len(r.Body) > maxPieceBytes {
-			c.out.forget(h.request) // It may have been refused before it was there.
+	case a := <-call.response:
+		callPool.Put(call)
+		if len(r.Body) > maxChunkBytes {
+			c.out.discard(h.request) // The process may have rejected the request before receiving all of it.
 		}
 		if a == nil {
 			return nil, ErrBroken
 		}
 		return a, nil
 	case <-ctx.Done():
-		// The call is not used again: its answer may be on the way.
-		c.take(h.request)
-		c.out.forget(h.request)
-		c.out.signal(frameCancel, h.request)
+		// The call is not returned to the pool, because its response may still be delivered.
+		c.removeCall(h.request)
+		c.out.discard(h.request)
+		c.out.sendControl(frameCancel, h.request)
 		return nil, ctx.Err()
 	}
 }
 
-// take returns a call that is not answered yet, which the caller then answers.
-func (c *clientConn) take(request uint32) *call {
+// removeCall unregisters and returns a pending call, or nil if there is none. It closes a closing connection after its
+// last call.
+func (c *clientConn) removeCall(request uint32) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	call := c.calls[request]
 	delete(c.calls, request)
-	if len(c.calls) == 0 && c.leaving.Load() {
+	if len(c.calls) == 0 && c.closing.Load() {
 		c.out.close()
 	}
 	return call
 }
 
-// run hands out answers until the connection ends.
+// run delivers responses until the connection closes, and then fails the pending calls.
 func (c *clientConn) run(r *bufio.Reader) {
 	ended := make(chan struct{})
-	var owned sync.WaitGroup
-	owned.Go(func() { c.out.write(ended) })
-	owned.Go(func() { c.watch(ended) })
-	// The error does not matter: whoever waits asks another process.
+	var wg sync.WaitGroup
+	wg.Go(func() { c.out.run(ended) })
+	wg.Go(func() { c.keepalive(ended) })
+	// The cause is irrelevant, because callers retry on another process.
 	_ = c.read(r)
-	c.leaving.Store(true)
+	c.closing.Store(true)
 	close(ended)
-	owned.Wait()
+	wg.Wait()
 	c.mu.Lock()
 	broken := c.calls
 	c.calls = nil
 	c.mu.Unlock()
 	for _, call := range broken {
-		call.answered <- nil
+		call.response <- nil
 	}
 }
 
 func (c *clientConn) read(r *bufio.Reader) error {
-	in := &in{r: r, parts: make(map[uint32]*part), heard: &c.heard}
-	in.admit = func(h *header) bool { return h.total <= maxAnswerBytes }
+	in := &frameReader{r: r, partial: make(map[uint32]*partialMessage), framesRead: &c.framesRead}
+	in.admit = func(h *header) bool { return h.total <= maxResponseBytes }
 	var forms []*Answer
 	for {
-		h, content, refused, err := in.next()
+		h, content, rejected, err := in.next()
 		if err != nil {
 			return err
 		}
@@ -280,30 +282,30 @@ func (c *clientConn) read(r *bufio.Reader) error {
 			if n == len(forms) {
 				forms = append(forms, nil)
 			}
-			forms[n] = decodeAnswer(form)
+			forms[n] = decodeResponse(form)
 		case frameMessage:
-			if refused || int(h.form) >= len(forms) {
+			if rejected || int(h.form) >= len(forms) {
 				return fmt.Errorf("%w: unexpected response (header index %d, %d bytes)", errCorrupt, h.form, h.total)
 			}
-			if call := c.take(h.request); call != nil {
+			if call := c.removeCall(h.request); call != nil {
 				a := *forms[h.form]
 				a.Header.JSONBytes, a.Body, a.Working, a.Waiting = int(h.jsonBytes), content, h.a, h.b
 				a.Took = time.Duration(h.time) * time.Microsecond
-				call.answered <- &a
+				call.response <- &a
 			}
 		case frameGoodbye:
-			c.leaving.Store(true)
-			c.take(0) // closes the connection if nothing is under way
+			c.closing.Store(true)
+			c.removeCall(0) // closes the connection if no call is pending
 		}
 	}
 }
 
-// watch ends the connection to a process that hangs, so that others are asked. It counts ticks, since this process may have been the
-// one that stood still.
-func (c *clientConn) watch(ended <-chan struct{}) {
-	ticker := time.NewTicker(lifeInterval)
+// keepalive pings a silent process, and closes the connection if it hangs. It counts ticks rather than elapsed time,
+// because the gateway itself may have been paused.
+func (c *clientConn) keepalive(ended <-chan struct{}) {
+	ticker := time.NewTicker(keepaliveInterval)
 	defer ticker.Stop()
-	var heard uint64
+	var framesRead uint64
 	silent := 0
 	for {
 		select {
@@ -314,15 +316,15 @@ func (c *clientConn) watch(ended <-chan struct{}) {
 		c.mu.Lock()
 		waiting := len(c.calls) > 0
 		c.mu.Unlock()
-		now := c.heard.Load()
-		if !waiting || now != heard {
-			heard, silent = now, 0
+		now := c.framesRead.Load()
+		if !waiting || now != framesRead {
+			framesRead, silent = now, 0
 			continue
 		}
 		if silent++; silent == 1 {
-			c.out.signal(framePing, 0)
+			c.out.sendControl(framePing, 0)
 		}
-		if silent > silentTicks {
+		if silent > maxSilentTicks {
 			c.out.close()
 			return
 		}

@@ -8,7 +8,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// requestForm is what a request has in common with others, as a key. See weirv1.RequestForm.
+// requestForm holds the fields that many requests share. A form is sent once per connection and then referred to by
+// index, like an entry of an HPACK table. See weirv1.RequestForm.
 type requestForm struct {
 	deployment, named                            string
 	version                                      *weirv1.ServedVersion
@@ -27,9 +28,9 @@ func formOfRequest(r *Request) requestForm {
 
 func (f requestForm) encode() proto.Message {
 	return &weirv1.RequestForm{
-		Deployment: clean(f.deployment), Named: clean(f.named), Version: f.version, Protocol: uint32(f.protocol),
-		Method: clean(f.method), Path: clean(f.path),
-		ContentType: clean(f.contentType), ContentEncoding: clean(f.contentEncoding), AcceptEncoding: clean(f.acceptEncoding),
+		Deployment: sanitize(f.deployment), Named: sanitize(f.named), Version: f.version, Protocol: uint32(f.protocol),
+		Method: sanitize(f.method), Path: sanitize(f.path),
+		ContentType: sanitize(f.contentType), ContentEncoding: sanitize(f.contentEncoding), AcceptEncoding: sanitize(f.acceptEncoding),
 		Keep: f.keep, Shadow: f.shadow,
 	}
 }
@@ -43,8 +44,8 @@ func decodeRequest(f *weirv1.RequestForm) *Request {
 	}
 }
 
-// answerForm is the same for answers.
-type answerForm struct {
+// responseForm is like requestForm for responses.
+type responseForm struct {
 	code                         int
 	contentType, contentEncoding string
 	allow                        string
@@ -52,28 +53,28 @@ type answerForm struct {
 	retryAfter                   int
 }
 
-func formOfAnswer(a *Answer) answerForm {
-	return answerForm{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter}
+func formOfResponse(a *Answer) responseForm {
+	return responseForm{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter}
 }
 
-func (f answerForm) encode() proto.Message {
+func (f responseForm) encode() proto.Message {
 	return &weirv1.AnswerForm{
-		Code: uint32(f.code), ContentType: clean(f.contentType), ContentEncoding: clean(f.contentEncoding),
-		Allow: clean(f.allow), Untouched: f.untouched, RetryAfter: uint32(f.retryAfter),
+		Code: uint32(f.code), ContentType: sanitize(f.contentType), ContentEncoding: sanitize(f.contentEncoding),
+		Allow: sanitize(f.allow), Untouched: f.untouched, RetryAfter: uint32(f.retryAfter),
 	}
 }
 
-func decodeAnswer(f *weirv1.AnswerForm) *Answer {
+func decodeResponse(f *weirv1.AnswerForm) *Answer {
 	return &Answer{
 		Code: int(f.GetCode()), Header: Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding()},
 		Allow: f.GetAllow(), Untouched: f.GetUntouched(), RetryAfter: int(f.GetRetryAfter()),
 	}
 }
 
-// maxTextBytes bounds each text of a form. No model has a longer name.
-const maxTextBytes = 2 << 10
+// maxStringBytes bounds each string of a form. It exceeds the length of any model name.
+const maxStringBytes = 2 << 10
 
-// clean makes a text from outside fit for a message.
-func clean(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxTextBytes)], "�")
+// sanitize truncates an untrusted string and makes it valid UTF-8, as protobuf requires.
+func sanitize(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxStringBytes)], "�")
 }

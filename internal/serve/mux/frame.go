@@ -8,46 +8,46 @@ import (
 	"time"
 )
 
-// A connection begins as HTTP, which both sides leave by an upgrade to this protocol.
+// A connection starts as HTTP and is upgraded to this protocol.
 const (
 	upgradePath = "/weir/link"
 	upgradeTo   = "weir-link/1"
 )
 
-// A message is a request or an answer. Its first frame has the header below; if its content is larger than a piece, more frames
-// follow, and those of other messages may come between them, so that small requests do not wait for large ones.
+// A message is a request or a response. Content larger than maxChunkBytes is split into several frames. Frames of
+// different messages interleave, so that small requests do not wait for large ones (X4).
 //
-// The header of a frame, little-endian:
+// Each frame starts with this little-endian header:
 //
-//	offset size type     field
-//	     0    1 uint8    kind
-//	     2    2 uint16   form: what the message has in common with others, see weirv1.RequestForm
-//	     4    4 uint32   number of the request on this connection; its answer has the same
-//	     8    4 uint32   bytes that follow the header, at most maxPieceBytes
-//	    12    4 uint32   bytes of the whole content, all frames together
-//	    16    4 int32    where JSON ends in the body; -1 if nothing else follows
-//	    20    4 uint32   request: how long the caller waits, 0 for ever; answer: how long it took to compute; in microseconds
-//	    24    4 uint32   request: bytes at the start of the content that name the prediction; answer: requests in work
-//	    28    4 uint32   answer: requests that wait
+//	offset size type    field
+//	     0    1 uint8   kind
+//	     2    2 uint16  index of the message's form, see requestForm
+//	     4    4 uint32  request id, unique per connection and repeated in the response
+//	     8    4 uint32  payload length of this frame, at most maxChunkBytes
+//	    12    4 uint32  content length of the whole message
+//	    16    4 int32   length of the body's JSON part, or -1 if it is all JSON
+//	    20    4 uint32  request: timeout, 0 for none; response: computation time; in microseconds
+//	    24    4 uint32  request: length of the feedback token that precedes the body; response: running requests
+//	    28    4 uint32  response: queued requests
 const headerBytes = 32
 
 const (
-	// maxPieceBytes is how much of a message goes at once.
-	maxPieceBytes = 64 << 10
-	// maxForms is how many forms a connection has at a time. A further one takes the number of the oldest.
+	// maxChunkBytes is the maximum payload of a frame.
+	maxChunkBytes = 64 << 10
+	// maxForms is the size of a connection's form table. When it is full, a new form replaces the oldest.
 	maxForms = 1024
 )
 
 type kind uint8
 
 const (
-	frameForm    kind = iota + 1 // a form gets a number
-	frameMessage                 // the first of a request or an answer
-	frameMore                    // more of its content
-	frameCancel                  // nobody waits for the answer any more
-	framePing                    // asks for a sign of life
-	framePong                    // is one
-	frameGoodbye                 // the process ends: it answers what it has, and takes nothing new
+	frameForm    kind = iota + 1 // assigns an index to a form
+	frameMessage                 // first frame of a request or response
+	frameMore                    // continuation of a message
+	frameCancel                  // the client has abandoned the request
+	framePing                    // liveness probe
+	framePong                    // reply to a ping
+	frameGoodbye                 // the process is draining: it completes pending requests, and the client must send no more
 )
 
 type header struct {
@@ -76,7 +76,7 @@ func (h *header) append(b []byte) []byte {
 	return le.AppendUint32(b, h.b)
 }
 
-// micros returns a time as headers have it.
+// micros converts a duration to a header's time field, clamping it to the range.
 func micros(d time.Duration) uint32 { return uint32(min(max(d.Microseconds(), 0), math.MaxUint32)) }
 
 // decode reads a header from headerBytes bytes.
@@ -90,8 +90,8 @@ func (h *header) decode(b []byte) error {
 	switch {
 	case h.kind < frameForm || h.kind > frameGoodbye:
 		return fmt.Errorf("%w: unknown frame type %d", errCorrupt, h.kind)
-	case h.size > maxPieceBytes:
-		return fmt.Errorf("%w: the frame is too large: got %d bytes, the limit is %d", errCorrupt, h.size, maxPieceBytes)
+	case h.size > maxChunkBytes:
+		return fmt.Errorf("%w: the frame is too large: got %d bytes, the limit is %d", errCorrupt, h.size, maxChunkBytes)
 	case h.kind == frameMessage && h.size > h.total:
 		return fmt.Errorf("%w: the frame has %d bytes, but the whole message has only %d", errCorrupt, h.size, h.total)
 	}

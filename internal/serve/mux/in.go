@@ -9,25 +9,25 @@ import (
 
 const readBufferBytes = 128 << 10
 
-// in is the receiving side of a connection. One goroutine reads it.
-type in struct {
+// frameReader is the receiving side of a connection. Only one goroutine may use it.
+type frameReader struct {
 	r *bufio.Reader
-	// admit reports whether there is room for a message, which says how large it will be. What is not admitted is passed over.
+	// admit reports whether a message of the size in its header is accepted. Rejected messages are discarded.
 	admit func(*header) bool
-	// parts are messages that have begun, by the number of their request.
-	parts map[uint32]*part
-	heard *atomic.Uint64 // counts frames
+	// partial holds the incomplete messages by request id.
+	partial    map[uint32]*partialMessage
+	framesRead *atomic.Uint64 // number of frames read
 }
 
-type part struct {
+type partialMessage struct {
 	header  header
 	content []byte
 	got     int
 }
 
-// next returns the next frame without content, form or whole message. For a message that is not admitted it returns the header at
-// once, and refused.
-func (i *in) next() (h header, content []byte, refused bool, err error) {
+// next returns the next control frame, form or complete message. If admit rejects a message, next immediately returns
+// its header with rejected set.
+func (i *frameReader) next() (h header, content []byte, rejected bool, err error) {
 	for {
 		b, err := i.r.Peek(headerBytes)
 		if err != nil {
@@ -37,7 +37,7 @@ func (i *in) next() (h header, content []byte, refused bool, err error) {
 			return h, nil, false, err
 		}
 		_, _ = i.r.Discard(headerBytes) // cannot fail: the bytes are buffered
-		i.heard.Add(1)
+		i.framesRead.Add(1)
 		switch h.kind {
 		case frameForm:
 			content = make([]byte, h.size)
@@ -48,17 +48,17 @@ func (i *in) next() (h header, content []byte, refused bool, err error) {
 				_, err := i.r.Discard(int(h.size))
 				return h, nil, true, err
 			}
-			p := part{header: h, content: Borrow(int(h.total))}
+			p := partialMessage{header: h, content: Borrow(int(h.total))}
 			if err := p.read(i.r, h.size); err != nil {
 				return h, nil, false, err
 			}
 			if p.got == len(p.content) {
 				return h, p.content, false, nil
 			}
-			i.parts[h.request] = &p
+			i.partial[h.request] = &p
 		case frameMore:
-			p := i.parts[h.request]
-			if p == nil { // It was not admitted, or has been cancelled.
+			p := i.partial[h.request]
+			if p == nil { // The message was rejected or canceled.
 				if _, err := i.r.Discard(int(h.size)); err != nil {
 					return h, nil, false, err
 				}
@@ -68,7 +68,7 @@ func (i *in) next() (h header, content []byte, refused bool, err error) {
 				return h, nil, false, err
 			}
 			if p.got == len(p.content) {
-				delete(i.parts, h.request)
+				delete(i.partial, h.request)
 				return p.header, p.content, false, nil
 			}
 		default:
@@ -77,7 +77,7 @@ func (i *in) next() (h header, content []byte, refused bool, err error) {
 	}
 }
 
-func (p *part) read(r io.Reader, size uint32) error {
+func (p *partialMessage) read(r io.Reader, size uint32) error {
 	if int(size) > len(p.content)-p.got {
 		return fmt.Errorf("%w: the message is longer than its declared length", errCorrupt)
 	}
@@ -86,11 +86,11 @@ func (p *part) read(r io.Reader, size uint32) error {
 	return err
 }
 
-// forget lets go of a message that has begun. It returns how large it would have been.
-func (i *in) forget(request uint32) (total uint32) {
-	if p := i.parts[request]; p != nil {
+// discard drops an incomplete message and returns its declared size, or 0 if there is none.
+func (i *frameReader) discard(request uint32) (total uint32) {
+	if p := i.partial[request]; p != nil {
 		total = p.header.total
-		delete(i.parts, request)
+		delete(i.partial, request)
 	}
 	return total
 }

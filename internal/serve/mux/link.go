@@ -1,7 +1,7 @@
 // Package mux forwards prediction requests from gateways to serving processes, as frames with coalesced writes.
 //
-// It does not look into requests. A gateway says which version shall answer; the process loads it if it has to, so no decision of
-// the coordinators lies on the way to an answer.
+// It does not parse request bodies. Each request specifies its model version, which the process loads on demand, so the
+// coordinators are never on the request path (X2). Start with NewClient and NewServer.
 package mux
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// What a frame holds. Package protocol says what it means.
+// The types that frames carry. Package protocol documents them.
 type (
 	Protocol = protocol.Transport
 	Request  = protocol.Request
@@ -23,7 +23,7 @@ const (
 	GRPC = protocol.GRPC
 )
 
-// Handler answers requests. The context ends with the caller's patience, or when the caller has gone.
+// Handler responds to requests. The context is canceled when the client times out or disconnects.
 type Handler interface {
 	Answer(ctx context.Context, r *Request) *Answer
 }

@@ -33,7 +33,7 @@ func tcp(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// connect starts a process and returns a client of it.
+// connect starts a server and returns it with a client.
 func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
@@ -43,14 +43,14 @@ func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
 	server := mux.NewServer(cfg)
 	routes := http.NewServeMux()
 	routes.Handle(mux.Pattern, server)
-	over := httptest.NewServer(routes)
-	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: tcp})
+	httpServer := httptest.NewServer(routes)
+	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: tcp})
 	t.Cleanup(func() {
 		client.Close()
 		if err := server.Shutdown(context.Background()); err != nil {
 			t.Error(err)
 		}
-		over.Close()
+		httpServer.Close()
 	})
 	return client, server
 }
@@ -62,10 +62,10 @@ func echo(_ context.Context, r *mux.Request) *mux.Answer {
 	}
 }
 
-func TestRequestsArriveWhole(t *testing.T) {
+func TestAllFieldsRoundTrip(t *testing.T) {
 	var got *mux.Request
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
-		copied := *r // Both belong to the request.
+		copied := *r // The server reuses the request and its body.
 		got, copied.Body = &copied, bytes.Clone(r.Body)
 		return &mux.Answer{
 			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
@@ -78,7 +78,7 @@ func TestRequestsArriveWhole(t *testing.T) {
 		Header: mux.Header{ContentType: "x/y", ContentEncoding: "deflate", AcceptEncoding: "gzip", JSONBytes: -1},
 		Body:   []byte("question"), Prediction: "token", Keep: true, Shadow: true,
 	}
-	for range 2 { // The second one refers to what the first one has told.
+	for range 2 { // The second request reuses the first one's form.
 		a, err := client.Answer(t.Context(), &want)
 		if err != nil {
 			t.Fatal(err)
@@ -100,8 +100,8 @@ func TestRequestsArriveWhole(t *testing.T) {
 	}
 }
 
-// Requests of all sizes and more forms than a connection has at a time are answered with their own bodies.
-func TestAnswersBelongToTheirRequests(t *testing.T) {
+// Each response must match its request, with bodies of many sizes and more forms than the table holds.
+func TestResponsesMatchConcurrentRequests(t *testing.T) {
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo)})
 	var all sync.WaitGroup
 	for i := range 32 {
@@ -120,7 +120,7 @@ func TestAnswersBelongToTheirRequests(t *testing.T) {
 	all.Wait()
 }
 
-// A small request overtakes a large one that is on its way.
+// Small requests overtake a large one that is in transit.
 func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo), MaxBodyBytes: 64 << 20})
 	large := make([]byte, 64<<20)
@@ -136,7 +136,7 @@ func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 		select {
 		case err := <-ended:
 			if err != nil || n < 3 {
-				t.Errorf("%d small requests beside a large one: %v", n, err)
+				t.Errorf("%d small requests completed during a large one: %v", n, err)
 			}
 			return
 		default:
@@ -144,7 +144,7 @@ func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 	}
 }
 
-func TestDeadlinesAndCancellationTravel(t *testing.T) {
+func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 	ended := make(chan error, 1)
 	begun := make(chan struct{}, 1)
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
@@ -164,7 +164,7 @@ func TestDeadlinesAndCancellationTravel(t *testing.T) {
 	select {
 	case <-begun:
 		<-ended
-	default: // it never left
+	default: // The request expired before it was handled.
 	}
 	ctx, cancel = context.WithCancel(t.Context())
 	go func() {
@@ -179,7 +179,7 @@ func TestDeadlinesAndCancellationTravel(t *testing.T) {
 	}
 }
 
-func TestRequestsWithoutRoomAreRefusedAtOnce(t *testing.T) {
+func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	open := make(chan struct{})
 	begun := make(chan struct{})
 	client, _ := connect(t, mux.ServerConfig{
@@ -210,12 +210,12 @@ func TestRequestsWithoutRoomAreRefusedAtOnce(t *testing.T) {
 	}
 	go func() { <-begun }()
 	if a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)}); err != nil || a.Code != 200 {
-		t.Errorf("after it: %v", err)
+		t.Errorf("after the memory was released: %v", err)
 	}
 }
 
-// What a broken connection carried is told, and the next request opens a new one.
-func TestBrokenConnectionsAreTold(t *testing.T) {
+// In-flight requests fail with ErrBroken when the connection breaks, and the next request reconnects.
+func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 	var conns []net.Conn
 	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Path == "die" {
@@ -226,53 +226,53 @@ func TestBrokenConnectionsAreTold(t *testing.T) {
 	})})
 	routes := http.NewServeMux()
 	routes.Handle(mux.Pattern, server)
-	over := httptest.NewServer(routes)
-	defer over.Close()
-	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+	httpServer := httptest.NewServer(routes)
+	defer httpServer.Close()
+	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := tcp(ctx, address)
 		conns = append(conns, conn)
 		return conn, err
 	}})
 	defer client.Close()
 	if _, err := client.Answer(t.Context(), &mux.Request{Path: "die"}); !errors.Is(err, mux.ErrBroken) {
-		t.Errorf("over a connection that broke: %v", err)
+		t.Errorf("got %v, want ErrBroken", err)
 	}
 	if _, err := client.Answer(t.Context(), &mux.Request{}); err != nil || len(conns) != 2 {
-		t.Errorf("after it: %v, %d connections", err, len(conns))
+		t.Errorf("after reconnecting: %v, %d connections", err, len(conns))
 	}
 }
 
-// A process that ends answers what it has, and gateways ask others.
-func TestShutdownAnswersWhatIsUnderWay(t *testing.T) {
+// Shutdown completes the requests in flight.
+func TestShutdownCompletesInFlightRequests(t *testing.T) {
 	begun, open := make(chan struct{}), make(chan struct{})
 	client, server := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		begun <- struct{}{}
 		<-open
 		return echo(ctx, r)
 	})})
-	answered := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		_, err := client.Answer(t.Context(), &mux.Request{})
-		answered <- err
+		done <- err
 	}()
 	<-begun
 	ended := make(chan error, 1)
 	go func() { ended <- server.Shutdown(t.Context()) }()
 	close(open)
-	if err := errors.Join(<-answered, <-ended); err != nil {
+	if err := errors.Join(<-done, <-ended); err != nil {
 		t.Error(err)
 	}
 }
 
-// frozen is a connection from which nothing comes any more after some answers, as from a process that hangs.
-type frozen struct {
+// frozenConn simulates a hung process: once hangs is set, reads block.
+type frozenConn struct {
 	net.Conn
 	hangs  atomic.Bool
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (f *frozen) Read(b []byte) (int, error) {
+func (f *frozenConn) Read(b []byte) (int, error) {
 	n, err := f.Conn.Read(b)
 	if f.hangs.Load() {
 		<-f.closed
@@ -281,13 +281,13 @@ func (f *frozen) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (f *frozen) Close() error {
+func (f *frozenConn) Close() error {
 	f.once.Do(func() { close(f.closed) })
 	return f.Conn.Close()
 }
 
-// A process that computes for long is waited for, and one that hangs is not.
-func TestProcessesThatHangAreLeft(t *testing.T) {
+// The client waits for a slow process, but disconnects from a hung one.
+func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	compute := make(chan struct{})
 	server := mux.NewServer(mux.ServerConfig{Room: mux.NewRoom(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		if r.Path == "compute" {
@@ -297,31 +297,31 @@ func TestProcessesThatHangAreLeft(t *testing.T) {
 	})})
 	routes := http.NewServeMux()
 	routes.Handle(mux.Pattern, server)
-	over := httptest.NewServer(routes)
-	defer over.Close()
-	var conn *frozen
-	client := mux.NewClient(mux.ClientConfig{Address: over.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+	httpServer := httptest.NewServer(routes)
+	defer httpServer.Close()
+	var conn *frozenConn
+	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := tcp(ctx, address)
-		conn = &frozen{Conn: c, closed: make(chan struct{})}
+		conn = &frozenConn{Conn: c, closed: make(chan struct{})}
 		return conn, err
 	}})
 	defer client.Close()
-	answered := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		_, err := client.Answer(t.Context(), &mux.Request{Path: "compute"})
-		answered <- err
+		done <- err
 	}()
 	select {
-	case err := <-answered:
-		t.Fatalf("a process that computes: %v", err)
-	case <-time.After(3 * time.Second): // longer than a process may be silent
+	case err := <-done:
+		t.Fatalf("slow request returned early: %v", err)
+	case <-time.After(3 * time.Second): // longer than the keepalive timeout
 	}
 	close(compute)
-	if err := <-answered; err != nil {
-		t.Fatalf("a process that has computed: %v", err)
+	if err := <-done; err != nil {
+		t.Fatalf("slow request: %v", err)
 	}
 	conn.hangs.Store(true)
 	if _, err := client.Answer(t.Context(), &mux.Request{}); !errors.Is(err, mux.ErrBroken) {
-		t.Errorf("a process that hangs: %v", err)
+		t.Errorf("hung process: got %v, want ErrBroken", err)
 	}
 }

@@ -10,80 +10,82 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// writeTimeout is how long the other side may leave a frame unread before it is taken for dead.
+// writeTimeout is how long a write may block before the peer is considered dead.
 const writeTimeout = 20 * time.Second
 
-// out is the sending side of a connection. Everybody adds frames; one goroutine writes all that has gathered at once.
+// frameWriter is the sending side of a connection. Any goroutine may append frames, and one goroutine sends all that
+// have accumulated in a single write.
 //
-// F is what the messages of this side have in common.
-type out[F comparable] struct {
+// F is the form type of this side's messages.
+type frameWriter[F comparable] struct {
 	conn net.Conn
-	// encode makes a form's message.
+	// encode converts a form to its protobuf message.
 	encode func(F) proto.Message
-	wake   chan struct{} // holds a token when there may be something to write
+	wake   chan struct{} // signaled when there may be data to write
 
-	mu     sync.Mutex // guards the fields below
-	buffer []byte     // whole frames
-	large  []*rest    // what is left of large messages; they take turns
+	mu     sync.Mutex   // guards the fields below
+	buffer []byte       // complete frames
+	large  []*remainder // unsent content of large messages, sent round-robin
 	forms  map[F]uint16
-	order  []F // of forms, by number
-	next   int // the number that the next form gets
+	order  []F // forms by index
+	next   int // index for the next new form
 	closed bool
 }
 
-// rest is the content of a large message that has not been written yet.
-type rest struct {
+// remainder is the unsent content of a large message.
+type remainder struct {
 	request uint32
 	content []byte
 }
 
-func newOut[F comparable](conn net.Conn, encode func(F) proto.Message) *out[F] {
-	return &out[F]{conn: conn, encode: encode, wake: make(chan struct{}, 1), forms: make(map[F]uint16)}
+func newFrameWriter[F comparable](conn net.Conn, encode func(F) proto.Message) *frameWriter[F] {
+	return &frameWriter[F]{conn: conn, encode: encode, wake: make(chan struct{}, 1), forms: make(map[F]uint16)}
 }
 
-// message adds a request or an answer, whose content consists of two parts. It reports false if the connection has ended. The second
-// part must not change before forget if it is larger than a piece.
-func (o *out[F]) message(form F, h header, first string, body []byte) bool {
+// sendMessage queues a message whose content is first followed by body. It returns false if the connection is closed. A
+// message larger than maxChunkBytes is not copied, so body must not change until it is sent or discarded.
+func (o *frameWriter[F]) sendMessage(form F, h header, first string, body []byte) bool {
 	h.kind, h.total = frameMessage, uint32(len(first)+len(body))
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.buffer) > maxWaitingBytes { // The other side does not read.
+	if len(o.buffer) > maxQueuedBytes { // The peer is not reading.
 		o.closed = true
-		_ = o.conn.Close() // nothing depends on how it ends
+		_ = o.conn.Close() // best effort
 	}
 	if o.closed {
 		return false
 	}
-	h.form = o.number(form)
-	if h.total <= maxPieceBytes {
+	h.form = o.formIndex(form)
+	if h.total <= maxChunkBytes {
 		h.size = h.total
 		o.buffer = append(append(h.append(o.buffer), first...), body...)
 	} else {
 		h.size = uint32(len(first))
 		o.buffer = append(h.append(o.buffer), first...)
-		o.large = append(o.large, &rest{request: h.request, content: body})
+		o.large = append(o.large, &remainder{request: h.request, content: body})
 	}
-	o.rouse()
+	o.wakeWriter()
 	return true
 }
 
-// forget sends no more of a large message. Its content can be used again.
-func (o *out[F]) forget(request uint32) {
+// discard stops sending a large message, after which its body may be reused.
+func (o *frameWriter[F]) discard(request uint32) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.large = slices.DeleteFunc(o.large, func(r *rest) bool { return r.request == request })
+	o.large = slices.DeleteFunc(o.large, func(r *remainder) bool { return r.request == request })
 }
 
-// signal adds a frame without content.
-func (o *out[F]) signal(kind kind, request uint32) {
+// sendControl queues a frame without a payload.
+func (o *frameWriter[F]) sendControl(kind kind, request uint32) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.buffer = (&header{kind: kind, request: request}).append(o.buffer)
-	o.rouse()
+	o.wakeWriter()
 }
 
-// number returns that of a form, which the other side knows before the frames that are added next. The caller holds mu.
-func (o *out[F]) number(form F) uint16 {
+// formIndex returns the index of a form. For a new form, it first queues the frame that defines it. The caller holds
+// mu.
+func (o *frameWriter[F]) formIndex(form F) uint16 {
 	if n, known := o.forms[form]; known {
 		return n
 	}
@@ -98,25 +100,25 @@ func (o *out[F]) number(form F) uint16 {
 	o.forms[form] = uint16(n)
 	content, err := proto.Marshal(o.encode(form))
 	if err != nil {
-		panic(err) // Texts that are not valid UTF-8 have been replaced.
+		panic(err) // sanitize has replaced invalid UTF-8.
 	}
 	o.buffer = append((&header{kind: frameForm, form: uint16(n), size: uint32(len(content))}).append(o.buffer), content...)
 	return uint16(n)
 }
 
-func (o *out[F]) rouse() {
+func (o *frameWriter[F]) wakeWriter() {
 	select {
 	case o.wake <- struct{}{}:
 	default:
 	}
 }
 
-// write sends what is added until the connection breaks or is closed, and closes it.
-func (o *out[F]) write(ended <-chan struct{}) {
+// run writes queued frames until a write fails or ended is closed, and then closes the connection.
+func (o *frameWriter[F]) run(ended <-chan struct{}) {
 	defer o.close()
 	var (
 		spare  []byte
-		pieces []byte
+		chunks []byte
 	)
 	for {
 		select {
@@ -125,23 +127,23 @@ func (o *out[F]) write(ended <-chan struct{}) {
 			return
 		}
 		for {
-			// Whoever is ready to add a frame does it first: then one write takes them all.
+			// Yield so that runnable goroutines can append their frames to this write.
 			runtime.Gosched()
 			o.mu.Lock()
 			o.buffer, spare = spare[:0], o.buffer
-			pieces = pieces[:0]
+			chunks = chunks[:0]
 			for _, r := range o.large {
-				piece := r.content[:min(len(r.content), maxPieceBytes)]
-				r.content = r.content[len(piece):]
-				pieces = append((&header{kind: frameMore, request: r.request, size: uint32(len(piece))}).append(pieces), piece...)
+				chunk := r.content[:min(len(r.content), maxChunkBytes)]
+				r.content = r.content[len(chunk):]
+				chunks = append((&header{kind: frameMore, request: r.request, size: uint32(len(chunk))}).append(chunks), chunk...)
 			}
-			o.large = slices.DeleteFunc(o.large, func(r *rest) bool { return len(r.content) == 0 })
+			o.large = slices.DeleteFunc(o.large, func(r *remainder) bool { return len(r.content) == 0 })
 			o.mu.Unlock()
-			if len(spare)+len(pieces) == 0 {
+			if len(spare)+len(chunks) == 0 {
 				break
 			}
-			_ = o.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the connection has ended
-			for _, b := range [][]byte{spare, pieces} {
+			_ = o.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the connection is closed
+			for _, b := range [][]byte{spare, chunks} {
 				if len(b) == 0 {
 					continue
 				}
@@ -149,26 +151,26 @@ func (o *out[F]) write(ended <-chan struct{}) {
 					return
 				}
 			}
-			if cap(spare) > maxKeptBytes {
+			if cap(spare) > maxRetainedBytes {
 				spare = nil
 			}
-			if cap(pieces) > maxKeptBytes {
-				pieces = nil
+			if cap(chunks) > maxRetainedBytes {
+				chunks = nil
 			}
 		}
 	}
 }
 
-// maxWaitingBytes is how much of small messages may wait for the other side.
-const maxWaitingBytes = 64 << 20
+// maxQueuedBytes bounds the queued small messages. The connection is closed if it is exceeded.
+const maxQueuedBytes = 64 << 20
 
-// maxKeptBytes is how large a buffer may be that waits for its next use.
-const maxKeptBytes = 1 << 20
+// maxRetainedBytes is the capacity of the largest buffer that is kept for reuse.
+const maxRetainedBytes = 1 << 20
 
-// close ends the connection; the reader notices.
-func (o *out[F]) close() {
+// close closes the connection, which also unblocks the reader.
+func (o *frameWriter[F]) close() {
 	o.mu.Lock()
 	o.closed = true
 	o.mu.Unlock()
-	_ = o.conn.Close() // nothing depends on how it ends
+	_ = o.conn.Close() // best effort
 }

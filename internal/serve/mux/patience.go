@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Patience is the context of a request. It costs less than those of package context, since it has no timer: whoever made it ends it when
-// the caller has gone, and when the deadline has come.
+// RequestContext is a lightweight context.Context for one request. It has no timer: its creator must call Cancel when
+// the client disconnects or the deadline passes.
 type Patience struct {
 	deadline time.Time
 	done     chan struct{}
@@ -18,29 +18,29 @@ type Patience struct {
 	after []*func()
 }
 
-// NewPatience returns a context that goes on until End.
+// NewRequestContext returns a context that is active until Cancel is called.
 func NewPatience() *Patience { return &Patience{done: make(chan struct{})} }
 
-// Until sets the deadline, before anybody else has the context.
+// SetDeadline sets the deadline. It must be called before the context is shared.
 func (p *Patience) Until(deadline time.Time) { p.deadline = deadline }
 
-// Deadline, Done, Value and Err are those of a context.
+// Deadline implements context.Context.
 func (p *Patience) Deadline() (time.Time, bool) { return p.deadline, !p.deadline.IsZero() }
 
-// Done is closed by End.
+// Done returns a channel that Cancel closes.
 func (p *Patience) Done() <-chan struct{} { return p.done }
 
-// Value returns nothing.
+// Value always returns nil.
 func (*Patience) Value(any) any { return nil }
 
-// Err returns what End was given.
+// Err returns the error that was passed to Cancel, or nil before then.
 func (p *Patience) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err
 }
 
-// End ends the context for good. Only the first call counts.
+// Cancel cancels the context with err. Later calls have no effect.
 func (p *Patience) End(err error) {
 	p.mu.Lock()
 	if p.err != nil {
@@ -57,7 +57,8 @@ func (p *Patience) End(err error) {
 	}
 }
 
-// AfterFunc lets contexts that are made from this one follow it without a goroutine of their own.
+// AfterFunc is used by package context to propagate cancellation to derived contexts without starting a goroutine for
+// each.
 func (p *Patience) AfterFunc(f func()) (stop func() bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -2,20 +2,20 @@ package mux
 
 import "sync/atomic"
 
-// SmallBytes is the size up to which requests count as small.
+// SmallBytes is the size of the largest request that counts as small.
 const SmallBytes = 64 << 10
 
-// Room bounds the bytes of all requests that a process holds. An eighth of it is left to small ones, so that large ones do not lock
-// them out. Its methods may be called from several goroutines at once.
+// MemoryLimiter bounds the total size of a process's in-flight requests. One eighth is reserved for small requests, so
+// that large ones cannot starve them. Its methods are safe for concurrent use.
 type Room struct {
 	max  int64
 	used atomic.Int64
 }
 
-// NewRoom returns room for some bytes.
+// NewMemoryLimiter returns a limiter with the given capacity.
 func NewRoom(bytes int64) *Room { return &Room{max: bytes} }
 
-// Take reports whether there is room for more bytes of a request, which then has size bytes in all. Give returns them.
+// TryAcquire reserves more bytes for a request whose total size is then size, and reports whether it succeeded.
 func (r *Room) Take(more, size int) bool {
 	most := r.max
 	if size > SmallBytes {
@@ -28,5 +28,5 @@ func (r *Room) Take(more, size int) bool {
 	return false
 }
 
-// Give returns bytes that were taken.
+// Release returns bytes reserved by TryAcquire.
 func (r *Room) Give(bytes int) { r.used.Add(-int64(bytes)) }

@@ -21,36 +21,36 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// ServerConfig says how a process takes requests. Zero limits mean the defaults.
+// ServerConfig configures a Server. A zero limit selects the default.
 type ServerConfig struct {
 	Handler Handler
-	// Room is that of the whole process.
+	// Limiter is shared by the whole process.
 	Room *Room
 	// MaxBodyBytes bounds one request. Default 16 MiB.
 	MaxBodyBytes int
 	Logger       *slog.Logger
 }
 
-// Server takes requests from gateways. It is an http.Handler, since their connections begin as HTTP: see Pattern.
+// Server serves the connections of gateways. It is an http.Handler, because they start as HTTP requests to Pattern.
 type Server struct {
 	cfg ServerConfig
 
 	mu       sync.Mutex // guards the fields below
 	conns    map[*serverConn]struct{}
 	draining bool
-	working  sync.WaitGroup // one for each connection
+	working  sync.WaitGroup // counts connections
 }
 
-// Pattern is where an HTTP server lets a Server answer.
+// Pattern is the HTTP path at which a Server must be mounted.
 const Pattern = upgradePath
 
-// NewServer returns a server without connections.
+// NewServer returns a Server.
 func NewServer(cfg ServerConfig) *Server {
 	cfg.MaxBodyBytes = cmp.Or(cfg.MaxBodyBytes, 16<<20)
 	return &Server{cfg: cfg, conns: make(map[*serverConn]struct{})}
 }
 
-// ServeHTTP takes over the connection of a gateway, and returns when it has ended.
+// ServeHTTP upgrades a gateway's connection and serves it until it closes.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	hijacker, ok := w.(http.Hijacker)
 	if !ok || r.Header.Get("Upgrade") != upgradeTo {
@@ -62,81 +62,81 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	_ = conn.SetDeadline(time.Time{}) // fails only if the connection has ended
+	_ = conn.SetDeadline(time.Time{}) // fails only if the connection is closed
 	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", upgradeTo)
 	if err != nil {
-		_ = conn.Close() // it has ended
+		_ = conn.Close() // The connection has already failed.
 		return
 	}
 	s.serve(conn, buffered.Reader)
 }
 
-// serverConn is the connection of a gateway.
+// serverConn is the connection from one gateway.
 type serverConn struct {
 	server *Server
-	out    *out[answerForm]
-	forms  []*Request // by number; nobody changes them
+	out    *frameWriter[responseForm]
+	forms  []*Request // request templates by form index; immutable
 
-	// Goroutines that have answered wait here for the next request.
-	idle chan asked
+	// idle passes a request to a worker goroutine that is waiting for one.
+	idle chan serverCall
 
 	mu    sync.Mutex // guards calls
 	calls map[uint32]*Patience
 }
 
-// asked is a request on its way to the handler.
-type asked struct {
+// serverCall is a received request with its context.
+type serverCall struct {
 	*Patience
 	request Request
-	number  uint32
-	content []byte // has the body
+	id      uint32
+	content []byte // pooled buffer that backs the body
 }
 
 func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
-	c := &serverConn{server: s, out: newOut(conn, answerForm.encode), idle: make(chan asked), calls: make(map[uint32]*Patience)}
+	c := &serverConn{server: s, out: newFrameWriter(conn, responseForm.encode), idle: make(chan serverCall), calls: make(map[uint32]*Patience)}
 	s.mu.Lock()
 	s.conns[c] = struct{}{}
 	s.working.Add(1)
 	if s.draining {
-		c.out.signal(frameGoodbye, 0)
+		c.out.sendControl(frameGoodbye, 0)
 	}
 	s.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
-	var owned sync.WaitGroup
-	owned.Go(func() { c.out.write(ctx.Done()) })
-	// What came with the upgrade's request is read first.
-	early, _ := buffered.Peek(buffered.Buffered()) // cannot fail: these are the buffered bytes
-	err := c.read(ctx, io.MultiReader(bytes.NewReader(early), conn), &owned)
+	var wg sync.WaitGroup
+	wg.Go(func() { c.out.run(ctx.Done()) })
+	// Start with the data that net/http has buffered.
+	early, _ := buffered.Peek(buffered.Buffered()) // cannot fail: the bytes are buffered
+	err := c.read(ctx, io.MultiReader(bytes.NewReader(early), conn), &wg)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		s.cfg.Logger.Info("gateway connection lost", "gateway", conn.RemoteAddr(), "error", err)
 	}
 	cancel()
 	c.mu.Lock()
-	for _, patience := range c.calls {
-		patience.End(context.Canceled)
+	for _, callCtx := range c.calls {
+		callCtx.End(context.Canceled)
 	}
 	c.mu.Unlock()
-	owned.Wait()
+	wg.Wait()
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
 	s.working.Done()
 }
 
-// read takes requests until the connection ends.
-func (c *serverConn) read(ctx context.Context, conn io.Reader, owned *sync.WaitGroup) error {
+// read dispatches incoming frames until the connection closes.
+func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGroup) error {
 	cfg := &c.server.cfg
-	in := &in{r: bufio.NewReaderSize(conn, readBufferBytes), parts: make(map[uint32]*part), heard: new(atomic.Uint64)}
+	in := &frameReader{r: bufio.NewReaderSize(conn, readBufferBytes), partial: make(map[uint32]*partialMessage), framesRead: new(atomic.Uint64)}
 	in.admit = func(h *header) bool {
-		return int64(h.total) <= int64(cfg.MaxBodyBytes)+maxPieceBytes && cfg.Room.Take(int(h.total), int(h.total))
+		return int64(h.total) <= int64(cfg.MaxBodyBytes)+maxChunkBytes && cfg.Room.Take(int(h.total), int(h.total))
 	}
 	defer func() {
-		for request := range in.parts {
-			cfg.Room.Give(int(in.forget(request)))
+		for request := range in.partial {
+			cfg.Room.Give(int(in.discard(request)))
 		}
 	}()
 	for {
-		h, content, refused, err := in.next()
+		h, content, rejected, err := in.next()
 		if err != nil {
 			return err
 		}
@@ -155,14 +155,14 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, owned *sync.WaitG
 			}
 			c.forms[n] = decodeRequest(form)
 		case frameMessage:
-			if refused {
-				c.refuse(&h)
+			if rejected {
+				c.reject(&h)
 				continue
 			}
 			if int(h.form) >= len(c.forms) || int(h.a) > len(content) {
 				return fmt.Errorf("%w: request of form %d", errCorrupt, h.form)
 			}
-			a := asked{Patience: NewPatience(), request: *c.forms[h.form], number: h.request, content: content}
+			a := serverCall{Patience: NewPatience(), request: *c.forms[h.form], id: h.request, content: content}
 			if h.time > 0 {
 				a.Until(time.Now().Add(time.Duration(h.time) * time.Microsecond))
 			}
@@ -174,35 +174,35 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, owned *sync.WaitG
 			select {
 			case c.idle <- a:
 			default:
-				owned.Go(func() { c.answer(ctx, a) })
+				wg.Go(func() { c.runWorker(ctx, a) })
 			}
 		case frameCancel:
-			cfg.Room.Give(int(in.forget(h.request)))
+			cfg.Room.Give(int(in.discard(h.request)))
 			c.mu.Lock()
-			if patience := c.calls[h.request]; patience != nil {
-				patience.End(context.Canceled)
+			if callCtx := c.calls[h.request]; callCtx != nil {
+				callCtx.End(context.Canceled)
 			}
 			c.mu.Unlock()
 		case framePing:
-			c.out.signal(framePong, 0)
+			c.out.sendControl(framePong, 0)
 		}
 	}
 }
 
-// answer lets the handler answer a request, and others that come afterwards, until ctx ends.
-func (c *serverConn) answer(ctx context.Context, a asked) {
+// runWorker handles a request, and then further ones from c.idle until ctx is done.
+func (c *serverConn) runWorker(ctx context.Context, a serverCall) {
 	request := new(Request)
 	for {
 		*request = a.request
-		answer := c.server.cfg.Handler.Answer(a.Patience, request)
+		response := c.server.cfg.Handler.Answer(a.Patience, request)
 		c.server.cfg.Room.Give(len(a.content))
 		c.mu.Lock()
-		delete(c.calls, a.number)
+		delete(c.calls, a.id)
 		c.mu.Unlock()
 		if a.Err() == nil {
-			c.send(a.number, answer)
+			c.send(a.id, response)
 			Return(a.content)
-		} else { // Nobody waits for it, but somebody may still look at the request.
+		} else { // The call was canceled, but the handler may still reference the request.
 			request = new(Request)
 		}
 		select {
@@ -213,15 +213,15 @@ func (c *serverConn) answer(ctx context.Context, a asked) {
 	}
 }
 
-func (c *serverConn) send(number uint32, a *Answer) {
-	c.out.message(formOfAnswer(a), header{
-		request: number, jsonBytes: int32(a.Header.JSONBytes), a: a.Working, b: a.Waiting, time: micros(a.Took),
+func (c *serverConn) send(id uint32, a *Answer) {
+	c.out.sendMessage(formOfResponse(a), header{
+		request: id, jsonBytes: int32(a.Header.JSONBytes), a: a.Working, b: a.Waiting, time: micros(a.Took),
 	}, "", a.Body)
 }
 
-// refuse answers a request that there is no room for.
-func (c *serverConn) refuse(h *header) {
-	if int64(h.total) > int64(c.server.cfg.MaxBodyBytes)+maxPieceBytes {
+// reject responds to a request that is too large or exceeds the memory limit.
+func (c *serverConn) reject(h *header) {
+	if int64(h.total) > int64(c.server.cfg.MaxBodyBytes)+maxChunkBytes {
 		c.send(h.request, protocol.Refuse(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", c.server.cfg.MaxBodyBytes).Answer())
 		return
 	}
@@ -230,17 +230,17 @@ func (c *serverConn) refuse(h *header) {
 	c.send(h.request, a)
 }
 
-// Shutdown tells all gateways to ask others, and returns when everything that is under way has been answered, or ctx ends. Further
-// connections are told the same.
+// Shutdown tells all gateways, including those that connect later, to use other processes. It waits until in-flight
+// requests have completed, or closes the connections when ctx is done.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.draining = true
 	for c := range s.conns {
-		c.out.signal(frameGoodbye, 0)
+		c.out.sendControl(frameGoodbye, 0)
 	}
 	s.mu.Unlock()
 	done := make(chan struct{})
-	go func() { // ends with the connections, which gateways close when they have their answers
+	go func() { // Gateways close their connections after the last response.
 		s.working.Wait()
 		close(done)
 	}()

@@ -7,10 +7,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// About says what a model is made of, and who computes it.
+// Summary describes a model's architecture, size and runtime for users. It returns "" if the spec is not supported.
 func About(spec model.Spec, schema model.Schema) string {
 	m, err := model.New(spec, schema)
-	if err != nil { // It is of a later release.
+	if err != nil { // The model is from a later release.
 		return ""
 	}
 	size := humanize.Count(m.NumParameters()) + " parameters"

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-func TestPeopleReadWhatAModelIs(t *testing.T) {
+func TestSummary(t *testing.T) {
 	schema := model.Schema{Label: "kind", Features: make([]model.Feature, 10), Classes: []string{"a", "b", "c"}}
 	program := func(p model.Program, network, reason string) model.Spec {
 		p.Layout = &model.Layout{Tensors: []model.TensorShape{{Name: "w", Shape: []int{50, 100}}}, Network: network, NoNetwork: reason}
@@ -23,7 +23,7 @@ func TestPeopleReadWhatAModelIs(t *testing.T) {
 			"the exported graph returns [1] for a sample record, but the program returns [2].": program(model.Program{Class: "net:Net"}, "", "its graph says [1] of a record, and the program [2]"),
 	} {
 		if got := sample.About(spec, schema); got != want {
-			t.Errorf("it says\n%s\nwant\n%s", got, want)
+			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}
 }

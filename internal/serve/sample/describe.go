@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// maxKnown is how many values of a column a form offers.
+	// maxKnown is the number of a column's known values that the console's form suggests.
 	maxKnown = 1000
-	// maxLength is how many inputs or values of a tensor an example for people has.
+	// maxLength bounds the inputs of an example, and the values of one tensor, to keep it readable.
 	maxLength = 100
-	// maxTensors is up to how many numbers each gets a tensor of its own in an example.
+	// maxTensors is the number of numeric features up to which an example uses a separate tensor for each.
 	maxTensors = 8
 )
 
-// Describe says what a model takes and answers. schema is nil for a model from elsewhere. record has the fields of a record of the data by the
-// names of the inputs, with "" for a missing value; nil if there is none.
+// Describe returns a model's inputs, with example values, and its outputs. schema is nil for an imported model. record
+// optionally has the fields of a sample record by input name, with "" for a missing value.
 func Describe(s *model.Signature, schema *model.Schema, record map[string]string) *weirv1.DescribeModelResponse {
 	d := &weirv1.DescribeModelResponse{Numbers: uint32(s.Numbers), Classes: s.Classes}
 	features := make(map[string]model.Feature)
@@ -55,10 +55,11 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 	return d
 }
 
-// number matches those of JSON.
+// number matches a JSON number.
 var number = regexp.MustCompile(`^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?$`)
 
-// exampleOf returns a value to begin with, as JSON: that of a record, or one that fits what is known of the column.
+// exampleOf returns an example value as JSON: the sample record's field if there is one, and otherwise a value that
+// suits the input.
 func exampleOf(port model.Port, in *weirv1.ModelInput, field string, has bool) string {
 	trimmed := strings.TrimSpace(field)
 	switch {
@@ -90,7 +91,7 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, has bool) s
 	count := int64(1)
 	for _, n := range port.Shape {
 		if count *= max(n, 1); count > maxLength {
-			return "null" // nothing that a person would type
+			return "null" // too long to type
 		}
 	}
 	for i := len(port.Shape) - 1; i >= 0; i-- {
@@ -99,7 +100,7 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, has bool) s
 	return value
 }
 
-// threeDigits writes a number with three digits that count, and without an exponent.
+// threeDigits formats x with three significant digits and no exponent.
 func threeDigits(x float64) string {
 	rounded, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 3, 64), 64)
 	if err != nil {
@@ -111,13 +112,13 @@ func threeDigits(x float64) string {
 func quoteJSON(text string) string {
 	content, err := json.Marshal(text)
 	if err != nil {
-		panic(err) // a text always marshals
+		panic(err) // a string always marshals
 	}
 	return string(content)
 }
 
-// AddCommands writes the commands that ask about the examples, unless these are too long for people. name is how 'weir predict' calls the
-// model, and address where a gateway answers for it, as host:port and a path.
+// AddCommands sets d's example 'weir predict' and curl commands, unless they would be too long to read. name identifies
+// the model to 'weir predict'. host (as host:port) and path locate it at a gateway.
 func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
 	if len(d.Takes) > maxLength {
 		return
@@ -128,7 +129,7 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
 			return
 		}
 		if fields[i] = in.Example; json.Unmarshal([]byte(in.Example), &fields[i]) != nil {
-			fields[i] = in.Example // It is no text.
+			fields[i] = in.Example // The example is not a string.
 		}
 		if in.Example == "null" {
 			fields[i] = ""
@@ -138,23 +139,24 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
 		d.Command = "weir predict " + name + " " + Argument(fields)
 	}
 	if host != "" {
-		d.Curl = fmt.Sprintf("curl -s http://%s%s/infer -d %s", host, path, quote(body(d)))
+		d.Curl = fmt.Sprintf("curl -s http://%s%s/infer -d %s", host, path, quote(requestBody(d)))
 	}
 }
 
-// body is a request about the examples: a tensor for each input, or all numbers in one if they are many.
-func body(d *weirv1.DescribeModelResponse) string {
+// requestBody returns a request with the example values. It has one tensor per input, or one for all numeric features
+// if there are many.
+func requestBody(d *weirv1.DescribeModelResponse) string {
 	var tensors []string
-	takes := d.Takes
+	inputs := d.Takes
 	if n := int(d.Numbers); n > maxTensors {
 		values := make([]string, n)
-		for i, in := range takes[:n] {
+		for i, in := range inputs[:n] {
 			values[i] = in.Example
 		}
 		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [1, %d], "datatype": %q, "data": [%s]}`, quoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
-		takes = takes[n:]
+		inputs = inputs[n:]
 	}
-	for _, in := range takes {
+	for _, in := range inputs {
 		shape := []string{"1"}
 		for _, n := range in.Shape {
 			shape = append(shape, strconv.FormatInt(max(n, 1), 10))
@@ -163,22 +165,22 @@ func body(d *weirv1.DescribeModelResponse) string {
 		if in.Example[0] == '"' {
 			datatype = model.DatatypeText
 		}
-		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`, quoteJSON(in.Name), strings.Join(shape, ", "), datatype, as(datatype, json.RawMessage(in.Example))))
+		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`, quoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
 	}
 	return `{"inputs": [` + strings.Join(tensors, ",\n    ") + "]}"
 }
 
-// plainArgument matches what no shell changes and no command takes for a flag.
+// plainArgument matches an argument that needs no shell quoting and cannot be mistaken for a flag.
 var plainArgument = regexp.MustCompile(`^[A-Za-z0-9_.,:/][A-Za-z0-9_.,:/-]*$`)
 
-// quote returns a text as one argument for a shell.
+// quote quotes a string as one shell argument.
 func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
-// Argument returns the fields of a record as an argument of 'weir predict'.
+// Argument formats a record's fields as an argument of 'weir predict'.
 func Argument(fields []string) string {
 	var line strings.Builder
 	w := csv.NewWriter(&line)
-	_ = w.Write(fields) // to memory: cannot fail
+	_ = w.Write(fields) // Writing to memory cannot fail.
 	w.Flush()
 	record := strings.TrimSuffix(line.String(), "\n")
 	if plainArgument.MatchString(record) {

@@ -1,5 +1,5 @@
-// Package sample builds small prediction requests for users who try out a model, and decodes the responses. It is
-// pure: whoever uses it asks the gateway. Start with Request.
+// Package sample builds small prediction requests for users who try out a model, and decodes the responses. It does no
+// I/O: the caller sends the request to a gateway. Start with Request.
 package sample
 
 import (
@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// maxRecords is more than a person looks at. Programs ask gateways.
+	// maxRecords is ample for interactive use. Programs call gateways directly.
 	maxRecords = 100
-	// maxProbabilities is how many classes of each record are told.
+	// maxProbabilities is the number of classes that are returned per record.
 	maxProbabilities = 100
 )
 
-// tensor is one of the Open Inference Protocol v2.
+// tensor is a tensor of the Open Inference Protocol v2.
 type tensor struct {
 	Name     string            `json:"name"`
 	Datatype string            `json:"datatype"`
@@ -29,8 +29,8 @@ type tensor struct {
 	Data     []json.RawMessage `json:"data"`
 }
 
-// Request returns the body of a request about records, each a JSON object with values by the names of the inputs. A value that only some
-// records have is missing in the others. Names that the model does not know are left out.
+// Request builds a request body from records, each a JSON object keyed by input name. An input that only some records
+// have is null in the others. Names that the model lacks are ignored.
 func Request(s *model.Signature, records []string) ([]byte, error) {
 	if len(records) == 0 || len(records) > maxRecords {
 		return nil, fmt.Errorf("expected 1 to %d records, got %d; send larger batches directly to a gateway", maxRecords, len(records))
@@ -44,10 +44,10 @@ func Request(s *model.Signature, records []string) ([]byte, error) {
 	tensors := []tensor{}
 	for _, port := range s.Inputs {
 		t := tensor{Name: port.Name, Datatype: port.Datatype, Shape: []int64{int64(len(rows))}}
-		isThere := false
+		found := false
 		for _, row := range rows {
 			value, has := row[port.Name]
-			isThere = isThere || has
+			found = found || has
 			if !has {
 				value = json.RawMessage("null")
 			}
@@ -57,10 +57,10 @@ func Request(s *model.Signature, records []string) ([]byte, error) {
 			t.Data = append(t.Data, value)
 		}
 		for i := range t.Data {
-			t.Data[i] = as(t.Datatype, t.Data[i])
+			t.Data[i] = coerce(t.Datatype, t.Data[i])
 		}
-		if !isThere {
-			continue // Whoever answers says whether that matters.
+		if !found {
+			continue // The server reports an error if the input is required.
 		}
 		t.Shape = append(t.Shape, shapeOf(t.Data[0])...)
 		tensors = append(tensors, t)
@@ -68,15 +68,15 @@ func Request(s *model.Signature, records []string) ([]byte, error) {
 	return json.Marshal(map[string][]tensor{"inputs": tensors})
 }
 
-// as returns a value as a tensor of some type has it: among texts a number is one, too. It means the same to the model.
-func as(datatype string, value json.RawMessage) json.RawMessage {
+// coerce quotes a number or boolean for a string tensor. The model decodes both forms identically.
+func coerce(datatype string, value json.RawMessage) json.RawMessage {
 	if datatype == model.DatatypeText && !strings.ContainsRune(`"[{n`, rune(value[0])) {
 		return json.RawMessage(quoteJSON(string(value)))
 	}
 	return value
 }
 
-// shapeOf returns the lengths of lists in lists, by the first ones.
+// shapeOf returns the lengths of nested lists, following first elements.
 func shapeOf(value json.RawMessage) (shape []int64) {
 	for {
 		var list []json.RawMessage
@@ -90,8 +90,8 @@ func shapeOf(value json.RawMessage) (shape []int64) {
 	}
 }
 
-// answer is one of the same protocol.
-type answer struct {
+// inferResponse is a response of the Open Inference Protocol v2.
+type inferResponse struct {
 	Version    json.RawMessage `json:"model_version"`
 	Parameters struct {
 		Digest  string `json:"digest"`
@@ -101,18 +101,18 @@ type answer struct {
 	Error   string   `json:"error"`
 }
 
-// Refusal returns what an answer says that is no success.
+// ErrorMessage extracts the message from an error response.
 func Refusal(body []byte) string {
-	var a answer
+	var a inferResponse
 	if json.Unmarshal(body, &a) == nil && a.Error != "" {
 		return a.Error
 	}
 	return fmt.Sprintf("the gateway returned %.200q", body)
 }
 
-// Answer reads the answer to a request. s is the signature of the version that has answered.
+// ParseResponse decodes a successful response. s is the signature of the version that served it.
 func Answer(s *model.Signature, body []byte) (*weirv1.PredictResponse, error) {
-	var a answer
+	var a inferResponse
 	if err := json.Unmarshal(body, &a); err != nil {
 		return nil, fmt.Errorf("invalid gateway response: %w", err)
 	}
@@ -133,7 +133,7 @@ func Answer(s *model.Signature, body []byte) (*weirv1.PredictResponse, error) {
 		p := &weirv1.Prediction{}
 		for _, out := range a.Outputs {
 			width := len(out.Data) / records
-			if err := add(p, s, out, out.Data[i*width:(i+1)*width]); err != nil {
+			if err := addOutput(p, s, out, out.Data[i*width:(i+1)*width]); err != nil {
 				return nil, err
 			}
 		}
@@ -142,13 +142,13 @@ func Answer(s *model.Signature, body []byte) (*weirv1.PredictResponse, error) {
 	return response, nil
 }
 
-// add takes what an output has for a record.
-func add(p *weirv1.Prediction, s *model.Signature, out tensor, values []json.RawMessage) (err error) {
-	isOurs := s.Numbers > 0 || slices.ContainsFunc(s.Inputs, func(port model.Port) bool { return port.Kind != "" })
+// addOutput adds one record's values of an output to p.
+func addOutput(p *weirv1.Prediction, s *model.Signature, out tensor, values []json.RawMessage) (err error) {
+	isNative := s.Numbers > 0 || slices.ContainsFunc(s.Inputs, func(port model.Port) bool { return port.Kind != "" })
 	switch {
-	case isOurs && out.Name == model.LabelOutput && len(values) == 1:
+	case isNative && out.Name == model.LabelOutput && len(values) == 1:
 		err = json.Unmarshal(values[0], &p.Label)
-	case isOurs && out.Name == model.ProbabilitiesOutput && len(values) == len(s.Classes):
+	case isNative && out.Name == model.ProbabilitiesOutput && len(values) == len(s.Classes):
 		for i, value := range values {
 			c := &weirv1.ClassProbability{Name: s.Classes[i]}
 			if err := json.Unmarshal(value, &c.Probability); err != nil {
@@ -158,7 +158,7 @@ func add(p *weirv1.Prediction, s *model.Signature, out tensor, values []json.Raw
 		}
 		slices.SortStableFunc(p.Probabilities, func(a, b *weirv1.ClassProbability) int { return cmp.Compare(b.Probability, a.Probability) })
 		p.Probabilities = p.Probabilities[:min(len(p.Probabilities), maxProbabilities)]
-	case isOurs && out.Name == model.PredictionOutput && len(values) == 1:
+	case isNative && out.Name == model.PredictionOutput && len(values) == 1:
 		p.Value = new(float64)
 		err = json.Unmarshal(values[0], p.Value)
 	default:

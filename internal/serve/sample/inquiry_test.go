@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// flats takes a number and a city, and says whether a flat is dear.
+// flats returns the schema of a binary classifier with a numeric feature and a category.
 func flats() model.Schema {
 	return model.Schema{
 		Features:   []model.Feature{{Name: "rooms", Offset: 3, Scale: 0.5}},
@@ -30,8 +30,8 @@ func signature(t *testing.T, s model.Schema) *model.Signature {
 func TestRequestNamesInputs(t *testing.T) {
 	s := signature(t, flats())
 	for _, test := range []struct{ name, record, want string }{
-		{"numbers and texts", `{"city": "oslo", "rooms": 2, "street": "x"}`, `{"inputs":[{"name":"rooms","datatype":"FP32","shape":[1],"data":[2]},{"name":"city","datatype":"BYTES","shape":[1],"data":["oslo"]}]}`},
-		{"a number as somebody typed it", `{"rooms": "2.50"}`, `{"inputs":[{"name":"rooms","datatype":"BYTES","shape":[1],"data":["2.50"]}]}`},
+		{"numbers and strings", `{"city": "oslo", "rooms": 2, "street": "x"}`, `{"inputs":[{"name":"rooms","datatype":"FP32","shape":[1],"data":[2]},{"name":"city","datatype":"BYTES","shape":[1],"data":["oslo"]}]}`},
+		{"a number as a string", `{"rooms": "2.50"}`, `{"inputs":[{"name":"rooms","datatype":"BYTES","shape":[1],"data":["2.50"]}]}`},
 		{"a missing value", `{"rooms": null}`, `{"inputs":[{"name":"rooms","datatype":"FP32","shape":[1],"data":[null]}]}`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -41,9 +41,9 @@ func TestRequestNamesInputs(t *testing.T) {
 			}
 		})
 	}
-	for _, wrong := range [][]string{nil, {"[]"}, {"null"}, {"{"}} {
-		if got, err := sample.Request(s, wrong); err == nil {
-			t.Errorf("%q became %s", wrong, got)
+	for _, invalid := range [][]string{nil, {"[]"}, {"null"}, {"{"}} {
+		if got, err := sample.Request(s, invalid); err == nil {
+			t.Errorf("%q became %s", invalid, got)
 		}
 	}
 	images := &model.Signature{Inputs: []model.Port{{Name: "pixels", Datatype: "FP32", Shape: []int64{2, 3}}}}
@@ -53,31 +53,31 @@ func TestRequestNamesInputs(t *testing.T) {
 	}
 }
 
-func TestAnswerNamesClasses(t *testing.T) {
+func TestParseResponseNamesClasses(t *testing.T) {
 	s := signature(t, flats())
-	answer, err := sample.Answer(s, []byte(`{"model_version": "3", "parameters": {"unknown_categories": "city, street"}, "outputs": [
+	response, err := sample.Answer(s, []byte(`{"model_version": "3", "parameters": {"unknown_categories": "city, street"}, "outputs": [
 		{"name": "label", "datatype": "BYTES", "shape": [2], "data": ["yes", "no"]},
 		{"name": "probabilities", "datatype": "FP32", "shape": [2, 2], "data": [0.25, 0.75, 0.9, 0.1]}]}`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second := answer.Predictions[0], answer.Predictions[1]
-	if first.Label != "yes" || first.Probabilities[0].Name != "yes" || first.Probabilities[0].Probability != 0.75 || second.Probabilities[0].Name != "no" || len(answer.Unknown) != 2 {
-		t.Errorf("got %v", answer)
+	first, second := response.Predictions[0], response.Predictions[1]
+	if first.Label != "yes" || first.Probabilities[0].Name != "yes" || first.Probabilities[0].Probability != 0.75 || second.Probabilities[0].Name != "no" || len(response.Unknown) != 2 {
+		t.Errorf("got %v", response)
 	}
 	foreign := &model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP32"}}}
-	answer, err = sample.Answer(foreign, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
-	if err != nil || answer.Predictions[0].Outputs["label"] != "7" || answer.Predictions[0].Outputs["scores"] != "[0.5,1]" {
-		t.Errorf("a model from elsewhere: %v (%v)", answer, err)
+	response, err = sample.Answer(foreign, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
+	if err != nil || response.Predictions[0].Outputs["label"] != "7" || response.Predictions[0].Outputs["scores"] != "[0.5,1]" {
+		t.Errorf("imported model: %v (%v)", response, err)
 	}
-	for _, wrong := range []string{"", "{}", `{"outputs": [{"name": "label", "shape": [2], "data": ["a"]}]}`, `{"outputs": [{"name": "label", "shape": [0], "data": []}]}`} {
-		if answer, err := sample.Answer(s, []byte(wrong)); err == nil {
-			t.Errorf("%s became %v", wrong, answer)
+	for _, invalid := range []string{"", "{}", `{"outputs": [{"name": "label", "shape": [2], "data": ["a"]}]}`, `{"outputs": [{"name": "label", "shape": [0], "data": []}]}`} {
+		if response, err := sample.Answer(s, []byte(invalid)); err == nil {
+			t.Errorf("%s became %v", invalid, response)
 		}
 	}
 }
 
-func TestExamplesAreThoseOfARecordOrUsualOnes(t *testing.T) {
+func TestExamplesUseRecordOrDefaults(t *testing.T) {
 	schema := flats()
 	s := signature(t, schema)
 	examples := func(record map[string]string) string {
@@ -85,7 +85,7 @@ func TestExamplesAreThoseOfARecordOrUsualOnes(t *testing.T) {
 		sample.AddCommands(d, "flats", "localhost:8000", "/v2/models/flats")
 		request := strings.ReplaceAll(d.Curl[strings.Index(d.Curl, "'")+1:len(d.Curl)-1], `'\''`, "'")
 		if !json.Valid([]byte(request)) {
-			t.Errorf("curl sends no JSON: %s", request)
+			t.Errorf("the curl command has invalid JSON: %s", request)
 		}
 		return d.Command
 	}
