@@ -56,7 +56,7 @@ type formatTraits uint8
 const (
 	textual      formatTraits = 1 << iota // Files are text, so the magic bytes of another format are an error.
 	randomAccess                          // Files are read with ReadAt, and cannot have the suffix .gz or .zst.
-	hasHeader                             // Each file lists its column names, which may differ between files.
+	hasHeader                             // Each file has its own header. The reader must append Layout.Constants.
 	headerless                            // Records name their columns, so finding all columns takes a full pass.
 )
 
