@@ -155,9 +155,9 @@ func (d *batcher) do(j *job) error {
 	case <-j.ctx.Done():
 	}
 	d.mu.Lock()
-	isGone := d.queue.Remove(&j.item)
+	dequeued := d.queue.Remove(&j.item)
 	d.mu.Unlock()
-	if isGone {
+	if dequeued {
 		return j.ctx.Err()
 	}
 	return d.runIfLeader(j, <-j.ready) // The job is already part of a batch.

@@ -118,7 +118,7 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 			}
 			return v
 		}
-		inWork := use(0)
+		inUse := use(0)
 		s.release(use(1))
 		s.release(use(2))
 		s.release(use(1))
@@ -139,7 +139,7 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 		if _, err := s.acquire(t.Context(), versions[3], true); err == nil || !strings.Contains(err.Error(), "other models that are in use leave too little free") {
 			t.Errorf("got %v", err)
 		}
-		for _, v := range append(others, inWork) {
+		for _, v := range append(others, inUse) {
 			s.release(v)
 		}
 		time.Sleep(failureTTL)
@@ -195,7 +195,7 @@ func TestPinnedVersionIsEvictedOnlyForRequests(t *testing.T) {
 }
 
 // The cache's memory estimates must be close to the real heap use for tiny, wide and embedding models.
-func TestMemoryOfVersionsIsMeasured(t *testing.T) {
+func TestMemoryEstimatesMatchHeap(t *testing.T) {
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

@@ -12,8 +12,8 @@ import (
 
 // compute decodes, predicts and encodes a batch of requests for one model. Batching changes no response (Z3).
 func compute(batch []*item, maxBytes int) {
-	var some [maxBatchSize]*job
-	ready := some[:0]
+	var buffer [maxBatchSize]*job
+	ready := buffer[:0]
 	for _, item := range batch {
 		j := item.Value
 		j.times.began = time.Now()

@@ -82,7 +82,7 @@ func TestBatchingDoesNotChangeResponses(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	text := func(texts ...string) string { return texts[random.IntN(len(texts))] }
+	text := func(values ...string) string { return values[random.IntN(len(values))] }
 	rows := map[string]func() string{
 		"deep": func() string {
 			numbers := make([]string, 36)
@@ -98,7 +98,7 @@ func TestBatchingDoesNotChangeResponses(t *testing.T) {
 	}
 	for name, s := range map[string]servable{"deep": newDeepModel(t), "categories": newCategoricalModel(t)} {
 		for range 30 {
-			var together []*item
+			var batched []*item
 			var alone []*job
 			for range 1 + random.IntN(maxBatchSize) {
 				count := 1 + random.IntN(4)
@@ -109,13 +109,13 @@ func TestBatchingDoesNotChangeResponses(t *testing.T) {
 				for i := range records {
 					records[i] = rows[name]()
 				}
-				together = append(together, &newV1Job(t, s, records...).item)
+				batched = append(batched, &newV1Job(t, s, records...).item)
 				alone = append(alone, newV1Job(t, s, records...))
 			}
-			compute(together, maxTestBytes)
+			compute(batched, maxTestBytes)
 			for i, a := range alone {
 				compute([]*item{&a.item}, maxTestBytes)
-				b := together[i].Value
+				b := batched[i].Value
 				if a.err != nil || b.err != nil {
 					t.Fatalf("%s: alone %v, together %v", name, a.err, b.err)
 				}

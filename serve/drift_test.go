@@ -120,7 +120,7 @@ func TestOneOutlierIsNoDrift(t *testing.T) {
 	}
 }
 
-func TestEarlierEditionsHaveNoBaseline(t *testing.T) {
+func TestOldEditionsHaveNoDriftBaseline(t *testing.T) {
 	l := orderModel(t, 2)
 	report := monitorOrders(l, func(_ int, o *order) float32 { o.items *= 100; return 12 })
 	if l.schema.Baseline != nil || report.Measured != 0 || len(report.DriftedInputs) > 0 || math.Abs(report.PredictionDrift-4) > 0.5 {

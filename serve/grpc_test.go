@@ -114,8 +114,8 @@ func TestGRPCErrorCodes(t *testing.T) {
 	}
 	r.deploy(7)
 	for name, c := range map[string]struct {
-		spoil func(*inferencev2.ModelInferRequest)
-		want  codes.Code
+		mutate func(*inferencev2.ModelInferRequest)
+		want   codes.Code
 	}{
 		"an unknown model":   {func(r *inferencev2.ModelInferRequest) { r.ModelName = "digits" }, codes.NotFound},
 		"an unknown version": {func(r *inferencev2.ModelInferRequest) { r.ModelVersion = "8" }, codes.NotFound},
@@ -135,7 +135,7 @@ func TestGRPCErrorCodes(t *testing.T) {
 		}, codes.ResourceExhausted},
 	} {
 		request := inferRequest()
-		c.spoil(request)
+		c.mutate(request)
 		if _, err := client.ModelInfer(t.Context(), request); status.Code(err) != c.want {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}

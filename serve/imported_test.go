@@ -35,7 +35,7 @@ func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 	for times, fits := range map[int64]bool{1: false, 2: true} {
 		s := newModelCache(store, 4*(entryOverheadBytes+times*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is reserved for requests.
 		v, err := s.acquire(t.Context(), version, true)
-		if isRefused := errors.As(err, new(*memoryError)); isRefused == fits {
+		if isRejected := errors.As(err, new(*memoryError)); isRejected == fits {
 			t.Errorf("with memory for %d times the model's size: %v", times, err)
 		}
 		if err == nil {

@@ -221,12 +221,12 @@ func (m *metrics) updateDrift(stats []*versionStats) {
 			a.mu.Lock()
 			report := a.drift.report(l, time.Now())
 			a.mu.Unlock()
-			furthest := 0.0
+			maxPSI := 0.0
 			if len(report.DriftedInputs) > 0 {
-				furthest = report.DriftedInputs[0].PSI
+				maxPSI = report.DriftedInputs[0].PSI
 			}
-			if furthest > 0 || report.Measured > 0 && report.Records >= drift.MinRecords {
-				m.drift.WithLabelValues(s.model, s.version, "inputs").Set(furthest)
+			if maxPSI > 0 || report.Measured > 0 && report.Records >= drift.MinRecords {
+				m.drift.WithLabelValues(s.model, s.version, "inputs").Set(maxPSI)
 			} else { // 0 would mean that there is no drift.
 				m.drift.DeleteLabelValues(s.model, s.version, "inputs")
 			}

@@ -9,8 +9,8 @@ func TestRepeatedPanicsBlockModel(t *testing.T) {
 	var s panicCounter
 	now := time.Unix(1e9, 0)
 	for i, c := range []struct {
-		after  time.Duration
-		struck bool
+		after   time.Duration
+		blocked bool
 	}{
 		{0, false},
 		{50 * time.Second, false},
@@ -19,7 +19,7 @@ func TestRepeatedPanicsBlockModel(t *testing.T) {
 		{5 * time.Second, false}, // already blocked; this request started earlier
 	} {
 		now = now.Add(c.after)
-		if got := s.add(now); got != c.struck {
+		if got := s.add(now); got != c.blocked {
 			t.Errorf("panic %d: %v", i, got)
 		}
 	}

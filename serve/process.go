@@ -160,7 +160,7 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 func (p *Process) notifyBlocked(v *cacheEntry) {
 	select {
 	case p.blocked <- v:
-	default: // The reconciler is busy or not running. The next panic triggers another notification.
+	default: // The reconciler is busy or not running. It is notified again the next time the model is blocked.
 	}
 }
 

@@ -39,12 +39,12 @@ func TestFirstReleaseModelResponsesAreUnchanged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := io.ReadAll(response.Body)
+		body, err := io.ReadAll(response.Body)
 		if err != nil || response.Body.Close() != nil {
 			t.Fatal(err)
 		}
-		if want := lines[i+1]; response.StatusCode != http.StatusOK || !bytes.Equal(bytes.TrimSpace(answer), bytes.Replace(want, []byte(`"trips"`), []byte(`"shapes"`), 1)) {
-			t.Errorf("request %s\ngot  %s\nwant %s", lines[i], answer, want)
+		if want := lines[i+1]; response.StatusCode != http.StatusOK || !bytes.Equal(bytes.TrimSpace(body), bytes.Replace(want, []byte(`"trips"`), []byte(`"shapes"`), 1)) {
+			t.Errorf("request %s\ngot  %s\nwant %s", lines[i], body, want)
 		}
 	}
 }

@@ -17,19 +17,19 @@ type statusQueue struct {
 
 	mu     sync.Mutex // guards the fields below
 	legacy *weirv1.ServingStatus
-	held   map[heldKey]*weirv1.HeldStatus
+	held   map[statusKey]*weirv1.HeldStatus
 }
 
-type heldKey struct {
+type statusKey struct {
 	deployment string
-	volume     cacheKey
+	entry      cacheKey
 }
 
 // maxStatusesPerReport bounds the size of one report.
 const maxStatusesPerReport = 5000
 
 func newStatusQueue() *statusQueue {
-	return &statusQueue{ready: make(chan struct{}, 1), held: make(map[heldKey]*weirv1.HeldStatus)}
+	return &statusQueue{ready: make(chan struct{}, 1), held: make(map[statusKey]*weirv1.HeldStatus)}
 }
 
 // reportStatus queues the status of a desired version, unless it is unchanged since the last report.
@@ -49,7 +49,7 @@ func (o *reconciler) reportStatus(w *desiredVersion) {
 	case *weirv1.ServingStatus:
 		o.statuses.legacy = status
 	case *weirv1.HeldStatus:
-		o.statuses.held[heldKey{w.deployment, keyOf(w.version)}] = status
+		o.statuses.held[statusKey{w.deployment, keyOf(w.version)}] = status
 	}
 	o.statuses.mu.Unlock()
 	o.statuses.wake()

@@ -103,13 +103,13 @@ func (r *replica) roundTrip(input string) string {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	answer := fmt.Sprintln(response.StatusCode)
+	transcript := fmt.Sprintln(response.StatusCode)
 	for _, name := range []string{"Allow", "Content-Type", "Inference-Header-Content-Length"} {
 		if value := response.Header.Get(name); value != "" {
-			answer += name + ": " + value + "\n"
+			transcript += name + ": " + value + "\n"
 		}
 	}
-	return answer + escape(content)
+	return transcript + escape(content)
 }
 
 // escape encodes bytes other than printable ASCII as \xNN.

@@ -28,8 +28,8 @@ func binaryResponse() Reply {
 	return Reply{Code: 200, JSONBytes: len(head), Body: append([]byte(head), append(rawStrings("1", "1"), rawFloats(0.25, 0.75, 0.25, 0.75)...)...)}
 }
 
-func rawStrings(texts ...string) (b []byte) {
-	for _, text := range texts {
+func rawStrings(values ...string) (b []byte) {
+	for _, text := range values {
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(text))), text...)
 	}
 	return b
@@ -96,15 +96,15 @@ func TestCompareInEveryEncoding(t *testing.T) {
 
 func TestIncomparableResponses(t *testing.T) {
 	good, bad := jsonResponse(digits), jsonResponse(`{"error":"…"}`)
-	wrong, broken := bad, bad
-	wrong.Code, broken.Code = 400, 500
+	invalid, broken := bad, bad
+	invalid.Code, broken.Code = 400, 500
 	short := binaryResponse()
 	short.Body = short.Body[:len(short.Body)-20]
 	for name, c := range map[string]struct {
 		control, shadow Reply
 		want            *weirv1.AnswersCompared
 	}{
-		"invalid request":        {wrong, wrong, &weirv1.AnswersCompared{Passed: 1}},
+		"invalid request":        {invalid, invalid, &weirv1.AnswersCompared{Passed: 1}},
 		"only the shadow failed": {good, broken, &weirv1.AnswersCompared{Requests: 1, Failed: 1}},
 		"shadow overloaded":      {good, Reply{Code: 429}, &weirv1.AnswersCompared{Passed: 1}},
 		"no outputs":             {good, bad, &weirv1.AnswersCompared{Passed: 1}},

@@ -58,7 +58,7 @@ func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (c
 	if err != nil {
 		return errorResponse(http.StatusBadRequest, err)
 	}
-	var kept []*weirv1.KeyFeedback
+	var accepted []*weirv1.KeyFeedback
 	ended := 0
 	for i, it := range items {
 		f, err := it.validate(trial, time.Now())
@@ -70,11 +70,11 @@ func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (c
 		case err != nil:
 			return errorResponse(http.StatusBadRequest, err)
 		default:
-			kept = append(kept, f)
+			accepted = append(accepted, f)
 		}
 	}
-	if len(kept) > 0 {
-		if err := j.commit(ctx, trial, kept); err != nil {
+	if len(accepted) > 0 {
+		if err := j.commit(ctx, trial, accepted); err != nil {
 			return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
 		}
 	}
@@ -82,19 +82,19 @@ func (j *Journal) Take(ctx context.Context, trial *weirv1.Trial, body []byte) (c
 		Kept  int    `json:"kept"`
 		Ended int    `json:"ended,omitempty"`
 		Note  string `json:"note,omitempty"`
-	}{len(kept), ended, missingMetricNote(trial, kept)})
+	}{len(accepted), ended, missingMetricNote(trial, accepted)})
 	return http.StatusOK, response
 }
 
 // missingMetricNote returns a warning if no item has the metric that decides the rollout. This is not an error, because
 // clients may send other values separately.
-func missingMetricNote(trial *weirv1.Trial, kept []*weirv1.KeyFeedback) string {
+func missingMetricNote(trial *weirv1.Trial, accepted []*weirv1.KeyFeedback) string {
 	plan, err := traffic.ParsePlan(trial.GetPlan())
 	metric := plan.Metric()
-	if err != nil || metric == "" || len(kept) == 0 {
+	if err != nil || metric == "" || len(accepted) == 0 {
 		return ""
 	}
-	for _, f := range kept {
+	for _, f := range accepted {
 		if _, ok := f.Values[metric]; ok {
 			return ""
 		}

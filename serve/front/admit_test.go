@@ -131,10 +131,10 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked, left := make(chan struct{}), make(chan struct{})
+	started, left := make(chan struct{}), make(chan struct{})
 	address, _ := start(t, front.Config{
 		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
-			close(asked)
+			close(started)
 			<-ctx.Done()
 			close(left)
 			return echo(ctx, r)
@@ -150,7 +150,7 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 	if _, err := io.WriteString(conn, "GET /v2/models/digits HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	<-asked
+	<-started
 	if err := conn.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,11 @@ import (
 // isDisconnected reports whether the client has closed the connection. It peeks at the socket and consumes no data.
 func isDisconnected(conn net.Conn) bool {
 	_, encrypted := conn.(*tls.Conn)
-	system, ok := socketOf(conn).(syscall.Conn)
+	sysConn, ok := socketOf(conn).(syscall.Conn)
 	if !ok {
 		return false
 	}
-	raw, err := system.SyscallConn()
+	raw, err := sysConn.SyscallConn()
 	if err != nil {
 		return true
 	}

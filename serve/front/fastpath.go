@@ -135,9 +135,9 @@ func (t *fastConn) respond() bool {
 	if a == nil {
 		a = errorResponse(body.read(t.r, h.length, s.cfg.MaxBodyBytes))
 	}
-	whole := a == nil
+	complete := a == nil
 	request, inUse := t.current, false
-	if whole {
+	if complete {
 		if a = t.rejection; a == nil {
 			*request = *t.request
 			request.Body, request.Visitor = body.bytes, visitor
@@ -153,7 +153,7 @@ func (t *fastConn) respond() bool {
 	}
 	defer body.release(inUse)
 	t.enter(writing)
-	last := !whole || h.closes || s.draining.Load()
+	last := !complete || h.closes || s.draining.Load()
 	o := append(t.out[:0], "HTTP/1.1 "...)
 	o = strconv.AppendInt(o, int64(a.Code), 10)
 	o = append(append(append(o, ' '), http.StatusText(a.Code)...), "\r\nDate: "...)

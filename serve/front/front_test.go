@@ -73,14 +73,14 @@ func echo(_ context.Context, r *mux.Request) *mux.Answer {
 }
 
 // exchange writes raw data to a new connection and returns everything that the server sends before closing it.
-func exchange(t *testing.T, address string, texts ...string) string {
+func exchange(t *testing.T, address string, chunks ...string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	for _, text := range texts {
+	for _, text := range chunks {
 		if _, err := io.WriteString(conn, text); err != nil {
 			t.Fatal(err)
 		}
@@ -182,10 +182,10 @@ func TestStalledRequestGets408(t *testing.T) {
 func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 	begun, ended := make(chan struct{}), make(chan error)
 	hang := handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
-		below, cancel := context.WithCancel(ctx) // Handlers derive contexts.
+		derived, cancel := context.WithCancel(ctx) // Handlers derive contexts.
 		defer cancel()
 		begun <- struct{}{}
-		<-below.Done()
+		<-derived.Done()
 		ended <- ctx.Err()
 		return protocol.Refuse(503, "late").Answer()
 	})

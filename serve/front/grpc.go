@@ -91,11 +91,11 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	if method, ours := strings.CutPrefix(r.URL.Path, inferenceService); ours && method == "ModelStreamInfer" {
+	if method, matched := strings.CutPrefix(r.URL.Path, inferenceService); matched && method == "ModelStreamInfer" {
 		c.stream(ctx)
-	} else if ours {
+	} else if matched {
 		c.unary(ctx, method)
-	} else if method, ours := strings.CutPrefix(r.URL.Path, healthService); ours {
+	} else if method, matched := strings.CutPrefix(r.URL.Path, healthService); matched {
 		c.health(ctx, method)
 	} else {
 		c.finish(codes.Unimplemented, "unknown service at "+r.URL.Path)

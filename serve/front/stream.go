@@ -21,10 +21,10 @@ const maxStreamed = 32
 func (c *grpcCall) stream(ctx context.Context) {
 	c.startStream()
 	type exchange struct {
-		id      string
-		answer  *mux.Answer
-		done    chan struct{}
-		release func()
+		id       string
+		response *mux.Answer
+		done     chan struct{}
+		release  func()
 	}
 	queue := make(chan *exchange, maxStreamed)
 	ended := make(chan struct{})
@@ -34,7 +34,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 		defer close(ended)
 		for e := range queue {
 			<-e.done
-			if ctx.Err() == nil && c.send(encodeStreamResponse(e.id, e.answer)) == nil {
+			if ctx.Err() == nil && c.send(encodeStreamResponse(e.id, e.response)) == nil {
 				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected
 			} else {
 				cancel()
@@ -56,7 +56,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 		queue <- e
 		go func() { // returns before the writer finishes this exchange
 			defer close(e.done)
-			_, e.answer = c.handle(ctx, "ModelInfer", message)
+			_, e.response = c.handle(ctx, "ModelInfer", message)
 		}()
 	}
 	close(queue)

@@ -77,11 +77,11 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 // mayScaleUp reports whether more capacity may arrive soon: the deployment is below its maximum, or requested replicas
 // are still starting. Replicas that have just started count too, because they are working through a backlog.
 func (d *destination) mayScaleUp() bool {
-	most, desired := d.Route.GetMostReplicas(), d.Route.GetReplicas()
-	if most == 0 {
+	maxReplicas, desired := d.Route.GetMostReplicas(), d.Route.GetReplicas()
+	if maxReplicas == 0 {
 		return false
 	}
-	return most > desired || int(desired) > len(d.processes) ||
+	return maxReplicas > desired || int(desired) > len(d.processes) ||
 		slices.ContainsFunc(d.processes[:d.holders], (*process).isNew)
 }
 

@@ -190,7 +190,7 @@ func TestRoutingByNameAndVersion(t *testing.T) {
 	for _, q := range []struct {
 		method, path string
 		code         int
-		answer       string
+		body         string
 	}{
 		{"POST", "/v2/models/digits/infer", 200, "digits infer 3 body"},
 		{"POST", "/v2/models/digits/versions/2/infer", 200, "digits infer 2 body"},
@@ -208,8 +208,8 @@ func TestRoutingByNameAndVersion(t *testing.T) {
 		{"GET", "/nothing", 404, `{"error":"no endpoint at /nothing; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models"}`},
 	} {
 		code, header, body := c.send(q.method, q.path, "body")
-		if code != q.code || body != q.answer {
-			t.Errorf("%s %s: %d %s, want %d %s", q.method, q.path, code, body, q.code, q.answer)
+		if code != q.code || body != q.body {
+			t.Errorf("%s %s: %d %s, want %d %s", q.method, q.path, code, body, q.code, q.body)
 		}
 		if version := header.Get("Weir-Version"); strings.HasPrefix(body, "digits ") && (!strings.Contains(body, " "+version+" ") || header.Get("Weir-Digest") != "sha256-digits"+version) {
 			t.Errorf("%s %s: %s comes from version %s", q.method, q.path, body, version)

@@ -28,7 +28,7 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 	if !found {
 		return t, d, nil
 	}
-	least, ok := model.ParsePoint(text)
+	minValue, ok := model.ParsePoint(text)
 	if !ok {
 		return t, d, protocol.Refuse(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterMinVersion, r.Version.Point, text).Answer()
 	}
@@ -44,11 +44,11 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 			t, d, r.Version = newest, next, next.Route.GetVersion()
 		}
 		now, _ := model.ParsePoint(r.Version.GetPoint())
-		if now.Run != least.Run || now.Step != least.Step {
+		if now.Run != minValue.Run || now.Step != minValue.Step {
 			return t, d, protocol.Refuse(http.StatusBadRequest, "%s is serving step %d of run %d, but %s refers to a different training job: %s",
 				d.Name, r.Version.GetVersion(), now.Run, parameterMinVersion, text).Answer()
 		}
-		if now.Compare(least) >= 0 {
+		if now.Compare(minValue) >= 0 {
 			return t, d, nil
 		}
 		select {

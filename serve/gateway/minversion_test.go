@@ -15,13 +15,13 @@ func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 	c.publish()
 	const path = "/v2/models/live/infer"
 	c.await(path, "live infer 400 ")
-	least := func(point string) string { return fmt.Sprintf(`{"parameters": {"min_version": %q}}`, point) }
+	minValue := func(point string) string { return fmt.Sprintf(`{"parameters": {"min_version": %q}}`, point) }
 	for point, want := range map[string]string{
 		"17.1.300": "200 live infer 400 ", "17.1.400": "200 live infer 400 ",
 		"400": "400 {\"error\":\"min_version must be a checkpoint", "18.1.400": "400 {\"error\":\"live is serving step 400 of run 17",
 		"17.1.401": "503 {\"error\":\"live is serving checkpoint 17.1.400 and has not loaded 17.1.401 yet",
 	} {
-		code, header, body := c.send("POST", path, least(point))
+		code, header, body := c.send("POST", path, minValue(point))
 		if got := fmt.Sprint(code, " ", body); !strings.HasPrefix(got, want) || code == 503 && header.Get("Retry-After") == "" {
 			t.Errorf("min_version %s: got %s, want %s", point, got, want)
 		}
@@ -29,7 +29,7 @@ func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 	responses := make(chan string, 1)
 	go func() {
 		for {
-			if code, _, body := c.send("POST", path, least("17.2.350")); code != 503 {
+			if code, _, body := c.send("POST", path, minValue("17.2.350")); code != 503 {
 				responses <- body
 				return
 			}

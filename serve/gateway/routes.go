@@ -203,12 +203,12 @@ func (d *destination) choose(tried []*process) *process {
 		return d.processes[0]
 	}
 	var best *process
-	least := int32(-1)
+	minValue := int32(-1)
 	turn := int(d.roundRobin.Add(1))
 	for i := range d.holders {
 		p := d.processes[(i+turn)%d.holders] // Break ties round-robin.
-		if load := p.load(); !contains(tried, p) && (best == nil || load < least) {
-			best, least = p, load
+		if load := p.load(); !contains(tried, p) && (best == nil || load < minValue) {
+			best, minValue = p, load
 		}
 	}
 	if best != nil && !best.isSuspect() {

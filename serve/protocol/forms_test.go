@@ -22,15 +22,15 @@ import (
 type table struct {
 	records int
 	numbers map[string][]float32
-	texts   map[string][]string
+	strings map[string][]string
 }
 
 // tensor is one column, or all numeric columns together, independent of any encoding.
 type tensor struct {
-	name   string
-	width  int
-	floats []float32
-	texts  []string
+	name    string
+	width   int
+	floats  []float32
+	strings []string
 }
 
 // tensors returns the table's tensors in random order. If packed is set, all numeric columns share one.
@@ -49,7 +49,7 @@ func (t *table) tensors(m *Model, random *rand.Rand, packed bool) []tensor {
 	for i, p := range m.signature.Inputs {
 		switch {
 		case i >= n:
-			all = append(all, tensor{name: p.Name, width: 1, texts: t.texts[p.Name]})
+			all = append(all, tensor{name: p.Name, width: 1, strings: t.strings[p.Name]})
 		case !packed:
 			all = append(all, tensor{name: p.Name, width: 1, floats: t.numbers[p.Name]})
 		}
@@ -62,7 +62,7 @@ func (t *tensor) shape() []int64 {
 	if t.width > 1 {
 		return []int64{int64(len(t.floats) / t.width), int64(t.width)}
 	}
-	return []int64{int64(len(t.floats) + len(t.texts))}
+	return []int64{int64(len(t.floats) + len(t.strings))}
 }
 
 // values returns the tensor's JSON values, with nil for a missing number.
@@ -73,7 +73,7 @@ func (t *tensor) values() []any {
 			values[len(values)-1] = nil
 		}
 	}
-	for _, text := range t.texts {
+	for _, text := range t.strings {
 		values = append(values, text)
 	}
 	return values
@@ -92,11 +92,11 @@ func (t *tensor) raw() (datatype string, raw []byte) {
 			raw = binary.LittleEndian.AppendUint64(raw, math.Float64bits(float64(x)))
 		}
 	}
-	for _, text := range t.texts {
+	for _, text := range t.strings {
 		raw = append(binary.LittleEndian.AppendUint32(raw, uint32(len(text))), text...)
 	}
 	switch {
-	case t.texts != nil:
+	case t.strings != nil:
 		return "BYTES", raw
 	case isWhole:
 		return "INT32", raw
@@ -155,7 +155,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 				request.RawInputContents = append(request.RawInputContents, raw)
 			} else {
 				input.Datatype, input.Contents = "FP32", &inferencev2.InferTensorContents{Fp32Contents: tensor.floats}
-				for _, text := range tensor.texts {
+				for _, text := range tensor.strings {
 					input.Datatype, input.Contents.BytesContents = "BYTES", append(input.Contents.BytesContents, []byte(text))
 				}
 			}
@@ -195,12 +195,12 @@ var forms = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", 
 
 // randomTable returns records with numbers of all magnitudes, missing values and strings in several scripts.
 func randomTable(m *Model, random *rand.Rand) *table {
-	t := &table{records: 1 + random.IntN(5), numbers: make(map[string][]float32), texts: make(map[string][]string)}
+	t := &table{records: 1 + random.IntN(5), numbers: make(map[string][]float32), strings: make(map[string][]string)}
 	words := []string{"", "Rome", "Zürich", `a "b" \ c`, "東京\n", "7", "7.0", "true", "😀", "</script>", "a|b"}
 	for i, p := range m.signature.Inputs {
 		for range t.records {
 			if i >= m.signature.Numbers {
-				t.texts[p.Name] = append(t.texts[p.Name], words[random.IntN(len(words))])
+				t.strings[p.Name] = append(t.strings[p.Name], words[random.IntN(len(words))])
 				continue
 			}
 			x := float32(random.IntN(2000) - 1000)
@@ -270,7 +270,7 @@ func TestKeysAreTheSameInAllForms(t *testing.T) {
 				continue // Positional rows have no names.
 			}
 			r := table.write(t, m, random, form, random.IntN(2) == 0)
-			want := model.PlainValue(table.texts["city"][0])
+			want := model.PlainValue(table.strings["city"][0])
 			if got, found := Key(r, "city"); got != want || found != (want != "") {
 				t.Fatalf("seed %d, %s: got key %q, want %q\n%q", seed, form, got, want, r.Body)
 			}
@@ -319,7 +319,7 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 			t.Errorf("%s: got %g, want %g, %v", text, got, want, err)
 		}
 	}
-	sure := 0
+	fastPath := 0
 	const numbers = 20_000
 	for range numbers {
 		x := math.Float32frombits(random.Uint32())
@@ -328,21 +328,21 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 		}
 		next := math.Nextafter32(x, math.MaxFloat32)
 		middle := (float64(x) + float64(next)) / 2
-		texts := []string{
+		values := []string{
 			strconv.FormatFloat(float64(x), 'g', -1, 32), strconv.FormatFloat(middle, 'g', -1, 64), strconv.FormatFloat(middle, 'g', 17, 64),
 			strconv.FormatFloat(math.Nextafter(middle, 0), 'g', 17, 64), strconv.FormatFloat(float64(x), 'f', 6, 64),
 			strconv.FormatFloat(random.Float64(), 'g', -1, 64),
 		}
-		for _, text := range texts {
+		for _, text := range values {
 			check(text)
 		}
-		r := reader{text: []byte(texts[5])}
+		r := reader{text: []byte(values[5])}
 		if _, ok := r.float(); ok {
-			sure++
+			fastPath++
 		}
 	}
-	if sure < numbers*9/10 {
-		t.Errorf("only %d of %d Python-style numbers took the fast path", sure, numbers)
+	if fastPath < numbers*9/10 {
+		t.Errorf("only %d of %d Python-style numbers took the fast path", fastPath, numbers)
 	}
 	for _, text := range []string{"0", "-0", "-0.0", "1e0", "1E+5", "1e-5", "16777217", "16777216.99999999999999999999", "1e38", "3.4028235677973366e38", "3.4028236e38", "1e400", "1e99999999999"} {
 		check(text)

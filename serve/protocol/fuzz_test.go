@@ -63,10 +63,10 @@ func FuzzDecode(f *testing.F) {
 // tableOf converts a decoded query back to a table.
 func tableOf(q *Question) *table {
 	inputs, n := q.model.signature.Inputs, q.model.signature.Numbers
-	t := &table{records: q.Records.Count, numbers: make(map[string][]float32), texts: make(map[string][]string)}
+	t := &table{records: q.Records.Count, numbers: make(map[string][]float32), strings: make(map[string][]string)}
 	for i, p := range inputs {
 		if i >= n {
-			t.texts[p.Name] = q.Records.Columns[i-n]
+			t.strings[p.Name] = q.Records.Columns[i-n]
 			continue
 		}
 		for record := range t.records {

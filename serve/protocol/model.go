@@ -159,23 +159,23 @@ func lastDimension(shape []int64) int64 {
 
 // describeInputs lists the model's inputs for an error message.
 func (m *Model) describeInputs() string {
-	const most = 10
+	const limit = 10
 	var names []string
 	inputs := m.signature.Inputs
 	if n := m.signature.Numbers; n > 1 {
-		columns := make([]string, 0, most+1)
-		for _, p := range inputs[:min(n, most)] {
+		columns := make([]string, 0, limit+1)
+		for _, p := range inputs[:min(n, limit)] {
 			columns = append(columns, strconv.Quote(p.Name))
 		}
-		if n > most {
+		if n > limit {
 			columns = append(columns, "…")
 		}
 		names, inputs = append(names, fmt.Sprintf("%q with %d numbers per record, or each feature by name: %s", model.FeaturesInput, n, strings.Join(columns, ", "))), inputs[n:]
 	}
-	for _, p := range inputs[:min(len(inputs), most)] {
+	for _, p := range inputs[:min(len(inputs), limit)] {
 		names = append(names, strconv.Quote(p.Name))
 	}
-	if len(inputs) > most {
+	if len(inputs) > limit {
 		names = append(names, "…")
 	}
 	return strings.Join(names, "; ")

@@ -162,7 +162,7 @@ func TestAllDatatypesAreRead(t *testing.T) {
 
 // Values are converted to an imported model's datatypes, and rejected if they do not fit.
 func TestImportedModelDatatypeConversion(t *testing.T) {
-	for datatype, c := range map[string]struct{ takes, refuses string }{
+	for datatype, c := range map[string]struct{ valid, invalid string }{
 		"BOOL": {"true", "2"}, "UINT8": {"255", "256"}, "INT8": {"-128", "-129"}, "UINT64": {"18446744073709551615", "-1"}, "INT64": {"-9223372036854775808", "9223372036854775808"},
 		"FP16": {"0.5", `"half"`}, "BF16": {"0.5", `"half"`}, "FP32": {"1.5", "1e39"}, "FP64": {"1e39", `"half"`}, "BYTES": {`"half"`, "[1]"},
 	} {
@@ -172,11 +172,11 @@ func TestImportedModelDatatypeConversion(t *testing.T) {
 			a := respond(t, m, infer(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
 			return string(a.Body)
 		}
-		if got := send(c.takes); !strings.Contains(got, `"data":[`+strings.Replace(c.takes, "1e39", "1e+39", 1)+`]`) {
-			t.Errorf("%s of %s: %s", datatype, c.takes, got)
+		if got := send(c.valid); !strings.Contains(got, `"data":[`+strings.Replace(c.valid, "1e39", "1e+39", 1)+`]`) {
+			t.Errorf("%s of %s: %s", datatype, c.valid, got)
 		}
-		if got := send(c.refuses); !strings.Contains(got, `"error":"input \"x\"`) {
-			t.Errorf("%s of %s: %s", datatype, c.refuses, got)
+		if got := send(c.invalid); !strings.Contains(got, `"error":"input \"x\"`) {
+			t.Errorf("%s of %s: %s", datatype, c.invalid, got)
 		}
 	}
 }

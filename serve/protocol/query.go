@@ -215,14 +215,14 @@ func (q *Question) finish() error {
 	}
 	q.joinNumbers()
 	q.Records.Columns = sparse.Resize(q.Records.Columns, len(m.signature.Inputs)-m.signature.Numbers)
-	texts := string(q.stringData) // One immutable copy for all values, because models cache the strings that they see.
+	values := string(q.stringData) // One immutable copy for all values, because models cache the strings that they see.
 	for _, t := range q.inputs {
 		if !t.isString {
 			continue
 		}
 		column := sparse.Resize(q.Records.Columns[t.first-m.signature.Numbers], t.count)
 		for i, s := range t.spans {
-			column[i] = texts[s.begin:s.end]
+			column[i] = values[s.begin:s.end]
 		}
 		q.Records.Columns[t.first-m.signature.Numbers] = column
 	}

@@ -54,7 +54,7 @@ type Target struct {
 	// exists. If Version.Model is empty, no model has this name, which must then be the name of the training job's
 	// workflow.
 	Unsure bool
-	// Teams have access: the deployment's team, or the model's teams if there is no deployment. No team is listed for a
+	// Teams lists who has access: the deployment's team or, without a deployment, the model's teams. It is noTeam for a
 	// checkpoint of an unregistered model.
 	Teams []string
 	// Pool has the processes that serve the target. It may still be empty.

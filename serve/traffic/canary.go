@@ -74,26 +74,26 @@ func (c Canary) Test() Test {
 // DecideCanary decides whether a canary advances, waits, is promoted or is rolled back. A rollback requires
 // statistically significant evidence, so one failure among few requests only delays the next stage.
 func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
-	waits := ""
+	waitReason := ""
 	for _, check := range []func(Canary, CanaryState) (broken, waiting string){checkErrors, checkTailLatency, checkMedianLatency, checkQuality} {
 		broken, waiting := check(c, s)
 		if broken != "" {
 			return Decision{Action: Rollback, Why: broken}
 		}
-		if waits == "" {
-			waits = waiting
+		if waitReason == "" {
+			waitReason = waiting
 		}
 	}
-	lasted := now.Sub(s.Since)
+	elapsed := now.Sub(s.Since)
 	switch {
 	case s.Treatment.total() < uint64(c.Requests):
-		waits = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.total()), humanize.Count(uint64(c.Requests)))
-	case lasted < c.Pause.Duration():
-		waits = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - lasted).Round(time.Second))
+		waitReason = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.total()), humanize.Count(uint64(c.Requests)))
+	case elapsed < c.Pause.Duration():
+		waitReason = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - elapsed).Round(time.Second))
 	}
 	share := percent(float64(s.Share) / Whole)
-	if waits != "" {
-		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate gets %s of requests: %s.", share, waits)}
+	if waitReason != "" {
+		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate gets %s of requests: %s.", share, waitReason)}
 	}
 	i := slices.IndexFunc(c.Steps, func(step float64) bool { return Share(step) > s.Share })
 	next := 1.0

@@ -205,8 +205,8 @@ func TestTimes(t *testing.T) {
 
 func TestGuardRollsBackFailingCandidate(t *testing.T) {
 	for _, c := range []struct {
-		old, tried Observed
-		want       Action
+		old, candidate Observed
+		want           Action
 	}{
 		{Observed{Answered: 1000}, Observed{Answered: 1000}, Continue},
 		{Observed{Answered: 1000}, Observed{Answered: 970, Failed: 30}, Continue},
@@ -214,8 +214,8 @@ func TestGuardRollsBackFailingCandidate(t *testing.T) {
 		{Observed{Answered: 800, Failed: 200}, Observed{Answered: 800, Failed: 200}, Continue},
 		{Observed{}, Observed{Failed: 1}, Continue},
 	} {
-		if d := Guard(CanaryState{Control: c.old, Treatment: c.tried}); d.Action != c.want {
-			t.Errorf("%d of %d failed, and %d of %d before: %+v", c.tried.Failed, c.tried.total(), c.old.Failed, c.old.total(), d)
+		if d := Guard(CanaryState{Control: c.old, Treatment: c.candidate}); d.Action != c.want {
+			t.Errorf("%d of %d failed, and %d of %d before: %+v", c.candidate.Failed, c.candidate.total(), c.old.Failed, c.old.total(), d)
 		}
 	}
 }

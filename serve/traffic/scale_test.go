@@ -130,7 +130,7 @@ func runScaler(seed uint64, f fleet, bounds Range, load []float64) history {
 	h.start = f.start
 	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, rate := range load {
-		arrived, answered, working, busy, waiting := h.arrived, h.completed, 0, 0, 0
+		arrived, served, working, busy, waiting := h.arrived, h.completed, 0, 0, 0
 		for range 1000 {
 			now++
 			for range poisson(r, rate/1000) {
@@ -142,7 +142,7 @@ func runScaler(seed uint64, f fleet, bounds Range, load []float64) history {
 		}
 		wanted, why := s.Decide(bounds, replicas, Demand{
 			Period: time.Second, Waiting: float64(waiting) / 1000, Working: float64(working) / 1000, Busy: float64(busy) / 1000,
-			Arrived: uint64(h.arrived - arrived), Answered: uint64(h.completed - answered),
+			Arrived: uint64(h.arrived - arrived), Answered: uint64(h.completed - served),
 		}, begin.Add(time.Duration(now)*time.Millisecond))
 		if (wanted != replicas) != (why != "") || wanted < bounds.Min || wanted > bounds.Max {
 			panic(fmt.Sprintf("from %d to %d: %q", replicas, wanted, why))

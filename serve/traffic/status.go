@@ -58,7 +58,7 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 	check := func(text string, checks ...func(Canary, CanaryState) (broken, waiting string)) {
 		state := conditionMet
 		for _, one := range checks {
-			if ends, waiting := one(c, s); ends != "" {
+			if failure, waiting := one(c, s); failure != "" {
 				state = conditionFailed
 			} else if waiting != "" && state == conditionMet {
 				state = conditionPending
@@ -66,8 +66,8 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 		}
 		add(text, state)
 	}
-	answered := s.Treatment.total()
-	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(answered, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), until(answered >= uint64(c.Requests)))
+	served := s.Treatment.total()
+	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(served, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), until(served >= uint64(c.Requests)))
 	if left := c.Pause.Duration() - now.Sub(s.Since); left > 0 {
 		add(fmt.Sprintf("%s of %s left", formatDuration(left.Round(time.Second)), formatDuration(c.Pause.Duration())), conditionPending)
 	} else {

@@ -69,13 +69,13 @@ var (
 	Unauthenticated = &Visitor{teams: []string{}}
 )
 
-// New returns the Rules for a cluster's policy. doors is nil for a cluster from an earlier release.
-func New(doors *weirv1.Doors) *Rules {
-	if !doors.GetClosed() {
+// New returns the Rules for a policy, which is nil in a cluster from an earlier release.
+func New(policy *weirv1.Doors) *Rules {
+	if !policy.GetClosed() {
 		return nil
 	}
-	r := &Rules{doors, make(map[[sha256.Size]byte]*weirv1.Visitor, len(doors.Visitors))}
-	for _, v := range doors.Visitors {
+	r := &Rules{policy, make(map[[sha256.Size]byte]*weirv1.Visitor, len(policy.Visitors))}
+	for _, v := range policy.Visitors {
 		if len(v.Hash) == sha256.Size {
 			r.visitors[[sha256.Size]byte(v.Hash)] = v
 		}

@@ -14,7 +14,7 @@ import (
 func TestAdmit(t *testing.T) {
 	now := time.Now()
 	hash := func(secret string) []byte { sum := sha256.Sum256([]byte(secret)); return sum[:] }
-	doors := &weirv1.Doors{Closed: true, OneTeam: true, Secrets: []string{"gate"}, Visitors: []*weirv1.Visitor{
+	policy := &weirv1.Doors{Closed: true, OneTeam: true, Secrets: []string{"gate"}, Visitors: []*weirv1.Visitor{
 		{Id: "a", Hash: hash("anna"), Teams: []string{"vision"}},
 		{Id: "b", Hash: hash("bert"), Everywhere: true},
 		{Id: "c", Hash: hash("late"), Everywhere: true, ExpiresAt: timestamppb.New(now.Add(-time.Second))},
@@ -22,23 +22,23 @@ func TestAdmit(t *testing.T) {
 	several := &weirv1.Doors{Closed: true}
 	for _, test := range []struct {
 		name   string
-		doors  *weirv1.Doors
+		policy *weirv1.Doors
 		caller auth.Caller
 		sees   []string
 		denied bool
 	}{
 		{"a cluster of an earlier release admits all clients", nil, auth.Caller{}, []string{"vision", "speech"}, false},
-		{"from another machine without TLS", doors, auth.Caller{Token: "x.b.bert"}, nil, true},
-		{"without a token", doors, auth.Caller{Encrypted: true}, nil, true},
-		{"on the machine, with one team", doors, auth.Caller{Here: true}, []string{"vision", "speech"}, false},
+		{"from another machine without TLS", policy, auth.Caller{Token: "x.b.bert"}, nil, true},
+		{"without a token", policy, auth.Caller{Encrypted: true}, nil, true},
+		{"on the machine, with one team", policy, auth.Caller{Here: true}, []string{"vision", "speech"}, false},
 		{"on the machine, with several teams", several, auth.Caller{Here: true}, nil, true},
-		{"a team member", doors, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
-		{"one token's secret with another's id", doors, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
-		{"an admin", doors, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
-		{"an expired token", doors, auth.Caller{Encrypted: true, Token: "x.c.late"}, nil, true},
-		{"a coordinator", doors, auth.Caller{Encrypted: true, Token: "gate"}, []string{"vision", "speech"}, false},
+		{"a team member", policy, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
+		{"one token's secret with another's id", policy, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
+		{"an admin", policy, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
+		{"an expired token", policy, auth.Caller{Encrypted: true, Token: "x.c.late"}, nil, true},
+		{"a coordinator", policy, auth.Caller{Encrypted: true, Token: "gate"}, []string{"vision", "speech"}, false},
 	} {
-		visitor, denial := auth.New(test.doors).Admit(test.caller, now)
+		visitor, denial := auth.New(test.policy).Admit(test.caller, now)
 		if (denial != nil) != test.denied {
 			t.Errorf("%s: %v", test.name, denial)
 			continue
@@ -53,7 +53,7 @@ func TestAdmit(t *testing.T) {
 			}
 		}
 	}
-	if auth.New(several).Belongs("") || !auth.New(doors).Belongs("gate") || !auth.New(nil).Belongs("") {
+	if auth.New(several).Belongs("") || !auth.New(policy).Belongs("gate") || !auth.New(nil).Belongs("") {
 		t.Error("IsClusterSecret must accept only the secret in a closed cluster, and anything in an open one")
 	}
 }

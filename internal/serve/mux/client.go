@@ -145,10 +145,10 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, here := conn.(*net.UnixConn); !here && len(c.cfg.Certificate) > 0 {
+	if _, local := conn.(*net.UnixConn); !local && len(c.cfg.Certificate) > 0 {
 		conn = tls.Client(conn, pki.Bare(c.cfg.Certificate))
 	}
-	inTime := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	stopTimeout := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	r := bufio.NewReaderSize(conn, readBufferBytes)
 	authorization := ""
 	if c.cfg.Secret != nil && c.cfg.Secret() != "" {
@@ -162,7 +162,7 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 			err = fmt.Errorf("%s is not a serving process that supports the frame protocol: %s", c.cfg.Address, response.Status)
 		}
 	}
-	if !inTime() {
+	if !stopTimeout() {
 		err = errors.Join(err, ctx.Err())
 	}
 	if err != nil {

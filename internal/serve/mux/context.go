@@ -66,12 +66,12 @@ func (p *Patience) AfterFunc(f func()) (stop func() bool) {
 		go f() // as context.AfterFunc does
 		return func() bool { return false }
 	}
-	mine := &f
-	p.after = append(p.after, mine)
+	callback := &f
+	p.after = append(p.after, callback)
 	return func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		i := slices.Index(p.after, mine)
+		i := slices.Index(p.after, callback)
 		if i >= 0 {
 			p.after = slices.Delete(p.after, i, i+1)
 		}

@@ -230,7 +230,7 @@ func (c *serverConn) reject(h *header) {
 	c.send(h.request, a)
 }
 
-// Shutdown tells all gateways, including those that connect later, to use other processes. It waits until in-flight
+// Shutdown sends a goodbye frame to all gateways, including those that connect later. It waits until in-flight
 // requests have completed, or closes the connections when ctx is done.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
