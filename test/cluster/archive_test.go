@@ -41,6 +41,7 @@ func (c *cluster) fill(client *control.Client, runs int) {
 
 // Runs that have left the state are found, listed, tagged and tried again like any other, whoever leads.
 func TestEndedRunsAreThereForEver(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		client := c.client(secret)
@@ -139,6 +140,7 @@ func TestEndedRunsAreThereForEver(t *testing.T) {
 
 // The checkpoints of a run go some time after its end, unless its model is in use. The run itself stays, and can begin anew.
 func TestOldCheckpointsExpire(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.stop("c1")
@@ -179,6 +181,7 @@ func TestOldCheckpointsExpire(t *testing.T) {
 
 // A run whose steps are runs can be tried again after all of them have left the state: what had succeeded stays.
 func TestLoopsGoOnFromTheArchive(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -219,6 +222,7 @@ steps:
 // However large runs are, a list of them fits into messages: whole for clients of the first release as far as there is room, and otherwise
 // page by page.
 func TestListsHoldLargeRuns(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		client := c.client(secret)

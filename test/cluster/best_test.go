@@ -21,6 +21,7 @@ var judged = strings.NewReplacer(
 // TestTheBestVersionOutlivesFaults trains with and without faults. The same version is the best one, and the same points are told of the way
 // there. Its checkpoint is whole when all others that old are gone.
 func TestTheBestVersionOutlivesFaults(t *testing.T) {
+	t.Parallel()
 	follow := func(disturb bool) (outputs map[string]string, points string) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)

@@ -17,7 +17,8 @@ import (
 // TestTrainingSurvivesManyFaults lets several things fail in a row, at once and while others recover. The seeds are fixed;
 // WEIR_TEST_SEEDS=N tries N more.
 func TestTrainingSurvivesManyFaults(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	seeds := []uint64{1, 2, 3}
 	if n, err := strconv.Atoi(os.Getenv("WEIR_TEST_SEEDS")); err == nil {
 		for range n {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
@@ -25,11 +29,14 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/test/memnet"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 const secret = "cluster secret"
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // The clusters allocate much and retain little.
+	os.Exit(m.Run())
+}
 
 // cluster is a whole control plane in one bubble.
 type cluster struct {
@@ -216,6 +223,7 @@ func describe(run *weirv1.Run) string {
 }
 
 func TestClusterElectsALeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -229,6 +237,7 @@ func TestClusterElectsALeader(t *testing.T) {
 }
 
 func TestCommandsRunInOrder(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")
@@ -315,6 +324,23 @@ func train(t *testing.T, disturb func(c *cluster, nodes []*launcher, step *weirv
 	return run
 }
 
+// reference caches the result of referenceDigest.
+var reference struct {
+	sync.Mutex
+	digest string
+}
+
+// referenceDigest returns the model digest of the training workflow without faults. Only the first call trains.
+func referenceDigest(t *testing.T) string {
+	t.Helper()
+	reference.Lock()
+	defer reference.Unlock()
+	if reference.digest == "" {
+		reference.digest = train(t, nil).Steps[1].Outputs["digest"]
+	}
+	return reference.digest
+}
+
 // trainUntil runs the training and calls disturb after a delay from the moment at which its step was queued.
 func trainUntil(t *testing.T, delay time.Duration, disturb func(nodes []*launcher)) (run *weirv1.Run) {
 	t.Helper()
@@ -384,7 +410,8 @@ func silenceTask(t *testing.T, nodes []*launcher, part string) {
 
 // What fails on the way does not change a bit of the result.
 func TestTrainingEndsInTheSameBits(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	for name, disturb := range map[string]func(c *cluster, nodes []*launcher, step *weirv1.Step){
 		"parameter server killed": func(c *cluster, nodes []*launcher, _ *weirv1.Step) { killTask(c.t, nodes, "/train/1/ps/1/") },
 		"worker killed":           func(c *cluster, nodes []*launcher, _ *weirv1.Step) { killTask(c.t, nodes, "/train/1/worker/0/") },
@@ -407,7 +434,8 @@ func TestTrainingEndsInTheSameBits(t *testing.T) {
 // TestTrainingSurvivesAKillAtAnyMoment kills one process after another moment of the training each time, from the first
 // connections to the last checkpoint.
 func TestTrainingSurvivesAKillAtAnyMoment(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	step := 90 * time.Millisecond
 	if os.Getenv("WEIR_TEST_SWEEP") != "" {
 		step = 7 * time.Millisecond

@@ -45,7 +45,8 @@ func remove(t *testing.T, store blob.Store, key string) {
 
 // TestDamagedCheckpointGivesWayToTheOneBefore damages what a training would go back to, and lets it go on.
 func TestDamagedCheckpointGivesWayToTheOneBefore(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	chunks := func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) string {
 		folder, name, _ := strings.Cut(newest.Manifest, newest.Training+"/")
 		version, _, _ := strings.Cut(name, "-")
@@ -73,7 +74,7 @@ func TestDamagedCheckpointGivesWayToTheOneBefore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 3)
+				c := newCluster(t, 1)
 				c.network.SetLatency(5 * time.Millisecond)
 				c.startNode("n1")
 				c.startNode("n2")

@@ -69,6 +69,7 @@ steps:
 
 // TestNoGPUHasTwoHolders takes nodes out of service, cuts them off and kills processes, while more work waits for GPUs than there are.
 func TestNoGPUHasTwoHolders(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const gpus, runs = 4, 24
 		c := newCluster(t, 1)

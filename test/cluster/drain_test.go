@@ -13,8 +13,9 @@ import (
 // TestTrainingGoesOnWhileNodesAreDrained takes one machine after the other out of service. The training moves to and fro, and nothing counts
 // against it.
 func TestTrainingGoesOnWhileNodesAreDrained(t *testing.T) {
+	t.Parallel()
 	const wanted = 2
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	digest := referenceDigest(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(5 * time.Millisecond) // so that whoever watches sees the training before it has ended
@@ -75,6 +76,7 @@ func nodesOfCopies(step *weirv1.Step) int {
 // TestCopiesSpreadAgain lets all servers crowd on one node while the other one is out of service. When it is back one of them moves there, so the
 // training outlives the loss of the first node.
 func TestCopiesSpreadAgain(t *testing.T) {
+	t.Parallel()
 	spec := strings.Replace(withCopies, "epochs: 3", "epochs: 40", 1)
 	drain := func(c *cluster, n *launcher) (back func()) {
 		nodes := c.client(secret).Control()

@@ -9,6 +9,7 @@ import (
 )
 
 func TestDrillEndsWithItsTraining(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

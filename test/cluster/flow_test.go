@@ -14,6 +14,7 @@ import (
 )
 
 func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -60,6 +61,7 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 
 // A bucket that the client cannot read has no digests, so nothing shows whether its objects have changed.
 func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

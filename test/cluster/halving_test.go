@@ -11,6 +11,7 @@ import (
 // goes to the end is, bit for bit, what it is when all nine train without a pause: also where the rate falls over the whole training, and where
 // the best version is chosen on the way.
 func TestHalvingFindsTheModelOfTheWholeTraining(t *testing.T) {
+	t.Parallel()
 	whole := strings.NewReplacer(
 		"[8, 16, 32, 64]", "[8, 16, 32]", "[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.001, 0.01, 0.1]",
 		`rate: "${each.rate}"}`, `rate: "${each.rate}", schedule: {name: cosine}}, validation: "${steps.split.validation}", validate_every: 7`,

@@ -21,6 +21,7 @@ type operation struct {
 // While coordinators are cut off, stopped and started again, every submission has one effect, however often it is
 // repeated, the effects are in an order that agrees with real time, and whoever reads later sees them.
 func TestHistoryIsLinearizable(t *testing.T) {
+	t.Parallel()
 	const clients, submissions = 4, 60
 	const spec = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [output, '{}']}}}}"
 	synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 // The serving processes of this package announce no frames, like those of the first release.
 func TestNextAgentLearnsLegacyPorts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		successors := make(chan *weirv1.TaskSpec, 10)

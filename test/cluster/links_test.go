@@ -54,6 +54,7 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 }
 
 func TestTrainingRoutesAroundAFailedLink(t *testing.T) {
+	t.Parallel()
 	const clipped = ", clip_norm: 0.5"
 	digests := make(map[string]string)
 	for _, model := range []string{"", clipped} {

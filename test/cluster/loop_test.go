@@ -18,6 +18,7 @@ import (
 
 // TestExampleFromFileToPrediction runs examples/digits as it is, twice, and asks the deployment in between and at the end.
 func TestExampleFromFileToPrediction(t *testing.T) {
+	t.Parallel()
 	spec, err := os.ReadFile("../../examples/digits/digits.yaml")
 	if err != nil {
 		t.Fatal(err)

@@ -78,6 +78,7 @@ func (c *cluster) others(id string) []string {
 }
 
 func TestRemovedCoordinatorEnds(t *testing.T) {
+	t.Parallel()
 	for name, remove := range map[string]func(c *cluster) (id string){
 		"that leads": func(c *cluster) string {
 			leader := c.leader()
@@ -126,6 +127,7 @@ func TestRemovedCoordinatorEnds(t *testing.T) {
 
 // TestEveryCoordinatorIsReplaced exchanges all three, one after the other, while an agent listens that knows only the first.
 func TestEveryCoordinatorIsReplaced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(time.Millisecond)
@@ -165,6 +167,7 @@ func TestEveryCoordinatorIsReplaced(t *testing.T) {
 const oneCommand = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {operator: command, with: {command: [output, '{}']}}}}"
 
 func TestMembershipRefusals(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		leader := c.leader()

@@ -13,6 +13,7 @@ import (
 
 // In async the others go on while a worker stands still, so no missing version tells of it.
 func TestSilentWorkerIsNoticedInAsync(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(20 * time.Millisecond)
@@ -35,6 +36,7 @@ func TestSilentWorkerIsNoticedInAsync(t *testing.T) {
 
 // TestEveryModeSurvivesALostServer trains in each mode, kills a parameter server and wants a model that is as good as any.
 func TestEveryModeSurvivesALostServer(t *testing.T) {
+	t.Parallel()
 	for _, settings := range []string{"mode: local, average_every: 4", "mode: ssp, staleness: 2", "mode: async", "codec: int8, clip_norm: 2"} {
 		t.Run(settings, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 // TestModelsOutliveTheirRuns scores a model in another run than the one that made it: by name, by its alias, as a command hands it on, and
 // exported once more.
 func TestModelsOutliveTheirRuns(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

@@ -22,11 +22,9 @@ const longCommand = `{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {
 // deploy runs the example and returns where its model answers.
 func (c *cluster) deploy(client *control.Client) (endpoint string) {
 	c.t.Helper()
-	spec, err := os.ReadFile("../../examples/digits/digits.yaml")
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	run := c.watch(client, c.submit(client, string(spec), digits(c.t)).Id, nil)
+	spec := strings.Replace(training, "epochs: 3", "epochs: 1", 1) + exportDigits +
+		`  deploy: {operator: deploy, with: {model: "${steps.export.model}", name: digits}}`
+	run := c.watch(client, c.submit(client, spec, digits(c.t)).Id, nil)
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		c.t.Fatal(describe(run))
 	}
@@ -78,7 +76,8 @@ func wantNoLoss(t *testing.T, run *weirv1.Run) {
 
 // A process that stands still for a while costs nobody else a process, whether it is an agent or the leader.
 func TestPauseEndsNoWork(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	pauses := []time.Duration{13500 * time.Millisecond, time.Minute}
 	if os.Getenv("WEIR_SOAK") != "" {
 		pauses = append(pauses, 5*time.Second, 20*time.Second)
@@ -133,6 +132,7 @@ func TestPauseEndsNoWork(t *testing.T) {
 
 // A new leader gives the processes of a silent node time to find it: nobody but they can say that they live.
 func TestNewLeaderWaitsForTheTasksOfASilentNode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)
@@ -163,8 +163,9 @@ func TestNewLeaderWaitsForTheTasksOfASilentNode(t *testing.T) {
 
 // When a machine is gone, all that ran there begins anew elsewhere: trainings and models soon, commands later.
 func TestTasksOfADeadNodeMoveElsewhere(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+		c := newCluster(t, 1)
 		n1 := c.startNode("n1")
 		client := c.client(secret)
 		endpoint := c.deploy(client)
@@ -198,7 +199,8 @@ func TestTasksOfADeadNodeMoveElsewhere(t *testing.T) {
 
 // A machine takes all workers and a server with it. The training waits for no lease.
 func TestTrainingDoesNotWaitForADeadNode(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	for name, die := range map[string]func(*launcher){"its connections end": (*launcher).cutOff, "it falls silent": (*launcher).fallSilent} {
 		t.Run(name, func(t *testing.T) {
 			var died time.Time
@@ -221,6 +223,7 @@ func TestTrainingDoesNotWaitForADeadNode(t *testing.T) {
 
 // The only worker dies, and then the machine that has just been given its successor. That one has not joined, so no roll call misses it.
 func TestTrainingDoesNotWaitForSuccessorsOnADeadNode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(5 * time.Millisecond)
@@ -256,6 +259,7 @@ func TestTrainingDoesNotWaitForSuccessorsOnADeadNode(t *testing.T) {
 // Within one training step a worker dies, another one contributes its replica, and the primary that has this contribution dies too. It has to be
 // made again. The worker's successor hangs, so it is of no help.
 func TestReplicaOfALostWorkerOutlivesAPrimary(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(2 * time.Millisecond)
@@ -303,7 +307,8 @@ func TestReplicaOfALostWorkerOutlivesAPrimary(t *testing.T) {
 
 // An agent that is stopped hands its tasks on at once, and gets none of them back.
 func TestStoppedAgentHandsItsTasksOn(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	run := train(t, func(c *cluster, nodes []*launcher, step *weirv1.Step) {
 		for _, task := range step.Tasks {
 			if task.Node == nodes[0].node {

@@ -102,6 +102,7 @@ func (c *cluster) preemptAgain(client *control.Client, spec string, times uint32
 }
 
 func TestPreemptionsChangeNoBitAndRepeatNoVersion(t *testing.T) {
+	t.Parallel()
 	times := uint32(6)
 	if os.Getenv("WEIR_SOAK") != "" {
 		times = 50
@@ -124,6 +125,7 @@ func TestPreemptionsChangeNoBitAndRepeatNoVersion(t *testing.T) {
 }
 
 func TestPreemptionOutlivesItsLeader(t *testing.T) {
+	t.Parallel()
 	spec := trainingOfCores(6)
 	digest := undisturbed(t, spec)
 	onCores(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
@@ -133,6 +135,7 @@ func TestPreemptionOutlivesItsLeader(t *testing.T) {
 
 // Each of two trainings loses all its workers or servers with a node, and the room that is left holds neither whole beside the rest of the other.
 func TestTrainingsThatLoseANodeDoNotBlockEachOther(t *testing.T) {
+	t.Parallel()
 	spec := trainingOfCores(12, "workers: 2", "servers: 1")
 	digest := undisturbed(t, spec)
 	onCores(t, 1, []uint32{1, 1, 1, 1, 1, 1}, func(c *cluster, client *control.Client, nodes []*launcher) {
@@ -162,6 +165,7 @@ func TestTrainingsThatLoseANodeDoNotBlockEachOther(t *testing.T) {
 }
 
 func TestTrainingGrowsIntoIdleRoomAndGivesItBack(t *testing.T) {
+	t.Parallel()
 	digest := undisturbed(t, trainingOfCores(40, "replicas: 8"))
 	onCores(t, 1, []uint32{10}, func(c *cluster, client *control.Client, _ []*launcher) {
 		var other *weirv1.Run
@@ -188,6 +192,7 @@ func TestTrainingGrowsIntoIdleRoomAndGivesItBack(t *testing.T) {
 
 // Urgent work of any size arrives and processes die, at any moment: also while the training starts, grows or commits its last checkpoint.
 func TestPreemptionsAmongFaultsChangeNoBit(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(2)
 	if os.Getenv("WEIR_SOAK") != "" {
 		seeds = 40

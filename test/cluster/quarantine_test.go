@@ -27,7 +27,8 @@ func (c *cluster) startBreakableNode(name string) (breakDisk, repair func()) {
 
 // The disk breaks between two probes, so workers, servers and serving processes are placed there and must move.
 func TestTrainingAndServingAvoidANodeThatHasJustBroken(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	for _, spec := range []string{training, withCopies} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
@@ -53,6 +54,7 @@ func TestTrainingAndServingAvoidANodeThatHasJustBroken(t *testing.T) {
 }
 
 func TestRunOnTheOnlyNodeWaitsForItsRepairAcrossAFailover(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		breakDisk, repair := c.startBreakableNode("n1")

@@ -50,6 +50,7 @@ func (c *cluster) queue(client *control.Client, run string) []*weirv1.QueuedGang
 }
 
 func TestALargeRunGetsItsTurnThoughSmallOnesKeepComing(t *testing.T) {
+	t.Parallel()
 	onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
 		c.submitAs(client, "ann", sleeper(1, 0.25, 4*time.Second))
 		large := c.submitAs(client, "ann", sleeper(1, 2, time.Second))
@@ -64,6 +65,7 @@ func TestALargeRunGetsItsTurnThoughSmallOnesKeepComing(t *testing.T) {
 }
 
 func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
+	t.Parallel()
 	for _, person := range []string{"bob", "ann"} {
 		onCores(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
 			c.submitAs(client, "ann", sleeper(20, 2, 10*time.Second))
@@ -75,6 +77,7 @@ func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
 }
 
 func TestTheQueueTellsOrderReasonsAndStarts(t *testing.T) {
+	t.Parallel()
 	onCores(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		c.submitAs(client, "ann", sleeper(1, 3, 55*time.Second, "timeout: 1m"))
 		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second, "timeout: 10s"))
@@ -106,6 +109,7 @@ func TestTheQueueTellsOrderReasonsAndStarts(t *testing.T) {
 }
 
 func TestTheNextLeaderKnowsSettingsPastUseTheHeadAndWhatWasBackfilled(t *testing.T) {
+	t.Parallel()
 	onCores(t, 3, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		settings := &weirv1.QueueSettings{People: map[string]*weirv1.Allowance{"eve": {Limit: &weirv1.Amount{Steps: new(uint64(0))}}}}
 		if _, err := client.Control().SetQueueSettings(c.t.Context(), &weirv1.SetQueueSettingsRequest{Settings: settings}); err != nil {

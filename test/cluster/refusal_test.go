@@ -16,6 +16,7 @@ func commandSpec(step string) string {
 }
 
 func TestImpossibleRunsAreRefusedBeforeTheyBegin(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -45,6 +46,7 @@ func TestImpossibleRunsAreRefusedBeforeTheyBegin(t *testing.T) {
 }
 
 func TestFailureNamesTaskNodeAndExit(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -58,6 +60,7 @@ func TestFailureNamesTaskNodeAndExit(t *testing.T) {
 }
 
 func TestCancelledRunLeavesNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)

@@ -40,6 +40,7 @@ func (c *cluster) onDisk(directory string) {
 //
 //	go test ./test/cluster -run TestFolderOfAReleaseGoesOn -record
 func TestFolderOfAReleaseGoesOn(t *testing.T) {
+	t.Parallel()
 	if *record {
 		recordFolder(t, fmt.Sprintf("testdata/format-%d", state.Format))
 	}

@@ -178,6 +178,7 @@ func (d *disaster) deleteAll(prefix string) {
 }
 
 func TestRestoreFromTheStore(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 3)
 		kept, revoked := d.token("kept"), d.token("revoked")
@@ -257,6 +258,7 @@ func (d *disaster) removeNode(name string) {
 
 // The store has nothing below raft/ here, as with a release that archived no log.
 func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := newDisaster(t, 1), t.Context()
 		api := d.admin.Control()
@@ -332,6 +334,7 @@ func TestRestoreFromABackupHonoursTheAuditLog(t *testing.T) {
 }
 
 func TestSchedulesDoNotFireTwiceAfterARestore(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		d.schedule(t.Context(), d.admin, "minutely", `{cron: "* * * * *"}`)
@@ -357,6 +360,7 @@ func TestSchedulesDoNotFireTwiceAfterARestore(t *testing.T) {
 }
 
 func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		d.token("user")
@@ -385,6 +389,7 @@ func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 }
 
 func TestNewClusterOnAUsedStore(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		old := d.submitOne()
@@ -411,6 +416,7 @@ func TestNewClusterOnAUsedStore(t *testing.T) {
 }
 
 func TestNewClusterOnTheStoreOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		d.destroy()
@@ -424,6 +430,7 @@ func TestNewClusterOnTheStoreOfAnEarlierRelease(t *testing.T) {
 }
 
 func TestLogArchiveFollowsASecretRotation(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d, directory := newDisaster(t, 1), t.TempDir()
 		d.stop("c1")
@@ -446,6 +453,7 @@ func TestLogArchiveFollowsASecretRotation(t *testing.T) {
 }
 
 func TestAuditRecordsSurviveTheLeaderDuringAStoreOutage(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 3)
 		d.store.down.Store(true)
@@ -471,6 +479,7 @@ func TestAuditRecordsSurviveTheLeaderDuringAStoreOutage(t *testing.T) {
 }
 
 func TestFounderRemovedWhileDownEnds(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		founder := d.peers[0]

@@ -11,6 +11,7 @@ import (
 )
 
 func TestRemovedRunIsNotReportedAsLost(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisaster(t, 1)
 		file := d.backUp()

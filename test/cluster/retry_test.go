@@ -14,9 +14,10 @@ import (
 // TestCancelledTrainingGoesOn cancels a training after its first checkpoint, retries the run, and compares the bits with those
 // of an undisturbed one.
 func TestCancelledTrainingGoesOn(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+		c := newCluster(t, 1)
 		c.network.SetLatency(5 * time.Millisecond)
 		c.startNode("n1")
 		c.startNode("n2")

@@ -41,6 +41,7 @@ func reusesTraining(run *weirv1.Run) bool {
 }
 
 func TestModelKeepsTheCheckpointOfAReusedStep(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.stop("c1")
@@ -76,6 +77,7 @@ func TestModelKeepsTheCheckpointOfAReusedStep(t *testing.T) {
 }
 
 func TestReusedStepOfARemovedRunIsComputedAgain(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

@@ -11,7 +11,8 @@ import (
 // TestScaledTrainingEndsInTheSameBits changes the number of processes again and again while they train. Each change waits
 // until the one before is in force.
 func TestScaledTrainingEndsInTheSameBits(t *testing.T) {
-	digest := train(t, nil).Steps[1].Outputs["digest"]
+	t.Parallel()
+	digest := referenceDigest(t)
 	stages := []struct{ workers, servers uint32 }{{4, 0}, {1, 0}, {3, 1}, {0, 3}}
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

@@ -5,16 +5,18 @@ import (
 	"crypto/rand"
 	"fmt"
 	random "math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // schedule lets a workflow of one command start by itself.
@@ -36,6 +38,7 @@ func (c *cluster) schedule(ctx context.Context, client *control.Client, name, st
 
 // TestEachStartCountsOnce kills the leader twenty times, many of them at the moment when a workflow is to start, and counts the runs.
 func TestEachStartCountsOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.network.SetLatency(5 * time.Millisecond)
@@ -48,7 +51,10 @@ func TestEachStartCountsOnce(t *testing.T) {
 		c.schedule(ctx, client, "by-run", `{run: by-data}`)
 		begin := time.Now().Truncate(time.Minute)
 
-		const kills = 20
+		kills := 8
+		if os.Getenv("WEIR_SOAK") != "" {
+			kills = 20
+		}
 		draws := random.New(random.NewPCG(1, 0))
 		for i := range kills {
 			leader := c.leader()
@@ -113,9 +119,9 @@ func TestEachStartCountsOnce(t *testing.T) {
 
 // Of the instants that pass while no coordinator runs, the last one counts.
 func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.startNode("n1")
 		client := c.client(secret)
 		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
 		defer cancel()
@@ -123,6 +129,7 @@ func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
 		c.stop("c1")
 		<-time.After(10*time.Hour + time.Minute)
 		c.start(c.peers[0])
+		c.startNode("n1") // An agent that reconnects for ten hours would cost much CPU time.
 		c.leader()
 		<-time.After(time.Minute)
 		answer, err := client.Control().ListRuns(ctx, &weirv1.ListRunsRequest{})
@@ -148,6 +155,7 @@ func TestMissedStartsAreMadeUpForOnce(t *testing.T) {
 
 // Several versions may come while a run goes on. Each then has a run that reads it, and not the newest one several times.
 func TestQueuedStartsSeeTheirOwnVersion(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

@@ -18,6 +18,7 @@ steps:
 
 // A step gets the secret that it names, and nobody else ever sees it.
 func TestSecretsReachStepsAlone(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")

@@ -78,6 +78,7 @@ func (s sharing) addWorkflow(name string) {
 }
 
 func TestCopiesOfARunReadSharedDataWhileItIsShared(t *testing.T) {
+	t.Parallel()
 	const nested = "{apiVersion: weir/v1, kind: Workflow, name: outer, steps: {inner: {operator: prep@1}}}"
 	for name, c := range map[string]struct {
 		kind    string
@@ -109,6 +110,7 @@ func TestCopiesOfARunReadSharedDataWhileItIsShared(t *testing.T) {
 }
 
 func TestRetryReadsAnotherSharedVersion(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		s.add("data", "clicks", s.table(40))
@@ -130,6 +132,7 @@ func TestRetryReadsAnotherSharedVersion(t *testing.T) {
 }
 
 func TestDraftAndScheduleReadTheFilesOfASharedBase(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		api := s.speech.Control()

@@ -47,6 +47,7 @@ func (c *cluster) keysOfRun(run *weirv1.Run) (keys []string) {
 }
 
 func TestRemovedRunLeavesNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")
@@ -111,6 +112,7 @@ func TestRemovedRunLeavesNothing(t *testing.T) {
 }
 
 func TestArchivedRunIsRemovedWithItsChildren(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -151,6 +153,7 @@ steps:
 }
 
 func TestRemovalAndQuotasNeedPermissions(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
@@ -188,6 +191,7 @@ func TestRemovalAndQuotasNeedPermissions(t *testing.T) {
 }
 
 func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		client, ctx := c.client(secret), t.Context()
@@ -262,6 +266,7 @@ func (s noLogArchive) Put(ctx context.Context, key string, content []byte) error
 
 // A restore would bring back a run whose removal is not in the log archive, so its files must still be there.
 func TestFilesStayUntilTheRemovalIsArchived(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.stop("c1")

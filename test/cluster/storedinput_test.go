@@ -11,6 +11,7 @@ import (
 )
 
 func TestCheckpointInAStoredInputBlocksRemoval(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")

@@ -44,6 +44,7 @@ func (s *stalledStore) Touch(ctx context.Context, key string) (bool, error) {
 }
 
 func TestCallsReportAStoreOutage(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.stop("c1")

@@ -13,6 +13,7 @@ import (
 
 // TestOldCheckpointsAreDeleted trains with more checkpoints than are kept and waits until the leader has swept.
 func TestOldCheckpointsAreDeleted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.network.SetLatency(5 * time.Millisecond) // so that the training is not over before it has many

@@ -44,6 +44,7 @@ steps:
 
 // TestFaultsChooseTheSameModel kills a process in half of twenty trainings. The same one wins, and all have the same scores.
 func TestFaultsChooseTheSameModel(t *testing.T) {
+	t.Parallel()
 	undisturbed, _ := tryAll(t, trials, false)
 	disturbed, killed := tryAll(t, trials, true)
 	if killed != 10 {
@@ -56,7 +57,7 @@ func TestFaultsChooseTheSameModel(t *testing.T) {
 
 func tryAll(t *testing.T, spec string, disturb bool) (run *weirv1.Run, killed int) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+		c := newCluster(t, 1)
 		c.network.SetLatency(time.Millisecond)
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)

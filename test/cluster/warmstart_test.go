@@ -43,6 +43,7 @@ steps:
 // A version that is no longer the newest can be continued after its run has expired, with the same result as before.
 // Its history is too large for the replicated state.
 func TestEveryModelVersionCanBeContinued(t *testing.T) {
+	t.Parallel()
 	directory := t.TempDir()
 	write := func(file int) {
 		text := fmt.Sprintf("ad,click\nrare%d,0\nrare%d,1\ncommon,%d\n", file, file+1, file%2)

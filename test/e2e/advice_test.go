@@ -26,6 +26,8 @@ func (c *cluster) advice(t *testing.T, run uint64) (commands []string) {
 // Each run fails for another reason. Every command that is suggested for it must be accepted, and the first one must make
 // it succeed. The advice for the successful run must work too.
 func TestAdviceForRunsWorks(t *testing.T) {
+	t.Parallel()
+	c := pooledCluster(t)
 	const training = `
   split: {operator: split, with: {data: "${inputs.data}", label: y, predict: number}}
   train: {operator: train, with: {data: "${steps.split.train}", epochs: 30, batch: 4, replicas: 1, optimizer: {name: sgd, rate: %g}}}
@@ -33,15 +35,15 @@ func TestAdviceForRunsWorks(t *testing.T) {
 	// failsOnce runs a command the first time, and succeeds afterwards.
 	const failsOnce = `[sh, -c, 'test -e "$0" || { touch "$0"; %s; }', "${inputs.marker}"]`
 	for name, test := range map[string]struct{ steps, data, cure string }{
-		"timeout":   {steps: "\n  work: {operator: command, timeout: 2s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "--set work.timeout=4s"},
-		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, timeout: 2s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "timeout=4s"},
+		"timeout":   {steps: "\n  work: {operator: command, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "--set work.timeout=8s"},
+		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", cure: "timeout=8s"},
 		"exit":      {steps: "\n  work: {operator: command, with: {command: " + fmt.Sprintf(failsOnce, "echo error: no >&2; exit 3") + "}}", cure: "weir submit FILE --from-run"},
 		"diverging": {steps: fmt.Sprintf(training, 3.0, "diverging"), cure: "--set train.optimizer.learning_rate=0.3"},
 		"data":      {steps: fmt.Sprintf(training, 0.1, "data"), data: "1,2,3,4\n", cure: "-p data=FILE"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, directory := sharedCluster(t), t.TempDir()
+			directory := t.TempDir()
 			records := "x,y\n"
 			for i := range 60 {
 				records += fmt.Sprintf("%d,%d.5\n", i, 2*i)

@@ -11,10 +11,8 @@ import (
 
 // TestBenchesPrintRows runs every bench for as short a time as it allows. What the figures are is not tested.
 func TestBenchesPrintRows(t *testing.T) {
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	binary := weirBinary(t)
 	for _, arguments := range [][]string{
 		{"kernel", "--only", "axpy"},
 		{"data", "--only", "parquet"},

@@ -11,11 +11,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/control"
 )
 
 // Nothing takes this long unless it hangs, however busy the machine is.
@@ -34,29 +37,26 @@ type cluster struct {
 }
 
 // startCluster starts a cluster and returns when it accepts work. environment is added to that of all its processes.
-func startCluster(binary, directory string, environment ...string) (*cluster, error) {
+func startCluster(t *testing.T, binary, directory string, environment ...string) *cluster {
+	t.Helper()
 	c := &cluster{binary: binary, directory: directory, exited: make(chan struct{})}
-	c.environment = append([]string{
-		"PATH=" + os.Getenv("PATH"),
-		"HOME=" + filepath.Join(directory, "home"),
-		"TMPDIR=" + c.temporary(),
-		"WEIR_CONTEXT=" + filepath.Join(directory, "context.json"),
-	}, environment...)
+	c.environment = baseEnvironment(filepath.Join(directory, "home"), "TMPDIR="+c.temporary(), "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
+	c.environment = slices.Clip(append(c.environment, environment...))
 	for _, folder := range []string{c.temporary(), filepath.Join(directory, "home")} {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
-			return nil, err
+			t.Fatal(err)
 		}
 	}
-	c.dev = exec.Command(binary, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(directory, "data"))
+	c.dev = exec.Command(binary, "dev", "--port", strconv.Itoa(reservePorts(t)), "--serve-port", "0", "--dir", filepath.Join(directory, "data"))
 	c.dev.Env = c.environment
 	c.dev.SysProcAttr = endWithParent()
 	stdout, err := c.dev.StdoutPipe()
 	if err != nil {
-		return nil, err
+		t.Fatal(err)
 	}
 	c.dev.Stderr = c.dev.Stdout
 	if err := c.dev.Start(); err != nil {
-		return nil, err
+		t.Fatal(err)
 	}
 	ready := make(chan struct{})
 	go func() {
@@ -72,11 +72,19 @@ func startCluster(binary, directory string, environment ...string) (*cluster, er
 	}()
 	select {
 	case <-ready:
-		return c, nil
 	case <-c.exited:
-		return nil, fmt.Errorf("weir dev ended before the cluster was ready:\n%s", &c.output)
+		t.Fatalf("weir dev ended before the cluster was ready:\n%s", &c.output)
 	case <-time.After(patience):
-		return nil, errors.Join(errors.New("the cluster does not become ready"), c.stop())
+		t.Fatal(errors.Join(errors.New("timed out waiting for the cluster to become ready"), c.stop()))
+	}
+	return c
+}
+
+// close prints the logs if t has failed, stops the cluster and fails t if anything leaked.
+func (c *cluster) close(t *testing.T) {
+	c.explain(t)
+	if err := c.stop(); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -115,7 +123,7 @@ func (c *cluster) leftFiles() error {
 
 // leftProcesses reports processes of the cluster that still live. One that was killed may need a moment to be gone.
 func (c *cluster) leftProcesses() error {
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		var left error
 		for pid, command := range c.processes() {
 			left = errors.Join(left, fmt.Errorf("process %d is left over: %s", pid, command))
@@ -305,4 +313,16 @@ func (c *cluster) explain(t *testing.T) {
 	logsOfRun.Env = c.environment
 	output, _ := logsOfRun.CombinedOutput() // An error stands in the output.
 	t.Logf("last run:\n%s", output)
+}
+
+// connect returns an API client that is authenticated with the cluster secret and is closed when t ends.
+func (c *cluster) connect(t *testing.T) *control.Client {
+	t.Helper()
+	addresses, token := c.known(t)
+	client, err := control.New(control.Config{Addresses: addresses, Token: token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return client
 }

@@ -14,7 +14,8 @@ var endlessSpec = filepath.Join("testdata", "endless.yaml")
 
 // TestFailureSaysWhatToDo runs a workflow with a step that fails.
 func TestFailureSaysWhatToDo(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	submitted := c.weir(t, "submit", filepath.Join("testdata", "broken.yaml"), "--watch")
 	if submitted.code != 1 {
 		t.Errorf("exit code %d, want 1", submitted.code)
@@ -51,7 +52,8 @@ func TestFailureSaysWhatToDo(t *testing.T) {
 
 // TestFailureIsMendedByASetting goes the way of a person: what was wrong, where the log says it, and again with another setting.
 func TestFailureIsMendedByASetting(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	if submitted := c.weir(t, "submit", filepath.Join("testdata", "setting.yaml"), "--watch"); submitted.code != 1 {
 		t.Fatalf("exit code %d, want 1:\n%s", submitted.code, submitted.stdout)
 	}
@@ -102,10 +104,11 @@ func TestFailureIsMendedByASetting(t *testing.T) {
 
 // TestKilledAgentLeavesNothing kills the agent while a command runs that has a child.
 func TestKilledAgentLeavesNothing(t *testing.T) {
+	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIPPED: only Linux ends the tasks of an agent that was killed")
 	}
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	record := c.start(t, endlessSpec)
 	c.await(t, record.Number, "command 0 runs", 1)
 	before := c.processes()
@@ -124,11 +127,12 @@ func TestKilledAgentLeavesNothing(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	if r := c.weir(t, "submit", endlessSpec); r.code != 0 {
 		t.Fatalf("weir submit: %+v", r)
 	}
-	elsewhere := append(c.environment, "WEIR_ADDR=127.0.0.1:1") // nobody listens there
+	elsewhere := append(c.environment, "WEIR_ADDR="+freePorts(t, 1)[0]) // nobody listens there
 	tests := []struct {
 		what        string
 		environment []string

@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	mathrand "math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,10 +37,7 @@ const planeToken = "token of a test"
 // startControlPlane starts coordinators whose data lies below the folders, one for each. The end of the test ends them.
 func startControlPlane(t *testing.T, profile string, folders []string) *controlPlane {
 	t.Helper()
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := weirBinary(t)
 	return startPlaneOf(t, binary, profile, folders)
 }
 
@@ -78,23 +73,6 @@ func startPlaneOf(t *testing.T, binary, profile string, folders []string) *contr
 	return p
 }
 
-// freePorts returns addresses on loopback, from below the range from which outgoing connections get theirs: a coordinator
-// must find its port free when it is started again.
-func freePorts(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for port := 20000 + mathrand.IntN(10000); len(addresses) < n && port < 32000; port++ {
-		address := fmt.Sprintf("127.0.0.1:%d", port)
-		if listener, err := net.Listen("tcp", address); err == nil {
-			listener.Close()
-			addresses = append(addresses, address)
-		}
-	}
-	if len(addresses) < n {
-		t.Fatal("no free ports")
-	}
-	return addresses
-}
-
 func (p *controlPlane) start(id string) {
 	p.t.Helper()
 	log, err := os.OpenFile(filepath.Join(folder, "plane-"+id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -104,7 +82,7 @@ func (p *controlPlane) start(id string) {
 	defer log.Close()
 	command := exec.Command(p.binary, "coordinator", "--id", id, "--peers", p.peers, "--profile", p.profile,
 		"--dir", filepath.Join(p.folders[id], id), "--storage", p.storage, "--metrics-listen", "")
-	command.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + folder, "WEIR_TOKEN=" + planeToken}
+	command.Env = baseEnvironment(folder, "WEIR_TOKEN="+planeToken)
 	command.Stdout, command.Stderr = log, log
 	command.SysProcAttr = endWithParent()
 	if err := command.Start(); err != nil {

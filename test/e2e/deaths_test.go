@@ -59,12 +59,13 @@ func (c *cluster) killRole(t *testing.T, role string) {
 // versions, tries one beside another, and takes it back. No request may fail, and every answer is that of the version which it names. The
 // long suites do so for minutes.
 func TestDeathsUnderLoad(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	c.deploy(t, 1)
 	l := startLoad(t, c.gateway(t).Address, 4)
 	l.awaitMore(t, 100)
 	victims, swaps := []string{"serve", "agent", "leader"}, 1
-	if os.Getenv("WEIR_SOAK") != "" {
+	if soak {
 		swaps = 10
 		random := rand.New(rand.NewPCG(1, 2))
 		for range 60 {
@@ -115,12 +116,13 @@ func (c *cluster) gateways(t *testing.T) map[int]int {
 // TestDeathsOfGateways kills the process that answers and the one that keeps its address, in turn. Clients repeat what broke once, on a new
 // connection.
 func TestDeathsOfGateways(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	c.deploy(t, 1)
 	l := startPatientLoad(t, c.gateway(t).Address, 4)
 	l.awaitMore(t, 100)
 	kills := 4
-	if os.Getenv("WEIR_SOAK") != "" {
+	if soak {
 		kills = 30
 	}
 	for i := range kills {
@@ -138,7 +140,7 @@ func TestDeathsOfGateways(t *testing.T) {
 		}
 		l.awaitMore(t, 200)
 		// One death is repaired before the next: after that of the keeper, the process that answered goes on until another pair does.
-		for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
 			keeper, living := c.gateway(t).PID, c.gateways(t)
 			if _, lives := living[keeper]; lives && living[victim] == 0 && len(living) == 2 {
 				break

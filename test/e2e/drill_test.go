@@ -16,21 +16,15 @@ import (
 // runDrill runs a drill of one of the trainings below testdata/drill, on a cluster of its own. plan says what happens.
 func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) result {
 	t.Helper()
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	workflow, err = filepath.Abs(filepath.Join("testdata", "drill", workflow))
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := weirBinary(t)
+	workflow = absPath(t, "testdata", "drill", workflow)
 	directory := t.TempDir()
 	path := filepath.Join(directory, "plan.yaml")
 	plan = fmt.Sprintf("apiVersion: weir/v1\nkind: Drill\nworkflow: %s\nwith: {epochs: %d}\nexpect: {next_step: 30s}\n%s\n", strconv.Quote(workflow), epochs, plan)
 	if err := os.WriteFile(path, []byte(plan), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + directory, "TMPDIR=" + directory, "WEIR_CONTEXT=" + filepath.Join(directory, "context.json")}
+	environment := baseEnvironment(directory, "TMPDIR="+directory, "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
 	r := runWithin(t, 5*patience, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
 	left, err := filepath.Glob(filepath.Join(directory, "weir-*"))
 	if err != nil || len(left) > 0 {
@@ -62,6 +56,7 @@ func checkDrill(t *testing.T, report drill.Report, faults int) {
 
 // TestDrill lets servers and workers die, with and without rows for categories. The long suites do so at every point that there is.
 func TestDrill(t *testing.T) {
+	t.Parallel()
 	for workflow, epochs := range map[string]int{"digits.yaml": 40, "rides.yaml": 12} {
 		report, _ := drilled(t, workflow, epochs, 1, "set: {train.copies: 2}\nrandom: {faults: 4}")
 		checkDrill(t, report, 3)
@@ -70,6 +65,7 @@ func TestDrill(t *testing.T) {
 }
 
 func TestDrillThatTestsNothingFails(t *testing.T) {
+	t.Parallel()
 	if r := runDrill(t, "digits.yaml", 2, 1, "faults: [{at: ps/5@held:10}]"); r.code != 2 || !strings.Contains(r.stderr, "nothing was tested") {
 		t.Errorf("code %d:\n%s", r.code, r.stderr)
 	}

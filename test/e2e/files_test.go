@@ -74,7 +74,8 @@ steps:
 // Every operator reads a Delta Lake table by its log, and partitions with their column. The step cache notices changes
 // to either that leave the data files as they are.
 func TestTablesInDirectories(t *testing.T) {
-	c, root := sharedCluster(t), t.TempDir()
+	t.Parallel()
+	c, root := pooledCluster(t), t.TempDir()
 	add := func(path, region string) string {
 		return fmt.Sprintf(`{"add":{"path":%q,"partitionValues":{"region":%q}}}`+"\n", path, region)
 	}
@@ -127,10 +128,7 @@ func TestTablesInDirectories(t *testing.T) {
 		if err != nil {
 			t.Skip("there is no Python")
 		}
-		library, err := filepath.Abs(filepath.Join("..", "..", "python"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		library := absPath(t, "..", "..", "python")
 		environment := append(slices.Clone(c.environment), "PYTHONPATH="+library, "PYTHONDONTWRITEBYTECODE=1")
 		r := run(t, python, environment, filepath.Join("testdata", "directories.py"), root)
 		if r.code != 0 || r.stdout != "delta 120 True\nhive 120 True\n" || !strings.Contains(r.stderr, "skipped old/") {
@@ -149,7 +147,8 @@ func TestTablesInDirectories(t *testing.T) {
 
 // The flag that init advises for ambiguous numbers works, and becomes a setting of the workflow.
 func TestAdviceForAmbiguousNumbersWorks(t *testing.T) {
-	c, root := sharedCluster(t), t.TempDir()
+	t.Parallel()
+	c, root := pooledCluster(t), t.TempDir()
 	content := "area,rent\n"
 	for area := 20; area < 120; area++ {
 		content += fmt.Sprintf("%d,\"%d,%03d\"\n", area, area/10, 7*area)

@@ -92,7 +92,8 @@ func (p project) want(steps string, arguments ...string) flowRun {
 const outputScript = `printf '{"value": %s}' "$1" > "$WEIR_OUTPUTS"`
 
 func TestLargeValuesReachCommands(t *testing.T) {
-	p := newProject(t, sharedCluster(t), `
+	t.Parallel()
+	p := newProject(t, pooledCluster(t), `
   make: {operator: command, with: {command: [sh, make.sh]}}
   argument: {operator: command, with: {command: [sh, count.sh, "${steps.make.medium}"]}}
   variable: {operator: command, with: {command: [sh, count.sh], environment: {IDS: "${steps.make.medium}"}}}
@@ -121,7 +122,8 @@ echo "{\"medium\": [$(list 1500)], \"huge\": [$(list 400000)]}" > "$WEIR_OUTPUTS
 }
 
 func TestLinkedOutputsKeepTheirContent(t *testing.T) {
-	p := newProject(t, sharedCluster(t), `
+	t.Parallel()
+	p := newProject(t, pooledCluster(t), `
   train: {operator: command, with: {command: [sh, train.sh], files: {model: out, latest: latest}}}
   use: {operator: command, with: {command: [sh, -c, 'sh out.sh $(cat $0/weights $0/shards/a $1/a)', "${steps.train.model}", "${steps.train.latest}"]}}
 `)
@@ -135,7 +137,8 @@ func TestLinkedOutputsKeepTheirContent(t *testing.T) {
 }
 
 func TestCacheFollowsTheCodeOfEachStep(t *testing.T) {
-	p := newProject(t, sharedCluster(t), fmt.Sprintf(`
+	t.Parallel()
+	p := newProject(t, pooledCluster(t), fmt.Sprintf(`
   download: {operator: command, cache: true, with: {code: none, command: [echo, %q]}}
   prepare: {operator: command, cache: true, with: {code: prepare, command: [sh, run.sh, %[1]q], processes: 2}}
   report: {operator: command, after: [prepare], with: {code: report, command: [sh, run.sh]}}
@@ -155,11 +158,12 @@ func TestCacheFollowsTheCodeOfEachStep(t *testing.T) {
 }
 
 func TestHandlerReportsWhyAStepFailed(t *testing.T) {
+	t.Parallel()
 	const steps = `
   load: {operator: command, with: {command: [sh, -c, "echo disk full >&2; exit 3"]}}
   tell: {operator: command, when: failed, with: {command: [sh, out.sh, '"%s"']}}
 `
-	p := newProject(t, sharedCluster(t), fmt.Sprintf(steps, "${steps.load.rows}"))
+	p := newProject(t, pooledCluster(t), fmt.Sprintf(steps, "${steps.load.rows}"))
 	r := p.weir(t, "validate", p.spec())
 	advice := regexp.MustCompile(`can never run: .* read (.*) instead`).FindStringSubmatch(r.stderr)
 	if r.code != 2 || advice == nil {
@@ -182,10 +186,7 @@ func TestPythonStepsAgreeWithLocalRunsAndInstalledPackages(t *testing.T) {
 	c := clusterFor(t, interpreter)
 	script := func(t *testing.T, name string) string {
 		t.Helper()
-		path, err := filepath.Abs(filepath.Join("testdata", "values", name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		path := absPath(t, "testdata", "values", name)
 		program := exec.CommandContext(t.Context(), interpreter, path)
 		program.Dir = t.TempDir()
 		program.Env = append(slices.Clone(c.environment), "PYTHONPATH="+filepath.Join(filepath.Dir(path), "..", "..", "..", "..", "python"))

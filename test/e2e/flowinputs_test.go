@@ -11,7 +11,8 @@ import (
 )
 
 func TestAdviceToResubmitKeepsTheInputs(t *testing.T) {
-	p := newProject(t, sharedCluster(t), "")
+	t.Parallel()
+	p := newProject(t, pooledCluster(t), "")
 	spec := func(ending string) {
 		p.write("flow/flow.yaml", `{apiVersion: weir/v1, kind: Workflow, name: flow,
 inputs: {data: {type: file}, name: {type: integer}, rate: {type: number, default: 1}},
@@ -44,8 +45,9 @@ steps: {a: {operator: command, restarts: 0, with: {command: [sh, -c, 'sh out.sh 
 }
 
 func TestLargeOutputsReachTheUser(t *testing.T) {
+	t.Parallel()
 	const size = 13 << 20 // more than a response that describes a run may hold
-	p := newProject(t, sharedCluster(t), `
+	p := newProject(t, pooledCluster(t), `
   make: {operator: command, with: {command: [sh, make.sh]}}
 outputs: {text: "${steps.make.medium}"}
 `)

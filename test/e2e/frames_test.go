@@ -11,11 +11,8 @@ import (
 // Data frames keep their types, and robust scaling agrees with NumPy and onnxruntime. The script has the assertions.
 func TestPythonDataFramesKeepTheirTypes(t *testing.T) {
 	interpreter := python.With(t, "onnxruntime", "pandas", "polars", "pyarrow")
-	c := sharedCluster(t)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := pooledCluster(t)
+	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "typed_frames.py"), c.binary)
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")

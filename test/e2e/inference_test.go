@@ -140,7 +140,7 @@ func (l *load) report(t *testing.T, deaths int) {
 func TestSwapsUnderLoad(t *testing.T) {
 	onlyInSoak(t)
 	const swaps, atLeast = 10, time.Minute
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	address, first := c.deploy(t, 1)
 	began := time.Now()
 	l := startLoad(t, address, 4)
@@ -182,7 +182,7 @@ func TestSwapsUnderLoad(t *testing.T) {
 // TestTritonClient lets the client that most people have talk to a deployed model.
 func TestTritonClient(t *testing.T) {
 	interpreter := python.Environment(t, "tritonclient[all]==2.73.0")
-	address, _ := sharedCluster(t).deploy(t, 3)
+	address, _ := pooledCluster(t).deploy(t, 3)
 	var transcript bytes.Buffer
 	command := exec.CommandContext(t.Context(), interpreter, filepath.Join("testdata", "triton.py"), address, "served")
 	command.Stdout, command.Stderr = &transcript, &transcript

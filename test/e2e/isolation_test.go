@@ -196,22 +196,11 @@ func (p person) runUploaded(t *testing.T, spec, table string) *runRecord {
 // Vera's team owns data, models, checkpoints, files and buckets. Sam knows all their names, keys and digests, and writes
 // them in every place that takes one. The cluster has no user IDs for runs, so file permissions protect nothing here.
 func TestTeamsReachNothingOfEachOther(t *testing.T) {
+	t.Parallel()
 	buckets := startBucketServer(t, map[string]string{"granted": "cluster-key", "closed": "cluster-key", "own": "vision-key"})
 	elsewhere := startBucketServer(t, map[string]string{"granted": "vision-key"})
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := startCluster(binary, t.TempDir(), "AWS_ACCESS_KEY_ID=cluster-key", "AWS_SECRET_ACCESS_KEY=cluster-secret",
+	c := newCluster(t, "AWS_ACCESS_KEY_ID=cluster-key", "AWS_SECRET_ACCESS_KEY=cluster-secret",
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL="+buckets.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
 	admin := person{c, c.environment}
 	vera, sam := c.hire(t, "vera", "vision"), c.hire(t, "sam", "speech")
 

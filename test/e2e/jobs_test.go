@@ -17,6 +17,7 @@ import (
 
 // TestJobs tries what a real Slurm has no answer for. The files in testdata/jobs are sessions as those in testdata/sbatch.
 func TestJobs(t *testing.T) {
+	t.Parallel()
 	c := startBatchCluster(t, sessionCPUs)
 	paths, _ := filepath.Glob(filepath.Join("testdata", "jobs", "*.txt")) // fails for no valid pattern
 	for _, path := range paths {

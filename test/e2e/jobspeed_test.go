@@ -14,7 +14,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/test/slurm"
 )
 
@@ -135,12 +134,7 @@ func (b *bell) starts(t *testing.T, count int, submit func()) string {
 
 // submitter returns a function that submits the script as sbatch does, over a connection that is open.
 func (c *cluster) submitter(t *testing.T, b *bell) func() {
-	addresses, token := c.known(t)
-	client, err := control.New(control.Config{Addresses: addresses, Token: token})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { client.Close() })
+	client := c.connect(t)
 	request := &weirv1.SubmitJobRequest{Spec: &weirv1.JobSpec{
 		Kind: weirv1.JobKind_JOB_KIND_BATCH, Name: "ring", Directory: b.folder, SubmitDirectory: b.folder, Script: []byte(b.script),
 	}}

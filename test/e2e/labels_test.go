@@ -11,11 +11,8 @@ import (
 // Leaked labels and times with a zone get warnings, and predicted classes have types. The script has the assertions.
 func TestPythonLabelsAndZones(t *testing.T) {
 	interpreter := python.With(t, "pandas")
-	c := sharedCluster(t)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := pooledCluster(t)
+	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "labels_and_zones.py"))
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")

@@ -29,20 +29,14 @@ steps:
 func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	onlyInSoak(t)
 	old := buildRelease(t, firstRelease)
-	current, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	current := weirBinary(t)
+	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	p := startPlaneOf(t, old, "local", inFolders(t))
 	addresses := freePorts(t, 3) // the lowest free ports from a random one on, as the old agent picks them
 	_, firstPort, _ := net.SplitHostPort(addresses[0])
 	home := t.TempDir()
 	t.Cleanup(func() { endGateways(home) })
-	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "WEIR_TOKEN=" + planeToken, "WEIR_ADDR=" + strings.Join(p.addresses, ",")}
+	environment := baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(p.addresses, ","))
 	startAgent := func(program string) (stop func()) {
 		agent := exec.Command(program, "agent", "--name", "n1", "--coordinators", strings.Join(p.addresses, ","), "--serve-port", firstPort,
 			"--storage", p.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")

@@ -1,39 +1,37 @@
 package e2e
 
 import (
+	"crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 )
 
+// soak is true in the long suites.
+var soak = os.Getenv("WEIR_SOAK") != ""
+
+// folder holds all files that the tests share. It is deleted when they end.
+var folder string
+
 func TestMain(m *testing.M) {
+	if !soak {
+		// These tests often wait for other processes, so more of them than CPUs can run at a time. The -parallel flag
+		// overrides this default.
+		_ = flag.Set("test.parallel", fmt.Sprint(min(2*runtime.GOMAXPROCS(0), 8))) // package testing defines the flag
+	}
 	flag.Parse()
 	if testing.Short() {
-		fmt.Println("SKIPPED: real processes take their time")
+		fmt.Println("SKIPPED: end-to-end tests do not run with -short")
 		return
 	}
 	os.Exit(runTests(m))
 }
-
-// folder holds everything that these tests write, and is deleted at their end.
-var folder string
-
-// shared is the cluster that most tests use. It starts with the first of them.
-var shared = sync.OnceValues(func() (*cluster, error) {
-	binary, err := buildWeir("v1")
-	if err != nil {
-		return nil, err
-	}
-	started, err = startCluster(binary, filepath.Join(folder, "shared"))
-	return started, err
-})
-
-// started is the shared cluster if a test has asked for it.
-var started *cluster
 
 func runTests(m *testing.M) (code int) {
 	var err error
@@ -41,48 +39,137 @@ func runTests(m *testing.M) (code int) {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(folder) // of no use to anyone after this
+	defer os.RemoveAll(folder)
 	code = m.Run()
-	if started != nil {
-		if err := started.stop(); err != nil {
-			fmt.Fprintln(os.Stderr, "FAIL: the end of the shared cluster:", err)
-			return 1
-		}
-		fmt.Println("nothing is left over: no process, no temporary file")
+	if err := pool.stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL: stop the pooled clusters:", err)
+		return 1
 	}
 	return code
 }
 
-// sharedCluster returns the cluster of most tests, and prints its logs if the test fails.
-func sharedCluster(t *testing.T) *cluster {
+// clusterPool saves the cost of starting a cluster for each test. A cluster is lent to one test at a time, so the test
+// may kill its processes and refer to the latest run, but it also finds the runs and deployments of earlier tests.
+type clusterPool struct {
+	mu        sync.Mutex // guards idle and all
+	idle, all []*cluster
+}
+
+var pool clusterPool
+
+// acquire returns an idle cluster, or starts one if all are in use.
+func (p *clusterPool) acquire(t *testing.T) *cluster {
 	t.Helper()
-	c, err := shared()
-	if err != nil {
-		t.Fatal(err)
+	p.mu.Lock()
+	if n := len(p.idle) - 1; n >= 0 {
+		defer p.mu.Unlock()
+		c := p.idle[n]
+		p.idle = p.idle[:n]
+		return c
 	}
-	t.Cleanup(func() { c.explain(t) })
+	p.mu.Unlock()
+	c := startCluster(t, weirBinary(t), filepath.Join(folder, "pool-"+rand.Text()[:8]))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.all = append(p.all, c)
 	return c
 }
 
-// buildWeir builds the program for a level of the processor architecture (GOAMD64), once, and says where it is.
-func buildWeir(level string) (string, error) {
+// release returns c to the pool. After a failure it prints the logs instead, and c is not reused, because its state is
+// unknown.
+func (p *clusterPool) release(t *testing.T, c *cluster) {
+	if t.Failed() {
+		c.explain(t)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, c)
+}
+
+// stop stops all clusters and reports leaked processes and files. No test may be running.
+func (p *clusterPool) stop() error {
+	errs := make([]error, len(p.all))
+	var wg sync.WaitGroup
+	for i, c := range p.all {
+		wg.Go(func() { errs[i] = c.stop() })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// pooledCluster returns a cluster from the pool for the exclusive use of t and its subtests.
+func pooledCluster(t *testing.T) *cluster {
+	t.Helper()
+	c := pool.acquire(t)
+	t.Cleanup(func() { pool.release(t, c) })
+	return c
+}
+
+// newCluster starts an empty cluster that is stopped when t ends. environment is added to that of all its processes.
+func newCluster(t *testing.T, environment ...string) *cluster {
+	t.Helper()
+	c := startCluster(t, weirBinary(t), filepath.Join(t.TempDir(), "cluster"), environment...)
+	t.Cleanup(func() { c.close(t) })
+	return c
+}
+
+// weirBinary returns the path of the program under test: $WEIR_TEST_BINARY, or a build of this source tree.
+func weirBinary(t *testing.T) string {
+	t.Helper()
+	if path := os.Getenv("WEIR_TEST_BINARY"); path != "" {
+		return absPath(t, path)
+	}
+	return buildWeir(t, "v1")
+}
+
+// buildMu serializes builds, so that parallel tests share one.
+var buildMu sync.Mutex
+
+// buildWeir builds the program for a GOAMD64 level, unless it is built already, and returns its path.
+func buildWeir(t *testing.T, level string) string {
+	t.Helper()
+	buildMu.Lock()
+	defer buildMu.Unlock()
 	binary := filepath.Join(folder, "weir-"+level)
 	if _, err := os.Stat(binary); err == nil {
-		return binary, nil
+		return binary
 	}
 	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
 	build.Dir = filepath.Join("..", "..")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOAMD64="+level)
 	if output, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build weir for %s: %w\n%s", level, err, output)
+		t.Fatalf("build weir for %s: %v\n%s", level, err, output)
 	}
-	return binary, nil
+	return binary
 }
 
-// onlyInSoak skips a test that measures for minutes, or that needs programs which a machine may lack.
+// absPath joins elements and makes the result absolute.
+func absPath(t *testing.T, elements ...string) string {
+	t.Helper()
+	path, err := filepath.Abs(filepath.Join(elements...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// baseEnvironment returns the environment of a weir process with the given home directory, followed by more.
+func baseEnvironment(home string, more ...string) []string {
+	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "AWS_EC2_METADATA_DISABLED=true"}
+	if !soak {
+		// The tests start thousands of short-lived processes. Each needs a quarter less CPU time if it does not collect
+		// garbage during startup.
+		environment = append(environment, "GOGC=400")
+	}
+	return append(environment, more...)
+}
+
+// onlyInSoak skips a test that takes minutes, or that needs programs which a machine may lack. Such tests do not call
+// t.Parallel, so their measurements are not disturbed by other tests.
 func onlyInSoak(t *testing.T) {
 	t.Helper()
-	if os.Getenv("WEIR_SOAK") == "" {
+	if !soak {
 		t.Skip("SKIPPED: belongs to the long suites; 'make soak' runs it")
 	}
 }

@@ -13,7 +13,8 @@ import (
 
 // A node is one target for Prometheus: its agent shows what tasks have counted that no longer live.
 func TestAgentShowsTheMetricsOfItsTasks(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	train(t, c)
 	url := c.metricsURL(t, "agent")
 	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -42,7 +41,7 @@ func runMLflowClient(t *testing.T, c *cluster, interpreter, program string, argu
 // A client logs a run, its files and a model; commands find all of it, and the model answers.
 func TestPythonLogsWithMLflow(t *testing.T) {
 	interpreter := python.With(t, "mlflow", "onnx")
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	logWithMLflow(t, c, interpreter, "log.py")
 	for _, asked := range []struct {
 		arguments []string
@@ -62,22 +61,8 @@ func TestPythonLogsWithMLflow(t *testing.T) {
 
 // TestPythonMLflowWhole belongs to the long suites, and has a cluster of its own, since it counts what is there.
 func TestPythonMLflowWhole(t *testing.T) {
-	if os.Getenv("WEIR_SOAK") == "" {
-		t.Skip("belongs to the long suites: set WEIR_SOAK=1")
-	}
+	onlyInSoak(t)
 	interpreter := python.With(t, "mlflow", "sklearn", "matplotlib", "pandas", "skops")
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := startCluster(binary, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c := newCluster(t)
 	logWithMLflow(t, c, interpreter, "all.py")
 }

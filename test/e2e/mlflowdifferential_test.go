@@ -14,15 +14,16 @@ import (
 func TestPythonMLflowAgreesWithItsSQLStore(t *testing.T) {
 	interpreter := python.With(t, "mlflow", "sqlalchemy", "alembic")
 	sequences := "2"
-	if os.Getenv("WEIR_SOAK") != "" {
+	if soak {
 		sequences = "30"
 	}
-	t.Log(runMLflowClient(t, sharedCluster(t), interpreter, "differential.py", "0", sequences, "400"))
+	t.Log(runMLflowClient(t, pooledCluster(t), interpreter, "differential.py", "0", sequences, "400"))
 }
 
 // A sweep and its comparison name the same run, and the flag that a comparison suggests ranks the runs.
 func TestCompareFollowsTheSweep(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	sweep := func(best string) string {
 		spec := t.TempDir() + "/sweep.yaml"
 		text := `apiVersion: weir/v1

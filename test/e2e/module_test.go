@@ -55,16 +55,13 @@ func TestPythonModuleTrainsToOneDigest(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	digest := func(r *runRecord) (digest string) {
 		r.step(t, "train").output(t, "digest", &digest)
 		return digest
 	}
 	kills, epochs := 2, 15
-	if os.Getenv("WEIR_SOAK") != "" {
+	if soak {
 		kills, epochs = 20, 180 // A process that dies again and again at the same version would fail the step.
 	}
 	inputs := []string{"-p", "data=" + data, "-p", fmt.Sprint("epochs=", epochs)}

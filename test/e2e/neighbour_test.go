@@ -16,7 +16,7 @@ import (
 // asserts nothing, since the machine may have other work.
 func TestNoisyNeighbour(t *testing.T) {
 	onlyInSoak(t)
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	neighbours := []struct{ name, script string }{
 		{"none", ""},
 		{"none, once more", ""}, // shows what the rest of the machine does to the figures

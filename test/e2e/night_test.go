@@ -9,7 +9,8 @@ import (
 
 // TestFailuresLeaveTheRestToGoOn runs steps that fail, hang, are skipped and clean up, each as a process of its own.
 func TestFailuresLeaveTheRestToGoOn(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	if submitted := c.weir(t, "submit", filepath.Join("testdata", "night.yaml"), "--watch"); submitted.code != 1 {
 		t.Errorf("exit code %d, want 1\n%s", submitted.code, submitted.stderr)
 	}

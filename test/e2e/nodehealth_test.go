@@ -48,7 +48,7 @@ func startFaultyCluster(t *testing.T, numNodes int, mount bool, flags ...string)
 			"--dir", n.dir, "--serve-port", "0", "--task-ports", "0", "--start-gateway=false", "--metrics-listen", metrics,
 			"--cpus", "2", "--memory", "8GiB", // Among equal nodes the scheduler prefers the first, which the tests break.
 		}, flags...)...)
-		agent.Env = []string{"PATH=" + home + ":" + os.Getenv("PATH"), "HOME=" + home, "WEIR_TOKEN=" + planeToken, "WEIR_PYTHON=" + n.python}
+		agent.Env = baseEnvironment(home, "PATH="+home+":"+os.Getenv("PATH"), "WEIR_TOKEN="+planeToken, "WEIR_PYTHON="+n.python)
 		var log strings.Builder
 		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, endWithParent()
 		c.must(agent.Start())
@@ -74,14 +74,14 @@ func (c *faultyCluster) must(err error) {
 
 func (c *faultyCluster) weir(arguments ...string) result {
 	c.t.Helper()
-	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + folder, "WEIR_ADDR=" + c.plane.addresses[0], "WEIR_TOKEN=" + planeToken}
+	environment := baseEnvironment(folder, "WEIR_ADDR="+c.plane.addresses[0], "WEIR_TOKEN="+planeToken)
 	return run(c.t, c.plane.binary, environment, arguments...)
 }
 
 // poll calls done until it returns true. Its text describes the last failure.
 func (c *faultyCluster) poll(done func() (bool, string)) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
 		if ok, text := done(); ok {
 			return
 		} else if time.Now().After(deadline) {
@@ -175,8 +175,8 @@ var nodeFaults = map[string]func(c *faultyCluster, n *faultyNode) (repair func()
 // TestRunsAvoidFaultyNodes breaks nodes just before runs arrive. No step has retries, so one counted failure fails the
 // test. The long suite has each fault on one of three nodes under 100 runs; the short one has all faults at once.
 func TestRunsAvoidFaultyNodes(t *testing.T) {
+	t.Parallel()
 	numNodes, numRuns, rounds := 4, 10, [][]string{{"is full", "is read-only", "python3 is missing"}}
-	soak := os.Getenv("WEIR_SOAK") != ""
 	if soak {
 		numNodes, numRuns, rounds = 3, 100, [][]string{{"is full"}, {"is read-only"}, {"python3 is missing"}}
 	}
@@ -236,6 +236,7 @@ func TestRunsAvoidFaultyNodes(t *testing.T) {
 }
 
 func TestMistakesAndLimitsAffectOnlyTheirOwnRun(t *testing.T) {
+	t.Parallel()
 	c := startFaultyCluster(t, 2, false, "--log-limit", "1MiB")
 	c.must(os.WriteFile(filepath.Join(filepath.Dir(c.nodes[1].python), "only-here"), []byte("#!/bin/sh\n"), 0o755))
 	misspelt := c.submit(`{operator: command, retries: 2, with: {command: [pyhton3]}}`)
@@ -265,6 +266,7 @@ func TestMistakesAndLimitsAffectOnlyTheirOwnRun(t *testing.T) {
 }
 
 func TestOneRunCannotKeepDisksFull(t *testing.T) {
+	t.Parallel()
 	c := startFaultyCluster(t, 1, true, "--evict-after", "1ms")
 	oversized := c.submit(`{operator: command, with: {command: [cat, a, b, c]}}`,
 		"a", strings.Repeat("a", 6<<20), "b", strings.Repeat("b", 6<<20), "c", strings.Repeat("c", 6<<20))

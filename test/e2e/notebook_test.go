@@ -15,10 +15,7 @@ import (
 func TestPythonPageRunsInANotebook(t *testing.T) {
 	interpreter := python.With(t, "torch", "pandas", "nbclient", "ipykernel", "onnx")
 	c := clusterFor(t, interpreter)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "notebook.py"), filepath.Join(root, "docs", "guides", "python.md"))
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1", "IPYTHONDIR="+t.TempDir())
@@ -32,11 +29,8 @@ func TestPythonPageRunsInANotebook(t *testing.T) {
 // The package works where no clone of the project is: from its sources, and from a repository. Its README has the example.
 func TestPythonPackageIsInstalled(t *testing.T) {
 	interpreter := python.With(t, "setuptools", "pip")
-	c := sharedCluster(t)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := pooledCluster(t)
+	root := absPath(t, "..", "..")
 	readme, err := os.ReadFile(filepath.Join(root, "python", "README.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ steps:
 
 // The subtests share one cluster with teams, which the shared cluster must not have.
 func TestSubmissionsOfTeamMembers(t *testing.T) {
+	t.Parallel()
 	vera, sam := twoTeams(t)
 	admin := person{vera.cluster, vera.cluster.environment}
 	contains := func(t *testing.T, output string, wanted ...string) {

@@ -15,31 +15,15 @@ import (
 // clusterFor starts a cluster whose nodes run functions in a Python of the test's choice.
 func clusterFor(t *testing.T, python string) *cluster {
 	t.Helper()
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := startCluster(binary, filepath.Join(folder, t.Name()), "WEIR_PYTHON="+python, "PYTHONDONTWRITEBYTECODE=1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newCluster(t, "WEIR_PYTHON="+python, "PYTHONDONTWRITEBYTECODE=1")
 	c.environment = append(c.environment, "TMPDIR="+t.TempDir()) // of programs beside it: libraries leave files there
-	t.Cleanup(func() {
-		c.explain(t)
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
 	return c
 }
 
 // interpret runs Python beside a cluster, in a folder, and returns what it prints.
 func (c *cluster) interpret(t *testing.T, python, folder string, arguments ...string) string {
 	t.Helper()
-	source, err := filepath.Abs(filepath.Join("..", "..", "python"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	source := absPath(t, "..", "..", "python")
 	programs := filepath.Join(c.directory, "bin") // as people have weir on their PATH
 	if err := os.MkdirAll(programs, 0o700); err != nil {
 		t.Fatal(err)

@@ -27,10 +27,8 @@ steps:
 // The cluster, its temporary files and the user's project are all below a directory whose name has every character
 // that is special in a glob or a URL.
 func TestClusterSurvivesARestartBelowAnyPath(t *testing.T) {
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	binary := weirBinary(t)
 	parent := filepath.Join(folder, "paths")
 	directory := filepath.Join(parent, `[a]\ #%?*é`)
 	spec := filepath.Join(directory, "project", "workflow.yaml")
@@ -42,16 +40,8 @@ func TestClusterSurvivesARestartBelowAnyPath(t *testing.T) {
 		t.Fatal(err)
 	}
 	withCluster := func(use func(*cluster)) {
-		c, err := startCluster(binary, directory)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() {
-			c.explain(t)
-			if err := c.stop(); err != nil {
-				t.Error(err)
-			}
-		}()
+		c := startCluster(t, binary, directory)
+		defer c.close(t)
 		use(c)
 	}
 

@@ -205,23 +205,8 @@ func ask(t *testing.T, endpoint string) *asker {
 // developmentCluster describes a 'weir dev'.
 func developmentCluster(t *testing.T) *pausable {
 	t.Helper()
-	c := sharedCluster(t)
-	content, err := os.ReadFile(filepath.Join(c.directory, "context.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var known struct {
-		Addresses []string
-		Token     string
-	}
-	if err := json.Unmarshal(content, &known); err != nil {
-		t.Fatal(err)
-	}
-	p := &pausable{nodes: 1}
-	if p.client, err = control.New(control.Config{Addresses: known.Addresses, Token: known.Token}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { p.client.Close() })
+	c := pooledCluster(t)
+	p := &pausable{nodes: 1, client: c.connect(t)}
 	find := func(command string) int {
 		for pid, line := range c.processes() {
 			if strings.HasPrefix(line, c.binary+" "+command+" ") {
@@ -266,7 +251,7 @@ func twoNodes(t *testing.T) *pausable {
 		var log bytes.Buffer
 		agent := exec.Command(plane.binary, "agent", "--coordinators", strings.Join(plane.addresses, ","), "--name", fmt.Sprint("n", i+1),
 			"--storage", plane.storage, "--serve-port", "0", "--metrics-listen", "", "--cache", t.TempDir())
-		agent.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "WEIR_TOKEN=" + planeToken}
+		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
 		agent.Stdout, agent.Stderr = &log, &log
 		agent.SysProcAttr = endWithParent()
 		if err := agent.Start(); err != nil {
@@ -309,6 +294,7 @@ const longCommand = "{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {
 
 // A node whose agent stood still for longer than its lease is back at once, and what it runs goes on.
 func TestAgentThatStoodStillIsBack(t *testing.T) {
+	t.Parallel()
 	p := developmentCluster(t)
 	command := p.submit(t, fmt.Sprintf(longCommand, 14), nil)
 	p.await(t, command, func(run *weirv1.Run) bool { return len(run.Steps[0].Tasks) > 0 && run.Steps[0].Tasks[0].Pid != 0 })
@@ -376,10 +362,7 @@ func pauseInTurn(t *testing.T, p *pausable) {
 // digitsExample returns the workflow of the example, and its data as an input.
 func digitsExample(t *testing.T) (spec, data string) {
 	t.Helper()
-	folder, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	folder := absPath(t, "..", "..", "examples", "digits")
 	example, err := os.ReadFile(filepath.Join(folder, "digits.yaml"))
 	if err != nil {
 		t.Fatal(err)

@@ -70,23 +70,9 @@ func (c *cluster) ended(t *testing.T, run uint64) *runRecord {
 	return record
 }
 
-func ownCluster(t *testing.T) *cluster {
-	t.Helper()
-	c, err := startCluster(sharedCluster(t).binary, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		c.explain(t)
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return c
-}
-
 func TestPreemptedCommandGoesOnFromWhatItSavesOnSIGTERM(t *testing.T) {
-	c := ownCluster(t)
+	t.Parallel()
+	c := newCluster(t)
 	record := c.start(t, specFile(t, `apiVersion: weir/v1
 kind: Workflow
 name: patient
@@ -128,15 +114,12 @@ func describeWaits(waits []time.Duration) string {
 // TestTrainingGivesItsRoomBack preempts a training, and then the spare workers of another one. It prints how long the other work has waited.
 func TestTrainingGivesItsRoomBack(t *testing.T) {
 	onlyInSoak(t)
-	c := ownCluster(t)
+	c := newCluster(t)
 	text, err := os.ReadFile(trainSpec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, err := filepath.Abs("../../examples/digits/digits.csv.gz")
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := absPath(t, "../../examples/digits/digits.csv.gz")
 	long := strings.NewReplacer("../../../examples/digits/digits.csv.gz", data, "${inputs.epochs}", "8000", "replicas: 4", "replicas: 8",
 		"batch: 32", "batch: 16", "checkpoint_every: 50", "checkpoint_every: 1000000").Replace(string(text))
 	want, _ := trained(t, c, c.succeed(t, specFile(t, long)))

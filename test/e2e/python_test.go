@@ -79,21 +79,19 @@ print(again.content["inputs"] == run.content["inputs"])
 `
 
 func TestPythonSubmitsAsTheCommandLine(t *testing.T) {
+	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("SKIPPED: there is no Python here")
 	}
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	folder := t.TempDir()
 	for name, content := range map[string]string{"words.yaml": wordsSpec, "count.sh": countScript, "words.txt": "one two three"} {
 		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	path, err := filepath.Abs(filepath.Join("..", "..", "python"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := absPath(t, "..", "..", "python")
 	program := exec.CommandContext(t.Context(), python, "-c", wordsProgram)
 	program.Dir = folder
 	program.Env = append(c.environment, "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")

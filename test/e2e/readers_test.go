@@ -12,11 +12,8 @@ import (
 // Unmodified libraries read models, tables and curves, and find in them what Weir answers.
 func TestPythonLibrariesReadWhatWeirWrites(t *testing.T) {
 	interpreter := python.With(t, "onnxruntime", "pandas", "pyarrow", "safetensors", "tensorboard")
-	c := sharedCluster(t)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := pooledCluster(t)
+	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "readers.py"), c.binary)
 	program.Dir = t.TempDir()
 	program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")

@@ -28,7 +28,8 @@ steps:
 
 // TestRedeploy follows one deployment through new versions, rollbacks, drifting inputs and invalid requests.
 func TestRedeploy(t *testing.T) {
-	c, directory := sharedCluster(t), t.TempDir()
+	t.Parallel()
+	c, directory := pooledCluster(t), t.TempDir()
 	name := "parcels-" + strings.ToLower(rand.Text()[:8]) // The cluster outlives the test, and keeps its models.
 	table := "weight,distance,late\n"
 	for i := range 500 {
@@ -112,7 +113,7 @@ func TestRedeploy(t *testing.T) {
 		if time.Now().After(deadline) { // Gateways report once a second.
 			t.Fatal("the 4xx response is not shown")
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(250 * time.Millisecond)
 	}
 	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
 

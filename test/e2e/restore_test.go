@@ -17,14 +17,9 @@ import (
 
 // A cluster that has lost its coordinators goes on from the one that is left, and from a backup: the training under way ends in the same bits.
 func TestALostClusterGoesOn(t *testing.T) {
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	binary := weirBinary(t)
+	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	agents := &planeAgents{startPlaneOf(t, binary, "local", inFolders(t)), make(map[string]*exec.Cmd)}
 	agents.start("restored", binary)
 	t.Cleanup(func() { agents.stop("restored") })
@@ -32,7 +27,7 @@ func TestALostClusterGoesOn(t *testing.T) {
 	if err := os.WriteFile(spec, fmt.Appendf(nil, strings.Replace(longTraining, "epochs: 2500", "epochs: 150", 1), data), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "WEIR_TOKEN=" + planeToken, "WEIR_ADDR=" + strings.Join(agents.addresses, ",")}
+	environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
 	weir := func(arguments ...string) string {
 		t.Helper()
 		r := run(t, binary, environment, arguments...)

@@ -17,6 +17,7 @@ import (
 )
 
 func TestRestoreFromTheStoreAfterTotalLoss(t *testing.T) {
+	t.Parallel()
 	destroyAndRestore(t, 70, 100*time.Millisecond)
 }
 

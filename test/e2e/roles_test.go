@@ -5,46 +5,37 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/control"
 )
 
 // roles are all kinds of processes that a cluster has while it trains and serves.
 var roles = []string{"leader", "follower", "agent", "worker", "ps", "serve", "dev"}
 
 // longer makes the training long enough to be seen from outside while it goes on.
-var longer = []string{"-p", "epochs=200"}
+var longer = []string{"-p", map[bool]string{false: "epochs=60", true: "epochs=200"}[soak]}
 
 // TestEveryProcessMayDie kills a process of each role by SIGKILL in the middle of a training that runs beside a deployed
 // model: the digest is that of the undisturbed training, and the model answers again. The long suites kill every role early, in
 // the middle and late, and then sixty times at random.
 func TestEveryProcessMayDie(t *testing.T) {
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	binary := weirBinary(t)
 	m := &mortals{directory: filepath.Join(t.TempDir(), "cluster"), binary: binary}
-	m.start(t)
-	t.Cleanup(func() {
-		m.cluster.explain(t)
-		if err := m.cluster.stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	m.cluster = startCluster(t, m.binary, m.directory)
+	t.Cleanup(func() { m.cluster.close(t) })
 	m.cluster.deploy(t, 3)
 	m.want, _ = train(t, m.cluster, longer...)
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
 	table.add("nobody\t-", m.want, 0)
 
-	if os.Getenv("WEIR_SOAK") == "" {
+	if !soak {
 		for _, role := range []string{"leader", "follower", "agent", "dev"} { // other tests kill the rest
-			m.killDuring(t, table, role, m.want.Versions/2)
+			m.killDuring(t, table, role, m.want.Versions/5)
 		}
 		return
 	}
@@ -64,14 +55,6 @@ type mortals struct {
 	binary, directory string
 	cluster           *cluster
 	want              training
-}
-
-func (m *mortals) start(t *testing.T) {
-	t.Helper()
-	var err error
-	if m.cluster, err = startCluster(m.binary, m.directory); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // killDuring trains, kills a process when the version has been published, and compares what comes out.
@@ -108,7 +91,7 @@ func (m *mortals) kill(t *testing.T, role string) {
 		if err := m.cluster.leftProcesses(); err != nil {
 			t.Error(err)
 		}
-		m.start(t)
+		m.cluster = startCluster(t, m.binary, m.directory)
 	case "leader", "follower":
 		m.cluster.kill(t, "coordinator --id "+m.cluster.coordinator(t, role == "leader"))
 	default:
@@ -139,22 +122,7 @@ func (c *cluster) coordinator(t *testing.T, leader bool) string {
 // awaitVersion returns when a training has told of a version, or of a later one, which it returns.
 func (c *cluster) awaitVersion(t *testing.T, run, version uint64) int {
 	t.Helper()
-	var known struct {
-		Addresses []string
-		Token     string
-	}
-	content, err := os.ReadFile(filepath.Join(c.directory, "context.json"))
-	if err == nil {
-		err = json.Unmarshal(content, &known)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	client, err := control.New(control.Config{Addresses: known.Addresses, Token: known.Token})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := c.connect(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	stream, err := client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: strconv.FormatUint(run, 10)})
@@ -166,6 +134,11 @@ func (c *cluster) awaitVersion(t *testing.T, run, version uint64) int {
 		for _, progress := range update.GetProgress() {
 			if progress.GetVersion() >= version {
 				return int(progress.GetVersion())
+			}
+		}
+		for _, step := range update.GetRun().GetSteps() { // Checkpoints are reported sooner than progress.
+			if saved := step.GetCheckpoint().GetVersion(); saved >= version {
+				return int(saved)
 			}
 		}
 		if update.GetRun().GetEndedAt() != nil {

@@ -40,6 +40,7 @@ var recordAnswers = flag.Bool("record", false, "write what the real Slurm answer
 
 // TestSbatchScriptsOnWeir runs the sessions through links of Slurm's names.
 func TestSbatchScriptsOnWeir(t *testing.T) {
+	t.Parallel()
 	c := startBatchCluster(t, sessionCPUs)
 	runSessions(t, c.environment, false, func(s session) bool { return !s.needs("Minutes") || comparesWithSlurm() })
 }
@@ -58,31 +59,17 @@ func TestSbatchScriptsOnSlurm(t *testing.T) {
 		})
 		configuration = os.Getenv("SLURM_CONF")
 	}
-	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "SLURM_CONF=" + configuration}
+	environment := baseEnvironment(t.TempDir(), "SLURM_CONF="+configuration)
 	runSessions(t, environment, *recordAnswers, func(s session) bool { return s.needs("Accounting") == accounting })
 }
 
-func comparesWithSlurm() bool { return os.Getenv("WEIR_TEST_SLURM")+os.Getenv("WEIR_SOAK") != "" }
+func comparesWithSlurm() bool { return os.Getenv("WEIR_TEST_SLURM") != "" || soak }
 
 // startBatchCluster starts a cluster whose nodes in service are m1 and m2, with Slurm's commands first in its PATH.
 func startBatchCluster(t *testing.T, cpus int) *cluster {
 	t.Helper()
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	directory := t.TempDir()
-	links := filepath.Join(directory, "bin")
-	c, err := startCluster(binary, filepath.Join(directory, "cluster"), "PATH="+links+":"+os.Getenv("PATH"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		c.explain(t)
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	links := filepath.Join(t.TempDir(), "bin")
+	c := newCluster(t, "PATH="+links+":"+os.Getenv("PATH"))
 	must := func(arguments ...string) string {
 		r := c.weir(t, arguments...)
 		if r.code != 0 {
@@ -95,7 +82,7 @@ func startBatchCluster(t *testing.T, cpus int) *cluster {
 	size := []string{"--cpus", strconv.Itoa(cpus), "--memory", fmt.Sprint(sessionMebibytes, "MiB")}
 	c.startAgent(t, "m1", append(size, "--gpus", "2", "--label", "partition=gpu")...)
 	c.startAgent(t, "m2", append(size, "--gpus", "0")...)
-	for deadline := time.Now().Add(patience); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; {
+	for deadline := time.Now().Add(patience); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the nodes do not join")
 		}
@@ -194,10 +181,7 @@ func (s session) run(t *testing.T, environment []string) string {
 			t.Fatal(err)
 		}
 	}
-	prelude, err := filepath.Abs(filepath.Join("testdata", "sbatch", "prelude.sh"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	prelude := absPath(t, "testdata", "sbatch", "prelude.sh")
 	me, err := user.Current()
 	if err != nil {
 		t.Fatal(err)

@@ -11,11 +11,9 @@ import (
 
 // TestGoProgramHasAModelOfItsOwn trains the example, which must be as good as it says, and again while its workers die: same digest.
 func TestGoProgramHasAModelOfItsOwn(t *testing.T) {
-	c := sharedCluster(t)
-	examples, err := filepath.Abs(filepath.Join("..", "..", "examples"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	c := pooledCluster(t)
+	examples := absPath(t, "..", "..", "examples")
 	folder := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w", "-o", folder, "./experts")
 	build.Dir = examples

@@ -13,7 +13,8 @@ import (
 
 // TestDeployedModelAnswers runs the example to its end, asks the model as any program could, and kills the replica.
 func TestDeployedModelAnswers(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	step := c.succeed(t, filepath.Join("..", "..", "examples", "digits", "digits.yaml")).step(t, "deploy")
 	var endpoint string
 	step.output(t, "endpoint", &endpoint)
@@ -32,7 +33,7 @@ func TestDeployedModelAnswers(t *testing.T) {
 // awaitAnswer returns when a deployed model of pictures answers.
 func (c *cluster) awaitAnswer(t *testing.T, name string) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
 		code, _, err := infer(c.endpoint(t, name), name, 64)
 		if err == nil && code == http.StatusOK {
 			return

@@ -9,7 +9,8 @@ import (
 
 // TestTheHistoryIsReplayed finds each step that had processes once, also in an array, and replays it on the cluster's own nodes.
 func TestTheHistoryIsReplayed(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	type comparison struct {
 		Jobs, Nodes int
 		Results     []struct {

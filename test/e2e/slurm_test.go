@@ -17,21 +17,9 @@ import (
 // TestDigitsTrainsOnSlurm lets one agent stand for a Slurm cluster. A training there ends in the bits that it has on nodes, also if its job is
 // cancelled or its workers are killed, and the agent is replaced meanwhile.
 func TestDigitsTrainsOnSlurm(t *testing.T) {
-	machines := slurm.Start(t, 2)
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := startCluster(binary, filepath.Join(t.TempDir(), "cluster"), "SLURM_CONF="+os.Getenv("SLURM_CONF"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		c.explain(t)
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Parallel()
+	machines := slurm.StartWith(t, slurm.Config{Machines: 2, Scheduling: slurm.Eager, Parallel: true})
+	c := newCluster(t, machines.Environment())
 	spec, long := filepath.Join("..", "..", "examples", "digits", "digits.yaml"), []string{"-p", "epochs=60"}
 	learned := func(record *runRecord) (result training) {
 		step := record.step(t, "train")

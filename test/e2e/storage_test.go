@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -24,7 +23,7 @@ func TestBucketInTrouble(t *testing.T) {
 	const always = 1000
 	times := []int{1, 3}
 	troubles := []trouble{serverError, slowDown, brokenBody, gaveUp, refusal, writeInWork}
-	if os.Getenv("WEIR_SOAK") != "" { // takes as long as a client is patient, again and again
+	if soak { // takes as long as a client is patient, again and again
 		times = append(times, always)
 		troubles = append(troubles, noAnswer)
 	}
@@ -134,17 +133,7 @@ func TestTrainingInTroubledBucket(t *testing.T) {
 		turn++
 		return troubles[turn%len(troubles)]
 	})
-	c, err := startCluster(sharedCluster(t).binary, filepath.Join(folder, "s3"),
-		append([]string{"WEIR_DEV_STORAGE=" + p.bucketURL("cluster")}, s3Environment...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		c.explain(t)
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	c := newCluster(t, append([]string{"WEIR_DEV_STORAGE=" + p.bucketURL("cluster")}, s3Environment...)...)
 	data := p.upload(t, filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
 	got, restarts := train(t, c, "-p", "data="+data, "--fault", fmt.Sprintf("train/ps/0@%d", want.Versions/2))
 	table := newTrainingTable(t, "STORAGE")

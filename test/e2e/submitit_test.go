@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/weir-ml/weir/test/python"
@@ -14,10 +13,7 @@ import (
 func TestPythonSubmitit(t *testing.T) {
 	interpreter := python.With(t, "submitit")
 	c := startBatchCluster(t, sessionCPUs)
-	script, err := filepath.Abs(filepath.Join("testdata", "submitit_jobs.py"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	script := absPath(t, "testdata", "submitit_jobs.py")
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 	client := exec.CommandContext(ctx, interpreter, script)

@@ -52,15 +52,13 @@ Invalid model: there is no model "nothing"
 `
 
 func TestTablesBecomeModelsFromPython(t *testing.T) {
+	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("SKIPPED: there is no Python here")
 	}
-	c := sharedCluster(t)
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := pooledCluster(t)
+	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), python, "-W", "ignore", "-c", flatsProgram, filepath.Join(root, "model", "onnx", "testdata", "scikit-linear.onnx"))
 	program.Dir, program.Stderr = t.TempDir(), os.Stderr
 	program.Env = append(c.environment, "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")

@@ -60,25 +60,13 @@ func (p person) must(t *testing.T, arguments ...string) string {
 // twoTeams starts a cluster with Vera of the team vision and Sam of the team speech.
 func twoTeams(t *testing.T) (vera, sam person) {
 	t.Helper()
-	binary, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := startCluster(binary, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil {
-			t.Error(err)
-		}
-		c.explain(t)
-	})
+	c := newCluster(t)
 	return c.hire(t, "vera", "vision"), c.hire(t, "sam", "speech")
 }
 
 // Two teams share machines, and neither sees the other's secrets, runs or data: on the command line, and from Python.
 func TestTeamsWorkApart(t *testing.T) {
+	t.Parallel()
 	vera, sam := twoTeams(t)
 	folder := t.TempDir()
 	spec, key := filepath.Join(folder, "vista.yaml"), filepath.Join(folder, "key")
@@ -117,10 +105,7 @@ func TestTeamsWorkApart(t *testing.T) {
 	if err != nil {
 		return // The command line has shown it.
 	}
-	path, err := filepath.Abs(filepath.Join("..", "..", "python"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := absPath(t, "..", "..", "python")
 	for who, want := range map[*person]string{&vera: "['vista']\n", &sam: "[]\n"} {
 		program := exec.CommandContext(t.Context(), interpreter, "-c", "import weir\nprint([run['workflow'] for run in weir.Cluster().runs()])")
 		program.Env = append(slices.Clone(who.environment), "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")

@@ -3,9 +3,9 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"text/tabwriter"
 )
@@ -60,15 +60,21 @@ func trained(t *testing.T, c *cluster, record *runRecord) (result training, rest
 // undisturbed is what every training here must equal. The first test that asks for it runs it on the shared cluster.
 func undisturbed(t *testing.T) training {
 	t.Helper()
-	c := sharedCluster(t)
+	referenceMu.Lock()
+	defer referenceMu.Unlock()
 	if reference == nil {
+		c := pool.acquire(t)
+		defer pool.release(t, c)
 		result, _ := train(t, c)
 		reference = &result
 	}
 	return *reference
 }
 
-var reference *training
+var (
+	referenceMu sync.Mutex // guards reference
+	reference   *training
+)
 
 // trainingTable shows the trainings of a test beside each other.
 type trainingTable struct {
@@ -93,8 +99,9 @@ func (table *trainingTable) add(what string, result training, restarts int) {
 
 // TestLostProcessChangesNoBit kills a worker or a parameter server by SIGKILL in the middle of a training.
 func TestLostProcessChangesNoBit(t *testing.T) {
+	t.Parallel()
 	want := undisturbed(t)
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
 	table.add("nobody\t-", want, 0)
 	for _, role := range []string{"worker", "ps"} {
@@ -113,8 +120,9 @@ func TestLostProcessChangesNoBit(t *testing.T) {
 
 // TestNumberOfProcessesChangesNoBit lets different numbers of processes carry the same replicas and partitions.
 func TestNumberOfProcessesChangesNoBit(t *testing.T) {
+	t.Parallel()
 	want := undisturbed(t)
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	table := newTrainingTable(t, "WORKERS\tSERVERS")
 	table.add("2\t2", want, 0)
 	for _, processes := range [][2]int{{1, 1}, {2, 3}, {3, 2}, {4, 3}} {
@@ -129,12 +137,13 @@ func TestNumberOfProcessesChangesNoBit(t *testing.T) {
 
 // TestDividingTheModelChangesNoBit trains with workers that have half of the model each, and kills one of them.
 func TestDividingTheModelChangesNoBit(t *testing.T) {
+	t.Parallel()
 	want := undisturbed(t)
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	table := newTrainingTable(t, "DIVIDED\tWORKERS")
 	table.add("not\t2", want, 0)
 	splits := []string{"layers"}
-	if os.Getenv("WEIR_SOAK") != "" {
+	if soak {
 		splits = append(splits, "pipeline")
 	}
 	for _, split := range splits {
@@ -150,8 +159,9 @@ func TestDividingTheModelChangesNoBit(t *testing.T) {
 // TestLostControlPlaneStopsNoTraining kills all coordinators when the training has begun. They are started again, and find a
 // training that went on without them.
 func TestLostControlPlaneStopsNoTraining(t *testing.T) {
+	t.Parallel()
 	want := undisturbed(t)
-	c := sharedCluster(t)
+	c := pooledCluster(t)
 	record := c.start(t, trainSpec)
 	c.await(t, record.Number, "4 replicas on 2 workers", 1)
 	c.kill(t, "coordinator")

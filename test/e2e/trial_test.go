@@ -11,7 +11,8 @@ import (
 
 // TestNewVersionIsTriedFirst lets a canary give a version more and more requests until it answers all, and takes it back. No request fails.
 func TestNewVersionIsTriedFirst(t *testing.T) {
-	c := sharedCluster(t)
+	t.Parallel()
+	c := pooledCluster(t)
 	var versions []uint64
 	var endpoint string
 	for _, epochs := range []string{"epochs=12", "epochs=13"} {
@@ -45,7 +46,7 @@ func TestNewVersionIsTriedFirst(t *testing.T) {
 	}
 	must("deploy", fmt.Sprintf("digits@%d", versions[1]), "--name", "tried", "--canary={steps: [0.3, 0.6], pause: 1s, requests: 5, slower: 0}")
 	seen := make(map[bool]int)
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
 		seen[strings.Contains(ask(), tried)]++
 		if (seen[true]+seen[false])%50 == 0 && strings.HasPrefix(must("deployment", "show", "tried"), fmt.Sprintf("tried is serving digits@%d.", versions[1])) {
 			break

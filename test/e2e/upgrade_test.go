@@ -108,10 +108,7 @@ func (p *controlPlane) agree(programs map[string]string) {
 func TestUpgradeOneByOne(t *testing.T) {
 	onlyInSoak(t)
 	old := buildRelease(t, firstRelease)
-	current, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	current := weirBinary(t)
 	p := startPlaneOf(t, old, "local", inFolders(t))
 	programs := map[string]string{"c1": old, "c2": old, "c3": old}
 	work := func() {

@@ -68,7 +68,7 @@ func (a *planeAgents) start(name, program string) {
 	defer log.Close()
 	command := exec.Command(program, "agent", "--name", name, "--coordinators", strings.Join(a.addresses, ","), "--serve-port", "0",
 		"--storage", a.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")
-	command.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "WEIR_TOKEN=" + planeToken}
+	command.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
 	command.Stdout, command.Stderr = log, log
 	command.SysProcAttr = endWithParent()
 	if err := command.Start(); err != nil {
@@ -121,14 +121,8 @@ func (a *planeAgents) awaitVersion(run string, more uint64) uint64 {
 // A training goes on while every coordinator and every agent below it is replaced by one of today, and ends in the same bits.
 func TestTrainingGoesOnThroughUpgrades(t *testing.T) {
 	onlyInSoak(t)
-	current, err := buildWeir("v1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := filepath.Abs(filepath.Join("..", "..", "examples", "digits", "digits.csv.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	current := weirBinary(t)
+	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	for _, release := range earlierReleases {
 		t.Run(release, func(t *testing.T) {
 			old := buildRelease(t, release)
@@ -142,7 +136,7 @@ func TestTrainingGoesOnThroughUpgrades(t *testing.T) {
 			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "WEIR_TOKEN=" + planeToken, "WEIR_ADDR=" + strings.Join(agents.addresses, ",")}
+			environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
 			submit := func() string {
 				arguments := []string{"submit", spec, "-o", "json"}
 				if release != firstRelease { // Later ones would take the model of the run before.

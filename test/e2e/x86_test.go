@@ -13,6 +13,7 @@ import (
 
 // TestProcessorChangesNoBit trains with the instructions of other processors, each time on a cluster of its own.
 func TestProcessorChangesNoBit(t *testing.T) {
+	t.Parallel()
 	want := undisturbed(t)
 	table := newTrainingTable(t, "PROCESSOR\tKERNELS")
 	table.add("this one\t"+kernel.Class(), want, 0)
@@ -46,23 +47,15 @@ func TestProcessorChangesNoBit(t *testing.T) {
 			if test.level != "v1" && os.Getenv("WEIR_TEST_LEVELS") == "" {
 				t.Skipf("SKIPPED: a build for %s compiles everything anew; 'make test-faults' runs it", test.level)
 			}
-			binary, err := buildWeir(test.level)
-			if err != nil {
-				t.Fatal(err)
+			binary := weirBinary(t)
+			if test.level != "v1" {
+				binary = buildWeir(t, test.level)
 			}
 			if err := exec.Command(binary, "version").Run(); err != nil {
 				t.Skipf("SKIPPED: this processor cannot run a build for %s: %v", test.level, err)
 			}
-			c, err := startCluster(binary, filepath.Join(t.TempDir(), "cluster"), test.setting)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() {
-				c.explain(t)
-				if err := c.stop(); err != nil {
-					t.Error(err)
-				}
-			})
+			c := startCluster(t, binary, filepath.Join(t.TempDir(), "cluster"), test.setting)
+			defer c.close(t)
 			got, restarts := train(t, c)
 			table.add(test.name+"\t"+kernels, got, restarts)
 			if got != want {

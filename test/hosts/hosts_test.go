@@ -88,6 +88,7 @@ func (c *cluster) ready() {
 }
 
 func TestSixEmptyMachinesTrainAndServe(t *testing.T) {
+	t.Parallel()
 	c := found(t, 3, 3)
 	c.ready()
 	folder, err := filepath.Abs("../../examples/flights")
@@ -162,6 +163,7 @@ func writeFlights(t *testing.T, path string) {
 
 // Each mistake ends in a sentence that says what to do, and leaves no trace on the machine.
 func TestMistakesOfNewcomers(t *testing.T) {
+	t.Parallel()
 	c := found(t, 1, 1)
 	c.ready()
 	other := found(t, 1, 0) // another cluster, on another wire

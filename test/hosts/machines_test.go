@@ -116,6 +116,7 @@ func (m *machine) command(ctx context.Context, program string, arguments ...stri
 	cmd.Dir = m.home
 	cmd.Env = append([]string{
 		"HOME=" + m.home, "TMPDIR=" + m.home, "PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true",
+		"GOGC=400", // Short-lived processes start faster without garbage collection.
 	}, m.environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
@@ -248,7 +249,7 @@ func await(t *testing.T, what string, living []*daemon, ask func() bool) {
 		}); i >= 0 {
 			t.Fatalf("%s has ended while we wait for %s: %v\n%s", living[i].machine.name, what, living[i].err, living[i].said())
 		}
-		time.Sleep(100 * time.Millisecond) // Processes on other machines send no events to this one.
+		time.Sleep(250 * time.Millisecond) // Processes on other machines send no events to this one.
 	}
 }
 

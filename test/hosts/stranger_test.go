@@ -34,6 +34,7 @@ import (
 // A stranger is a machine on the same wire with all programs and no credentials of the cluster. It tries every port that any process of the
 // cluster listens at, and there every method and every address.
 func TestAStrangerGetsNothing(t *testing.T) {
+	t.Parallel()
 	c := found(t, 1, 1)
 	c.ready()
 	var addresses []string

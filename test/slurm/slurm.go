@@ -49,6 +49,9 @@ type Config struct {
 	Scheduling string
 	// Settings are further lines of slurm.conf.
 	Settings []string
+	// Parallel leaves the environment of the test process unchanged, as t.Parallel requires. Slurm's commands then
+	// need Cluster.Environment.
+	Parallel bool
 }
 
 // Eager is a value of Config.Scheduling that lets jobs begin soon.
@@ -64,9 +67,8 @@ func Start(t testing.TB, machines int) *Cluster {
 func StartWith(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	machines := cfg.Machines
-	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin") // where Debian keeps the daemons
 	for _, program := range []string{"munged", "slurmctld", "slurmd", "sbatch", "srun"} {
-		if _, err := exec.LookPath(program); err != nil {
+		if findProgram(program) == "" {
 			t.Skipf("SKIPPED: this machine has no %s: install slurm-wlm", program)
 		}
 	}
@@ -81,7 +83,9 @@ func StartWith(t testing.TB, cfg Config) *Cluster {
 	if cfg.GPUs {
 		c.write(t, "gres.conf", "NodeName=m1 Name=gpu File=/dev/zero,/dev/full Flags=nvidia_gpu_env\n")
 	}
-	t.Setenv("SLURM_CONF", filepath.Join(folder, "slurm.conf"))
+	if !cfg.Parallel {
+		t.Setenv("SLURM_CONF", filepath.Join(folder, "slurm.conf"))
+	}
 	t.Cleanup(func() { c.stop(t) })
 	c.start(t, "munged", "--foreground", "--force", "--key-file="+filepath.Join(folder, "munge.key"), "--socket="+c.munge(),
 		"--pid-file="+filepath.Join(folder, "munged.pid"), "--log-file="+filepath.Join(folder, "munged.log"), "--seed-file="+filepath.Join(folder, "munged.seed"))
@@ -91,10 +95,29 @@ func StartWith(t testing.TB, cfg Config) *Cluster {
 		c.start(t, "slurmd", "-D", "-N", fmt.Sprintf("m%d", i+1))
 	}
 	c.Await(t, "all machines", func() bool {
-		printed, err := exec.Command("sinfo", "--noheader", "--Node", "--states=idle", "--format=%N").Output()
+		printed, err := c.command(context.Background(), "sinfo", "--noheader", "--Node", "--states=idle", "--format=%N").Output()
 		return err == nil && len(slices.Compact(strings.Fields(string(printed)))) == machines
 	})
 	return c
+}
+
+// Environment returns the variable, as NAME=VALUE, that directs Slurm's commands to c.
+func (c *Cluster) Environment() string { return "SLURM_CONF=" + filepath.Join(c.folder, "slurm.conf") }
+
+func (c *Cluster) command(ctx context.Context, name string, arguments ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, cmp.Or(findProgram(name), name), arguments...)
+	cmd.Env = append(os.Environ(), c.Environment())
+	return cmd
+}
+
+// findProgram returns the path of a program, or "" if it is not installed. Debian keeps the daemons outside a user's PATH.
+func findProgram(name string) string {
+	for _, candidate := range []string{name, "/usr/sbin/" + name, "/sbin/" + name} {
+		if path, err := exec.LookPath(candidate); err == nil {
+			return path
+		}
+	}
+	return ""
 }
 
 func (c *Cluster) munge() string { return filepath.Join(c.folder, "munge.socket") }
@@ -189,7 +212,7 @@ func (c *Cluster) start(t testing.TB, name string, arguments ...string) {
 		t.Fatal(err)
 	}
 	defer log.Close() // the daemon has its own
-	daemon := exec.Command(name, arguments...)
+	daemon := c.command(context.Background(), name, arguments...)
 	daemon.Stdout, daemon.Stderr = log, log
 	if err := daemon.Start(); err != nil {
 		t.Fatal(err)
@@ -203,7 +226,7 @@ func (c *Cluster) stop(t testing.TB) {
 		c.explain(t)
 	}
 	if jobs := c.jobs(); len(jobs) > 0 {
-		_ = exec.Command("scancel", jobs...).Run() // they are looked for again
+		_ = c.command(context.Background(), "scancel", jobs...).Run() // they are looked for again
 		c.Await(t, "the end of all jobs", func() bool { return len(c.jobs()) == 0 })
 	}
 	for i := len(c.daemons) - 1; i >= 0; i-- {
@@ -228,14 +251,14 @@ func (c *Cluster) explain(t testing.TB) {
 
 // jobs returns the ids of those that have not ended.
 func (c *Cluster) jobs() []string {
-	printed, _ := exec.Command("squeue", "--noheader", "--format=%i").Output() // none if the controller is gone
+	printed, _ := c.command(context.Background(), "squeue", "--noheader", "--format=%i").Output() // none if the controller is gone
 	return strings.Fields(string(printed))
 }
 
 // Run calls a program of Slurm and returns what it prints.
 func (c *Cluster) Run(t testing.TB, name string, arguments ...string) string {
 	t.Helper()
-	printed, err := exec.CommandContext(t.Context(), name, arguments...).Output()
+	printed, err := c.command(t.Context(), name, arguments...).Output()
 	var failed *exec.ExitError
 	if errors.As(err, &failed) {
 		t.Fatalf("%s %s: %v\n%s", name, strings.Join(arguments, " "), err, failed.Stderr)

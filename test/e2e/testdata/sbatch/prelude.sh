@@ -11,7 +11,7 @@ await() {
   local deadline=$((SECONDS + ${patience:-90}))
   until "$@"; do
     ((SECONDS < deadline)) || { echo "waited in vain for: $*"; exit 1; }
-    sleep 0.2
+    sleep 0.5 # Each check may start a process, and all sessions poll at the same time.
   done
 }
 export -f await
